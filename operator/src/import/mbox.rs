@@ -295,7 +295,7 @@ impl<'f, R: BufRead> Scanner<'f, R> {
             if piece.is_empty() {
                 break;
             }
-            if is_start && after_blank && is_from_line(&piece) {
+            if is_start && (is_mozilla_line(&piece) || after_blank && is_from_line(&piece)) {
                 self.from = Some((at, piece));
                 break;
             }
@@ -327,6 +327,12 @@ fn is_from_line(line: &[u8]) -> bool {
         word.len() >= 4 && word[0].is_ascii_digit() && word.iter().filter(|b| **b == b':').count() >= 1
     };
     line.starts_with(b"From ") && line.split(|byte| *byte == b' ').any(has_time)
+}
+
+/// Whether a line begins a message as Thunderbird writes it: with a dash for the sender, or with nothing at all. It does not always leave
+/// an empty line in front.
+fn is_mozilla_line(line: &[u8]) -> bool {
+    matches!(line, b"From \n" | b"From \r\n") || line.starts_with(b"From - ") && is_from_line(line)
 }
 
 /// The time in the first line of a message: `From sender Thu Jan  1 00:00:00 2026`, with a zone before or after the year in
@@ -456,6 +462,22 @@ mod tests {
     fn bodies(text: &str) -> Vec<String> {
         let content = |message: Message| String::from_utf8(message.content.unwrap().body).unwrap();
         messages(text.as_bytes()).into_iter().map(content).collect()
+    }
+
+    #[test]
+    fn messages_of_thunderbird_are_told_apart_without_a_time_or_an_empty_line() {
+        let text = "From - Thu Jan  1 00:00:01 2026\r\nSubject: 1\r\n\r\nFrom - here\r\n\
+                    From - Thu Jan  1 00:00:02 2026\r\nSubject: 2\r\n\r\n>From \r\n\r\n\
+                    From \r\nSubject: 3\r\n\r\nx\r\nFrom \nSubject: 4\n\ny\n";
+        assert_eq!(
+            bodies(text),
+            [
+                "Subject: 1\r\n\r\nFrom - here\r\n",
+                "Subject: 2\r\n\r\nFrom \r\n",
+                "Subject: 3\r\n\r\nx\r\n",
+                "Subject: 4\r\n\r\ny\r\n"
+            ]
+        );
     }
 
     #[test]
