@@ -4,6 +4,7 @@ is taken out."""
 import imaplib
 import json
 import mailbox
+import shutil
 import subprocess
 import time
 import urllib.request
@@ -12,6 +13,7 @@ import pytest
 
 import mail
 from dev import BIN, Dev, people
+from dovecot import Dovecot
 
 PASSWORD = "a password"
 NAMES = ["alice", "bob"]
@@ -213,14 +215,21 @@ def test_a_mailbox_is_exported_into_files_that_others_read(three, tmp_path):
     held = {name: messages for name, (_, messages) in expected.items()}
     assert exported["messages"] == sum(map(len, held.values())) and exported["folders"] == len(held)
     root = mailbox.Maildir(tmp_path / "dir" / BOB, create=False)
-    folder = root.get_folder("Entwürfe%2Ealt")
+    folder = root.get_folder("Entw&APw-rfe%2Ealt")
     read = {message.get_payload().strip(): message for message in folder}
     assert len(read) == 5 and len(root.get_folder("Empty")) == 0
     assert read["line 3"].get_flags() == "Sa" and read["line 3"].get_date() == 1_500_000_000 + 3 * 86_400
     again = asked(three, "mailbox", "export", BOB, "--to-maildir", str(tmp_path / "dir"))
     assert again["messages"] == again["bytes"] == 0 and again["alreadyThere"] == exported["messages"]
+    other = Dovecot(tmp_path / "other", ["bob"], PASSWORD, separator=".")
+    shutil.copytree(tmp_path / "dir" / BOB, other.base / "mail" / "bob" / "Maildir")
+    subprocess.run(["chown", "-R", "nobody", other.base / "mail"], check=True)
+    with other, other.login(BOB) as client:
+        assert client.select('"Entw&APw-rfe%2Ealt"') == ("OK", [b"5"])
 
     asked(three, "mailbox", "export", BOB, "--to-mbox", str(tmp_path / "one.mbox"), "--folder", "Entwürfe.alt")
+    done = quorumail(three, "mailbox", "export", BOB, "--to-mbox", str(tmp_path / "one.mbox"), "--folder", "Empty")
+    assert done.returncode != 0 and "holds other mail" in done.stderr, done.stderr
     assert len(mailbox.mbox(tmp_path / "one.mbox", create=False)) == 5
     done = quorumail(three, "mailbox", "export", BOB, "--to-mbox", str(tmp_path / "x"), "--folder", "Nowhere")
     assert done.returncode != 0 and "Nowhere" in done.stderr, done.stderr

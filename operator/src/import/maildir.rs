@@ -160,9 +160,9 @@ fn walk(dir: &Path, levels: &mut Vec<String>, found: &mut Folders) -> Result<(),
     Ok(())
 }
 
-/// A level of a name: in modified UTF-7 as servers write it, or as exports do.
+/// A level of a name: in modified UTF-7 as servers write it or in UTF-8, with what exports write for characters that files cannot have.
 fn level(name: &str) -> String {
-    mutf7::decode(name).filter(|decoded| decoded != name).unwrap_or_else(|| unescape(name)).replace('/', "_")
+    unescape(mutf7::decode(name).as_deref().unwrap_or(name)).replace('/', "_")
 }
 
 fn add(found: &mut Folders, name: String, dir: &Path) -> Result<(), ImportError> {

@@ -1,10 +1,11 @@
 //! Mail in files: what is restored when there is nothing but the bucket and the key, and what is exported from a living mailbox.
 //!
-//! Maildir: a directory for each address. mbox: the mboxrd variant, one file for each folder, made anew.
+//! Maildir: a directory for each address. mbox: the mboxrd variant, one file for each folder. Nothing that is there is
+//! overwritten.
 
 use std::{
     fs::{self, File},
-    io::{self, BufWriter},
+    io::{self, BufReader, BufWriter, Read as _, Write as _},
     path::{Path, PathBuf},
     time::Instant,
 };
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::{Timestamp as Date, tz::TimeZone};
 use quorumail_backup::RepositoryConfig;
+use quorumail_imap::mutf7;
 use quorumail_store::{MessageMeta, UidValidity};
 
 use super::{
@@ -168,22 +170,35 @@ pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
 
 /// A folder's name as a file name that no other has: its levels with `.` between them, as in Maildir++. A dot in a level would
 /// begin another one.
-pub(super) fn folder_name(name: &str) -> String {
+fn dotted(name: &str) -> String {
     let levels: Vec<_> = name.split('/').map(|level| escaped(level).replace('.', "%2E")).collect();
-    shortened(levels.join("."))
+    levels.join(".")
+}
+
+/// Of the mbox of a folder, in UTF-8.
+fn mbox_name(name: &str) -> String {
+    shortened(&dotted(name), str::to_owned)
+}
+
+/// Of a folder of a Maildir, in modified UTF-7 (RFC 3501 5.1.3): servers open no other.
+pub(super) fn maildir_name(name: &str) -> String {
+    shortened(&dotted(name), mutf7::encode)
 }
 
 /// An address as a file name that no other has.
 pub(super) fn file_name(address: &str) -> String {
-    shortened(escaped(address))
+    shortened(&escaped(address), str::to_owned)
 }
 
-/// Of a name that is too long for a file its beginning, and a hash of all of it. No other has `%~`.
-fn shortened(name: String) -> String {
-    if name.len() <= MAX_NAME {
-        return name;
+/// A name as it is `written`; of one that is too long for a file its beginning, and a hash of all of it. No other has `%~`.
+fn shortened(name: &str, written: fn(&str) -> String) -> String {
+    let whole = written(name);
+    if whole.len() <= MAX_NAME {
+        return whole;
     }
-    let beginning = &name[..name.floor_char_boundary(MAX_NAME - HASH_DIGITS - "%~".len())];
+    let room = MAX_NAME - HASH_DIGITS - "%~".len();
+    let beginnings = name.char_indices().map(|(end, _)| written(&name[..end]));
+    let beginning = beginnings.take_while(|beginning| beginning.len() <= room).last().unwrap_or_default();
     let hash = blake3::hash(name.as_bytes()).to_hex();
     format!("{beginning}%~{}", &hash[..HASH_DIGITS])
 }
@@ -207,7 +222,54 @@ struct Mbox {
     /// Where all folders go.
     one_file: Option<PathBuf>,
     dir: PathBuf,
-    out: Option<(PathBuf, BufWriter<File>)>,
+    out: Option<MboxFile>,
+}
+
+/// An mbox that is only added to. What it holds must be the beginning of what is written, as after a run that was broken off.
+struct MboxFile {
+    path: PathBuf,
+    /// What it held, as far as that was not compared yet.
+    held: io::Take<BufReader<File>>,
+    out: BufWriter<File>,
+}
+
+impl MboxFile {
+    fn open(path: PathBuf) -> Result<Self, RestoreError> {
+        let out = File::options().append(true).create(true).open(&path).map_err(failed("make", &path))?;
+        let length = out.metadata().map_err(failed("read", &path))?.len();
+        let held = BufReader::new(File::open(&path).map_err(failed("read", &path))?).take(length);
+        Ok(Self { path, held, out: BufWriter::new(out) })
+    }
+
+    /// Whether any of it was not there.
+    fn add(&mut self, meta: &MessageMeta, body: &[u8]) -> Result<bool, RestoreError> {
+        if self.held.limit() == 0 {
+            mbox_message(&mut self.out, meta, body).map_err(failed("write", &self.path))?;
+            return Ok(true);
+        }
+        let (mut message, mut there) = (Vec::new(), Vec::new());
+        mbox_message(&mut message, meta, body).map_err(failed("write", &self.path))?;
+        let mut held = (&mut self.held).take(message.len() as u64);
+        held.read_to_end(&mut there).map_err(failed("read", &self.path))?;
+        let rest = message.strip_prefix(there.as_slice()).ok_or_else(|| self.holds_other_mail())?;
+        self.out.write_all(rest).map_err(failed("write", &self.path))?;
+        Ok(!rest.is_empty())
+    }
+
+    fn holds_other_mail(&self) -> RestoreError {
+        let path = self.path.display();
+        RestoreError::Target(format!(
+            "{path} holds other mail and is left as it is; name a new place, or remove it"
+        ))
+    }
+
+    fn close(self) -> Result<(), RestoreError> {
+        if self.held.limit() > 0 {
+            return Err(self.holds_other_mail());
+        }
+        let file = self.out.into_inner().map_err(io::IntoInnerError::into_error);
+        file.and_then(|file| file.sync_all()).map_err(failed("write", &self.path))
+    }
 }
 
 impl Mbox {
@@ -217,9 +279,7 @@ impl Mbox {
     }
 
     fn close(&mut self) -> Result<(), RestoreError> {
-        let Some((path, out)) = self.out.take() else { return Ok(()) };
-        let file = out.into_inner().map_err(io::IntoInnerError::into_error);
-        file.and_then(|file| file.sync_all()).map_err(failed("write", &path))
+        self.out.take().map_or(Ok(()), MboxFile::close)
     }
 }
 
@@ -233,18 +293,15 @@ impl Writer for Mbox {
             Some(path) => path.clone(),
             None => {
                 fs::create_dir_all(&self.dir).map_err(failed("make", &self.dir))?;
-                self.dir.join(format!("{}.mbox", folder_name(name)))
+                self.dir.join(format!("{}.mbox", mbox_name(name)))
             }
         };
-        let file = File::create(&path).map_err(failed("make", &path))?;
-        self.out = Some((path, BufWriter::new(file)));
+        self.out = Some(MboxFile::open(path)?);
         Ok(())
     }
 
     fn message(&mut self, meta: &MessageMeta, body: &Bytes) -> Result<bool, RestoreError> {
-        let Some((path, out)) = &mut self.out else { return Ok(false) };
-        mbox_message(out, meta, body).map_err(failed("write", path))?;
-        Ok(true)
+        self.out.as_mut().map_or(Ok(false), |out| out.add(meta, body))
     }
 
     fn end(mut self: Box<Self>) -> Result<(), RestoreError> {
@@ -322,6 +379,31 @@ mod tests {
     }
 
     #[test]
+    fn an_mbox_that_was_broken_off_is_completed_and_one_with_other_mail_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("sent.mbox");
+        let write = |bodies: &[&'static str]| {
+            let mut writer = Files::Mbox(path.clone()).writer("a@example.org", true);
+            writer.folder(UidValidity(1), "Sent")?;
+            let add = |body: &&'static str| writer.message(&meta(1, &[]), &Bytes::from(*body));
+            let added = bodies.iter().map(add).collect::<Result<Vec<_>, _>>()?;
+            writer.end().map(|()| added)
+        };
+        assert_eq!(write(&["one", "two"]).unwrap(), [true, true]);
+        let whole = fs::read(&path).unwrap();
+        for length in 0..=whole.len() {
+            fs::write(&path, &whole[..length]).unwrap();
+            assert_eq!(write(&["one", "two"]).unwrap(), [length < whole.len() / 2, length < whole.len()]);
+            assert_eq!(fs::read(&path).unwrap(), whole, "broken off at {length}");
+        }
+        for other in [&["one", "2", "three"][..], &["one"], &[]] {
+            let refusal = write(other).unwrap_err().to_string();
+            assert!(refusal.contains("sent.mbox holds other mail"), "{refusal}");
+            assert_eq!(fs::read(&path).unwrap(), whole);
+        }
+    }
+
+    #[test]
     fn names_cannot_lead_out_of_the_directory() {
         for (name, file) in [("..", "%2E%2E"), ("a/b", "a%2Fb"), ("alice@example.org", "alice@example.org")] {
             assert_eq!(file_name(name), file);
@@ -333,19 +415,25 @@ mod tests {
             ("bob@example.org/Sent", "bob@example%2Eorg.Sent"),
             ("Entwürfe", "Entwürfe"),
         ] {
-            assert_eq!(folder_name(name), file);
+            assert_eq!(mbox_name(name), file);
         }
+        assert_eq!(maildir_name("Entwürfe.alt/R&D"), "Entw&APw-rfe%2Ealt.R&-D");
     }
 
     #[test]
     fn names_that_are_too_long_for_a_file_are_cut_and_stay_different() {
         // As long as IMAP lets them be, and longer with what is written for the dots.
         let long = format!("{0}/{0}/{0}/{1}", "ä.".repeat(80), "x".repeat(200));
-        let (one, other) = (folder_name(&format!("{long}1")), folder_name(&format!("{long}2")));
+        let (one, other) = (mbox_name(&format!("{long}1")), mbox_name(&format!("{long}2")));
         assert!(one.len() <= MAX_NAME && one.starts_with("ä%2Eä") && one != other, "{one} {other}");
+        let cut = maildir_name(&"ä".repeat(120));
+        assert!(
+            cut.len() <= MAX_NAME && mutf7::decode(&cut).is_some_and(|name| name.contains("ää%~")),
+            "{cut}"
+        );
         let address = format!("{}@example.org", "/".repeat(100));
         assert!(file_name(&address).len() <= MAX_NAME);
         let fits = "x".repeat(MAX_NAME);
-        assert_eq!(folder_name(&fits), fits);
+        assert_eq!(mbox_name(&fits), fits);
     }
 }

@@ -27,7 +27,7 @@ use quorumail_store::{MessageMeta, Uid, UidValidity};
 
 use super::{
     RestoreError,
-    files::{Writer, failed, folder_name},
+    files::{Writer, failed, maildir_name},
 };
 
 /// The file of a folder's keywords: of each its number and itself.
@@ -125,7 +125,7 @@ impl Folder {
     ) -> Result<Self, RestoreError> {
         let path = match name {
             "INBOX" => mailbox.to_owned(),
-            _ => mailbox.join(format!(".{}", folder_name(name))),
+            _ => mailbox.join(format!(".{}", maildir_name(name))),
         };
         for part in ["cur", "new", "tmp"] {
             let part = path.join(part);

@@ -231,7 +231,7 @@ pub enum RestoreError {
     /// The request contradicts itself.
     #[error("{0}")]
     Request(String),
-    /// The cluster lacks what is needed to put it.
+    /// The cluster lacks what is needed to put it, or a file is in the way.
     #[error("{0}")]
     Target(String),
     /// The repository stopped answering.
