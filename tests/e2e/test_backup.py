@@ -696,6 +696,8 @@ def test_a_mailbox_that_was_lost_comes_back_in_place_as_it_was(place, tmp_path):
             client.select(folder)
             client.uid("STORE", "2,4", "+FLAGS", r"(\Deleted)")
             client.expunge()
+        assert client.rename("Sent", "Gesendet")[0] == client.unsubscribe("Junk")[0] == "OK"
+        listed = sorted(client.list()[1]), sorted(client.lsub()[1])
         client.logout()
         before = contents(dev, "bob")
         place.backup(dev)
@@ -706,6 +708,9 @@ def test_a_mailbox_that_was_lost_comes_back_in_place_as_it_was(place, tmp_path):
         done = place.run("restore", "--mailbox", "bob@example.org", "--in-place", "--verify", dev=dev)
         assert (done["problems"], done["messages"], done["verified"]) == ([], 8, 8), done
         assert contents(dev, "bob") == before, "UIDs, UIDVALIDITY, flags and dates"
+        client = imap(dev, "bob")
+        assert (sorted(client.list()[1]), sorted(client.lsub()[1])) == listed, "what folders are used for, and subscriptions"
+        client.logout()
 
 
 def test_people_may_tidy_up_while_their_mail_is_restored(three, place):

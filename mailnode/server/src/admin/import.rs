@@ -220,7 +220,7 @@ impl Import {
             keep: uids == Uids::Keep,
         });
         let special_use = mailbox::special_use_in(&folder.special_use)?;
-        if import.reclaim && uids == Uids::Keep {
+        if uids == Uids::Keep {
             take_up(&self.target, &folder, special_use).await?;
         }
         let Target { groups, group, mailbox } = &self.target;
@@ -334,7 +334,7 @@ impl Coming {
     }
 }
 
-/// Has a folder that nobody has used become what it was in a cluster that was lost, before its messages come.
+/// Has a folder that nobody has used become what it was in a mailbox that was lost, before its messages come.
 async fn take_up(target: &Target, was: &MailFolder, special_use: Option<SpecialUse>) -> Result<(), Status> {
     let Target { groups, group, mailbox } = target;
     let reply = groups.query(*group, &Query::Folders(*mailbox), WITHIN).await.map_err(unreadable)?;
@@ -352,7 +352,7 @@ async fn take_up(target: &Target, was: &MailFolder, special_use: Option<SpecialU
 }
 
 /// What makes a folder that nobody has used what it `was`. Each mailbox begins with some, which their owner may have renamed or not
-/// subscribed to.
+/// subscribed to. One that was never lost, as its UIDVALIDITY shows, stays as its owner has it now.
 fn taking_up(
     mailbox: MailboxId,
     there: &[FolderInfo],
@@ -367,9 +367,9 @@ fn taking_up(
             .any(|other| other.name.strip_prefix(&folder.name).is_some_and(|rest| rest.starts_with('/')))
     };
     // One that was restored, empty or not, gives higher UIDs.
-    let is_unused = |folder: &&FolderInfo| folder.uid_next == Uid(1);
-    let Some(folder) = named.or_else(|| special().filter(|folder| !is_above(folder))).filter(is_unused)
-    else {
+    let is_new =
+        |folder: &&FolderInfo| folder.uid_next == Uid(1) && folder.uid_validity.0 != was.uid_validity;
+    let Some(folder) = named.or_else(|| special().filter(|folder| !is_above(folder))).filter(is_new) else {
         return Vec::new();
     };
     let (to, subscribed) = (was.name.clone(), was.subscribed);
@@ -473,6 +473,8 @@ mod tests {
         ] {
             let was = MailFolder { name: name.to_owned(), subscribed, ..MailFolder::default() };
             assert_eq!(taking_up(mailbox, &there, &was, special_use), wanted, "{name}");
+            let never_lost = MailFolder { uid_validity: 7, ..was };
+            assert_eq!(taking_up(mailbox, &there, &never_lost, special_use), [], "{name}");
         }
     }
 
