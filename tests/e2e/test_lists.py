@@ -360,6 +360,27 @@ def test_people_come_and_go_by_mail(three):
     assert state(three, "open")["members"] == 2
 
 
+def test_who_was_told_to_try_again_is_asked_to_confirm_when_they_do(tmp_path):
+    resources = {"people.yaml": people(["alice", "carol"]), "lists.yaml": lists(mailing_list("news", ["alice@example.org", owner("carol")]))}
+    with Dev(tmp_path, resources) as dev:
+        msg = mail.message("alice@example.org", "news-leave@example.org", "let me go")
+        others = [dev.node(node)["pid"] for node in (1, 2)]
+        try:
+            for pid in others:
+                os.kill(pid, signal.SIGSTOP)
+            mail.wait_for(lambda: not any(node["ready"] for node in dev.status()["nodes"]), within=60, what="a node without a majority")
+            with smtplib.SMTP(*mail.split(dev.node(0)["smtp"]), timeout=60) as client, pytest.raises(smtplib.SMTPDataError) as refused:
+                client.send_message(msg)
+            assert refused.value.smtp_code == 451
+        finally:
+            # With all that they were sent meanwhile.
+            for pid in others:
+                os.kill(pid, signal.SIGKILL)
+        mail.wait_for(lambda: all(node["ready"] for node in dev.status()["nodes"]), within=60, every=0.5, what="all nodes")
+        mail.send(dev.node(0)["smtp"], msg)
+        one(dev, "alice", "Subject", "Confirm that you want to leave news@example.org")
+
+
 def test_what_a_list_tells_people_goes_where_they_forward_it_and_does_not_wait_for_nobody(three):
     # Anybody can ask in the name of somebody who is not there: no person has to look after that.
     mail.send(three.node(0)["smtp"], mail.message("nobody@example.org", "open-leave@example.org", "let me go"))

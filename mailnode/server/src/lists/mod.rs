@@ -445,7 +445,8 @@ impl Lists {
         if is_known && at_once {
             return self.carry_out(record, asked, who, incoming.id).await;
         }
-        if !self.may_ask(&format!("{} {asked:?} {}", record.id, who.key())) {
+        let question = format!("{} {asked:?} {}", record.id, who.key());
+        if !self.may_ask(&question) {
             return Ok(());
         }
         let token = token::confirmation(record, asked, who, groups::now());
@@ -461,7 +462,12 @@ impl Lists {
         );
         let id = entry_id(record, "confirm", incoming.id, &who.key());
         let subject = format!("{subject} {}", record.address);
-        self.tell(record, id, &[who], &subject, &text, Some(&confirm)).await
+        let told = self.tell(record, id, &[who], &subject, &text, Some(&confirm)).await;
+        if told.is_err() {
+            // The sender tries again, and must not be taken for one who was asked already.
+            self.asked.lock().remove(&question);
+        }
+        told
     }
 
     async fn confirmed(
