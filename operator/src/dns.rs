@@ -267,7 +267,10 @@ fn judge_text(wanted: &str, records: &[String]) -> (DnsState, Option<String>) {
 /// Every mechanism that is wanted is there; what is said of other hosts is the owner's choice, as long as it is no pass.
 fn spf_covers(found: &str, wanted: &str) -> bool {
     let terms = |text: &str| text.to_lowercase().split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let found = terms(found);
+    let is_all = |term: &String| term.trim_start_matches(['+', '-', '~', '?']) == "all";
+    let mut found = terms(found);
+    // RFC 7208 5.1: what stands behind `all` is never looked at.
+    found.truncate(found.iter().position(is_all).map_or(usize::MAX, |at| at + 1));
     let passes_all = found.iter().any(|term| term == "all" || term == "+all");
     let has = |term: &String| {
         let is_it = |found: &String| {
@@ -276,7 +279,7 @@ fn spf_covers(found: &str, wanted: &str) -> bool {
         };
         found.iter().any(is_it)
     };
-    !passes_all && terms(wanted).iter().filter(|term| !term.ends_with("all")).all(has)
+    !passes_all && terms(wanted).iter().filter(|term| !is_all(term)).all(has)
 }
 
 /// The addresses that a mechanism of an SPF record names. RFC 7208 5.6.

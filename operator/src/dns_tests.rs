@@ -107,6 +107,7 @@ fn what_stands_in_dns_is_told_apart() {
         ("TXT", spf, vec!["v=spf1 a mx include:s.test include:r.test -all"], Present),
         ("TXT", spf, vec!["v=spf1 mx ~all"], Mismatch),
         ("TXT", spf, vec!["v=spf1 mx include:r.test +all"], Mismatch),
+        ("TXT", spf, vec!["v=spf1 mx ~all include:r.test"], Mismatch),
         ("TXT", spf, vec![spf, "v=spf1 -all"], Mismatch),
         ("TXT", networks, vec!["v=spf1 mx ip6:2001:0db8:0::/48 ip4:192.0.2.0/24 -all"], Present),
         ("TXT", networks, vec!["v=spf1 mx ip6:2001:db8::/64 ip4:192.0.2.24/32 -all"], Mismatch),
