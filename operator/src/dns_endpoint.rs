@@ -53,14 +53,14 @@ pub fn endpoint(domain: &MailDomain, records: &[DnsRecord]) -> DynamicObject {
     object
 }
 
-/// Applies it. False: the CRD is not installed, or the operator may not.
+/// Applies it. False: the CRD is not installed.
 async fn apply(client: &Client, object: &DynamicObject) -> Result<bool, kube::Error> {
     let namespace = object.namespace().unwrap_or_default();
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
     answered(api.patch(&object.name_any(), &PatchParams::apply(FIELD_MANAGER), &Patch::Apply(object)).await)
 }
 
-/// Has the object of a MailDomain stay without it. False: there is none, or the operator may not.
+/// Has the object of a MailDomain stay without it. False: there is none.
 async fn disown(client: &Client, domain: &MailDomain) -> Result<bool, kube::Error> {
     let namespace = domain.namespace().unwrap_or_default();
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
@@ -72,7 +72,7 @@ async fn disown(client: &Client, domain: &MailDomain) -> Result<bool, kube::Erro
 fn answered(answer: Result<DynamicObject, kube::Error>) -> Result<bool, kube::Error> {
     match answer {
         Ok(_) => Ok(true),
-        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(false),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -84,7 +84,8 @@ fn without_aliases(domain: &MailDomain, records: &[DnsRecord]) -> Vec<DnsRecord>
     records.iter().filter(|record| !is_of_alias(record)).cloned().collect()
 }
 
-/// Hands the records over, where they do not stand there yet. False: the CRD is not installed, or the operator may not.
+/// Hands the records over, where they do not stand there yet. False: the CRD is not installed. A refusal is an error: a quota or a
+/// policy of one namespace says nothing about the others.
 pub async fn publish(
     client: &Client,
     domain: &MailDomain,

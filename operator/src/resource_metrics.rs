@@ -259,7 +259,12 @@ fn of_domains(
     cluster_of: impl Fn(&str, Option<&ClusterRef>) -> Option<Key>,
 ) -> BTreeMap<OfRecords, i64> {
     let mut figures = BTreeMap::new();
-    for domain in domains {
+    // The keys of who has lost a claim do not belong in DNS: they would sign in the name of who has the domain.
+    let has_lost = |domain: &MailDomain| {
+        let ready = domain.status.as_ref().and_then(|status| find(&status.conditions, kind::READY));
+        ready.is_some_and(|ready| ready.reason == reason::CONFLICT)
+    };
+    for domain in domains.iter().filter(|domain| !has_lost(domain)) {
         let namespace = domain.namespace().unwrap_or_default();
         let cluster = cluster_of(&namespace, domain.spec.cluster_ref.as_ref());
         let Some((namespace, cluster)) = cluster else { continue };
@@ -327,6 +332,11 @@ mod tests {
         let all = [
             domain(&format!("spec: {{domain: Example.org}}, status: {{dnsRecords: {records}}}")),
             domain("spec: {domain: b.org, clusterRef: {name: gone}}"),
+            // Of who has lost the claim nothing counts.
+            domain(&format!(
+                "spec: {{domain: example.org}}, status: {{dnsRecords: {records}, conditions: [{{type: Ready, status: \"False\",
+                reason: Conflict, message: m, lastTransitionTime: \"2026-01-01T00:00:00Z\"}}]}}"
+            )),
         ];
         let figures = of_domains(&all, cluster_of);
         let of = |purpose: &str, state: &str| {

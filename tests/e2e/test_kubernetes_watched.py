@@ -310,6 +310,21 @@ def alerts(cluster, s3, tmp_path_factory):  # noqa: F811
 # ---- meanwhile ----------------------------------------------------------------------------------------------------
 
 DESK = "desk"
+# As a quota would, it forbids one DNSEndpoint.
+REFUSING = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: refusing}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [externaldns.k8s.io], apiVersions: ["*"], operations: [CREATE], resources: [dnsendpoints]}]
+  validations: [{expression: "object.metadata.name != 'refused'", reason: Forbidden}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: refusing}
+spec: {policyName: refusing, validationActions: [Deny]}
+"""
 # An external-dns that is installed has this type.
 ENDPOINTS = """
 apiVersion: apiextensions.k8s.io/v1
@@ -567,14 +582,23 @@ def test_records_are_handed_to_external_dns_where_it_is_installed(desk):
         # Who claims a domain that another has does not speak for it. It is looked up after it would have been handed over.
         desk.apply(thing("MailDomain", "late", {"domain": "desk.example"}, namespace=DESK))
 
-        def looked_up():
-            status = cluster.get("-n", DESK, "maildomain", "late").get("status", {})
+        def looked_up(name="late"):
+            status = cluster.get("-n", DESK, "maildomain", name).get("status", {})
             return any("checkedAt" in record for record in status.get("dnsRecords", []))
 
         mail.wait_for(looked_up, within=60, every=0.5, what="a look at the records of the other MailDomain")
         assert cluster.condition("maildomain", "late", namespace=DESK)["reason"] == "Conflict"
         assert "late" not in handed()
         cluster.kubectl("-n", DESK, "delete", "maildomain", "late", "--timeout=60s")
+        # That one is refused keeps no other waiting, such as the next.
+        cluster.apply(REFUSING)
+        trial = "{apiVersion: externaldns.k8s.io/v1alpha1, kind: DNSEndpoint, metadata: {name: refused}}"
+        mail.wait_for(lambda: "created" not in cluster.kubectl("-n", DESK, "create", "--dry-run=server", "-f", "-", input=trial, check=False),
+                      every=0.5, what="a policy that is in force")
+        desk.apply(thing("MailDomain", "refused", {"domain": "refused.test"}, namespace=DESK))
+        mail.wait_for(lambda: looked_up("refused"), within=60, every=0.5, what="a look at the records that are not handed over")
+        assert "refused" not in handed()
+        cluster.kubectl("-n", DESK, "delete", "maildomain", "refused", "--timeout=60s")
         # One that only lacks an alias is served, and speaks for its own names.
         desk.apply(thing("MailDomain", "partly", {"domain": "partly.test", "aliases": ["desk.example", "own.test"]}, namespace=DESK))
         spoken_for = mail.wait_for(lambda: {one["dnsName"] for one in handed().get("partly", {}).get("spec", {}).get("endpoints", [])},
@@ -597,4 +621,5 @@ def test_records_are_handed_to_external_dns_where_it_is_installed(desk):
         assert (ready["reason"], "desk.example is a domain of its own" in ready["message"]) == ("AliasConflict", True), ready
         mail.send(desk.address(25), mail.message("x@elsewhere.example", "ida@desk.example", "to the domain of before"))
     finally:
+        cluster.kubectl("delete", "--ignore-not-found", "-f", "-", input=REFUSING)
         cluster.kubectl("delete", "crd", "dnsendpoints.externaldns.k8s.io", "--timeout=60s")
