@@ -2577,7 +2577,7 @@ spec:
                       - Unknown
                       type: string
                     type:
-                      description: MX, TXT or SRV.
+                      description: MX, TXT, SRV or CNAME.
                       type: string
                     value:
                       description: As it is written in a zone file; a TXT record as

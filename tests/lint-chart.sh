@@ -8,7 +8,7 @@ chart=charts/quorumail
 kube=1.34.0
 "$helm" lint --strict --quiet --kube-version "$kube" "$chart" manifests/samples/helm
 for bad in operator.replicas=0 image.repository= unknown.value=1 operator.watchNamespace=Not_A_Name \
-  monitoring.alerts=true monitoring.runbooks=here operator.networkPolicy.metricsFrom.team=a; do
+  'operator.dnsServers={dns.example}' monitoring.alerts=true monitoring.runbooks=here operator.networkPolicy.metricsFrom.team=a; do
   if "$helm" template quorumail "$chart" --kube-version "$kube" --set "$bad" >/dev/null 2>&1; then
     echo "the chart's schema lets $bad pass" >&2
     exit 1
@@ -44,6 +44,11 @@ for said in false:true null:false; do
     exit 1
   fi
 done
+if ! "$helm" template quorumail "$chart" --kube-version "$kube" --set 'operator.dnsServers={192.0.2.53:53,[2001:db8::53]:53}' |
+  grep -A1 'name: DNS_SERVERS' | grep -qF 'value: "192.0.2.53:53,[2001:db8::53]:53"'; then
+  echo "the operator is not told operator.dnsServers" >&2
+  exit 1
+fi
 # An operator for one namespace is installed by somebody who has no other rights.
 narrow=$("$helm" template quorumail "$chart" --namespace apart --kube-version "$kube" \
   --set operator.watchNamespace=mail,operator.readZones=false,crds.install=false)

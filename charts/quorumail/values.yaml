@@ -30,6 +30,8 @@ operator:
   probes: true
   # By port 25 as well. false: by submission only, where your own NetworkPolicy or gateway keeps the operator's pods from port 25.
   probeIncoming: true
+  # Name servers that are asked for the records of domains and for block lists, as in ["192.0.2.53:53"]. Empty: those of the operator's pods.
+  dnsServers: []
   # Has the API server itself put their finalizer on new MailDomains, Mailboxes and MailingLists: the operator then writes once for each and not
   # twice, and thousands are Ready sooner. The version in which the API server has MutatingAdmissionPolicy: v1 from Kubernetes 1.36 on. Empty: the
   # operator puts it there.

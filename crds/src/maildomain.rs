@@ -256,7 +256,7 @@ pub struct TlsRpt {
 pub struct DnsRecord {
     /// Fully qualified, without the final dot.
     pub name: String,
-    /// MX, TXT or SRV.
+    /// MX, TXT, SRV or CNAME.
     #[serde(rename = "type")]
     pub type_: String,
     /// As it is written in a zone file; a TXT record as one text without quotes.

@@ -48,6 +48,10 @@ spec:
             - name: NO_INCOMING_PROBES
               {{- /* Not said, as by --reuse-values with those of an older chart, is not off. */}}
               value: {{ eq (toString .Values.operator.probeIncoming) "false" | quote }}
+            {{- with .Values.operator.dnsServers }}
+            - name: DNS_SERVERS
+              value: {{ join "," . | quote }}
+            {{- end }}
             - name: RUST_LOG
               value: {{ .Values.operator.logLevel | quote }}
           ports:
