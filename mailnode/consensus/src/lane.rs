@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quorumail_proto::peer::peer_client::PeerClient;
 use quorumail_proto::peer::{EndOfSession, LaneFrame, LaneFrames, LaneReply, lane_frame, lane_reply};
@@ -114,11 +115,9 @@ impl Stream {
     }
 }
 
-#[derive(Debug, Default)]
-struct State {
-    stream: Option<Arc<Stream>>,
-    failed: Option<(Instant, String)>,
-}
+/// A stream that is being opened, or what came of it: after a failure its time and reason. Whoever waits for it holds nothing that
+/// others need.
+type Opening = Shared<BoxFuture<'static, Result<Arc<Stream>, (Instant, String)>>>;
 
 /// The way to one peer.
 pub(crate) struct Lane {
@@ -126,13 +125,13 @@ pub(crate) struct Lane {
     connector: Arc<dyn Connector>,
     counters: Arc<Counters>,
     window: Arc<Semaphore>,
-    state: Arc<tokio::sync::Mutex<State>>,
+    newest: Mutex<Option<Opening>>,
 }
 
 impl Lane {
     pub(crate) fn new(peer: Peer, connector: Arc<dyn Connector>, counters: Arc<Counters>) -> Lane {
         let window = Arc::new(Semaphore::new(WINDOW_BYTES));
-        Lane { peer, connector, counters, window, state: Arc::default() }
+        Lane { peer, connector, counters, window, newest: Mutex::default() }
     }
 
     /// Room for a request of this size in the window; held until the request is answered.
@@ -149,37 +148,38 @@ impl Lane {
     /// Begins a session, one that the peer keeps for several requests or one for a single request; connects if there
     /// is no stream.
     pub(crate) async fn session(&self, kept: bool) -> Result<Session, String> {
-        let mut state = self.state.clone().lock_owned().await;
-        if let Some(stream) = &state.stream {
-            if let Some(session) = Session::begin(stream, kept) {
-                return Ok(session);
-            }
-            state.stream = None;
-        }
-        if let Some((when, reason)) = &state.failed
-            && when.elapsed() < FAILURE_MEMORY
-        {
-            return Err(reason.clone());
-        }
-        // Who asks may wait for less time than a slow network needs for this: it goes on, and the next one has the stream.
-        let opening = tokio::time::timeout(
-            OPEN_TIMEOUT,
-            open(self.peer.clone(), self.connector.clone(), self.counters.clone()),
-        );
-        let counters = self.counters.clone();
-        let opening = tokio::spawn(async move {
-            let opened = opening.await.unwrap_or_else(|_| Err(format!("no stream within {OPEN_TIMEOUT:?}")));
-            match &opened {
-                Ok(stream) => *state = State { stream: Some(stream.clone()), failed: None },
-                Err(reason) => {
-                    counters.peer_failed();
-                    state.failed = Some((Instant::now(), reason.clone()));
+        let opening = {
+            // No lock that is waited for in turn: a caller who is not polled when its turn comes would stop all behind it.
+            let mut newest = self.newest.lock();
+            if let Some(opened) = newest.as_ref().and_then(Shared::peek) {
+                match opened {
+                    Ok(stream) => {
+                        if let Some(session) = Session::begin(stream, kept) {
+                            return Ok(session);
+                        }
+                    }
+                    Err((at, reason)) if at.elapsed() < FAILURE_MEMORY => return Err(reason.clone()),
+                    Err(_) => {}
                 }
+                *newest = None;
             }
-            opened
-        });
-        let stream = opening.await.map_err(|error| error.to_string())??;
+            newest.get_or_insert_with(|| self.begin_opening()).clone()
+        };
+        let stream = opening.await.map_err(|(_, reason)| reason)?;
         Ok(Session::begin(&stream, kept).ok_or("the stream broke at once")?)
+    }
+
+    /// Who asks may wait for less time than a slow network needs for this: it goes on, and the next one has the stream.
+    fn begin_opening(&self) -> Opening {
+        let counters = self.counters.clone();
+        let opening = open(self.peer.clone(), self.connector.clone(), counters.clone());
+        let opening = tokio::time::timeout(OPEN_TIMEOUT, opening).map(move |opened| {
+            let opened = opened.unwrap_or_else(|_| Err(format!("no stream within {OPEN_TIMEOUT:?}")));
+            opened.inspect_err(|_| counters.peer_failed()).map_err(|reason| (Instant::now(), reason))
+        });
+        let opening = opening.boxed().shared();
+        tokio::spawn(opening.clone().map(drop));
+        opening
     }
 }
 

@@ -160,6 +160,21 @@ async fn a_pause_in_writing_does_not_end_it_when_answers_are_late() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_its_caller_leaves_lying_keeps_no_other_waiting() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let cluster = Cluster::start_with(3, 1, |config| config.election_timeout = CALM).await;
+    cluster.ready().await;
+    let follower = cluster.node((cluster.leader(1).await + 1) % 3);
+    // Both wait for the way to the leader, which nothing has taken yet.
+    let mut lying = [0, 1]
+        .map(|id| Box::pin(follower.consensus.propose(GroupId(1), kit::toy::command(id, b"body"), PATIENCE)));
+    for command in &mut lying {
+        assert!(futures::poll!(command).is_pending());
+    }
+    assert!(follower.propose(1, 2, b"body", PATIENCE).await.is_ok(), "{}", cluster.explain(1));
+}
+
 fn group_term(cluster: &Cluster, node: NodeId, group: usize) -> u64 {
     terms(cluster, node)[group]
 }

@@ -113,6 +113,16 @@ fn source(bytes: Vec<u8>) -> Result<u128, Status> {
     Ok(u128::from_be_bytes(bytes))
 }
 
+/// Has a command go on while the import waits for something else, until it is dropped. One that stood still would keep room on the way to
+/// the leader from all others, the import's next command among them.
+pub(super) fn running<T: Send + 'static>(
+    command: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<'static, T> {
+    let (command, outcome) = command.remote_handle();
+    tokio::spawn(command);
+    outcome.boxed()
+}
+
 fn stalled() -> Status {
     Status::deadline_exceeded(
         "nothing came for too long; send again, what is there already is not added twice",
@@ -292,7 +302,7 @@ impl Import {
             let written = groups.propose(group, groups::random_command(), op, body.freeze(), WITHIN).await;
             (bytes, outcome(number, message.uid, written))
         };
-        self.in_flight.push(write.boxed());
+        self.in_flight.push(running(write));
         Ok(())
     }
 

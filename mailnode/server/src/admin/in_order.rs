@@ -6,7 +6,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    StreamExt as _,
     future::{BoxFuture, OptionFuture},
     stream::FuturesOrdered,
 };
@@ -17,7 +17,7 @@ use quorumail_store::{
 };
 use tonic::Status;
 
-use super::import::{WITHIN, answer, outcome, unexpected};
+use super::import::{WITHIN, answer, outcome, running, unexpected};
 use crate::groups::{self, CHUNK_BYTES, CommandFailure, Groups};
 
 /// The mailbox that an import goes into.
@@ -138,7 +138,7 @@ impl InOrder {
 
     pub(super) fn push(&mut self, message: Message) {
         self.waiting += 1;
-        self.bodies.push_back(self.target.clone().bring(message).boxed());
+        self.bodies.push_back(running(self.target.clone().bring(message)));
     }
 
     /// What the next command answers; nothing when no message waits. May be dropped and called again at any time.
@@ -164,7 +164,7 @@ impl InOrder {
     fn next_command(&mut self) -> Result<Option<BoxFuture<'static, Answers>>, Status> {
         let Some((first, length, upload)) = self.ready.pop_front() else { return Ok(None) };
         let (target, quota) = (self.target.clone(), self.target.quota()?);
-        let Some(upload) = upload else { return Ok(Some(target.put_one(first, length, quota).boxed())) };
+        let Some(upload) = upload else { return Ok(Some(running(target.put_one(first, length, quota)))) };
         let folder = first.folder.clone();
         let mut many = vec![(first, length, upload)];
         while let Some((message, length, upload)) = self.ready.pop_front() {
@@ -176,6 +176,6 @@ impl InOrder {
                 }
             }
         }
-        Ok(Some(target.put_many(folder, many, quota).boxed()))
+        Ok(Some(running(target.put_many(folder, many, quota))))
     }
 }
