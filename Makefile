@@ -67,6 +67,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release
 	$(ON_CLUSTER) $(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 100,1000,10000 --credentials hash --with-finalizers || status=$$?; \
+	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 10000 --credentials hash --unrelated 10000 --applied-first --passwords 3 || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py --losses 4 || status=$$?; \
 	QUORUMAIL_E2E=kubernetes $(BENCH) $(PYTHON) -m pytest -q -s -p no:cacheprovider tests/e2e/test_kubernetes.py -k to_another_image || status=$$?; \
 	$(OUT)/cluster down; exit $$status

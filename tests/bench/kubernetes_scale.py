@@ -1,7 +1,7 @@
 """What many Mailboxes cost on Kubernetes: time until all are Ready, memory of the operator, writes to the API server.
 
     QUORUMAIL_BIN=target/release python3 tests/bench/kubernetes_scale.py [--counts 100,1000,10000] [--unrelated 10000] [--credentials hash]
-        [--finalizer-policy v1beta1 | --with-finalizers]
+        [--finalizer-policy v1beta1 | --with-finalizers] [--applied-first]
 
 On the cluster of the end-to-end tests, with one mailnode. `--unrelated`: so many Secrets and Pods of others are there from the
 beginning, which are none of the operator's business (the Pods are bound to no scheduler). `--credentials`: `password`, which the operator
@@ -13,12 +13,14 @@ writes are counted.
 
 How fast a machine's API server is decides more than anything else. So the same writes are made first without an operator: `kubectl`
 applies mailboxes, and each gets a finalizer and a status. With `--finalizer-policy` the API server puts the finalizer itself, here and there: the
-chart's `operator.finalizerPolicy`. With `--with-finalizers` it is in what people apply."""
+chart's `operator.finalizerPolicy`. With `--with-finalizers` it is in what people apply. With `--applied-first` the operators are away
+while mailboxes are applied, so that the time after the last one is the operator's share alone, its start included."""
 
 import argparse
 import base64
 import collections
 import concurrent.futures
+import contextlib
 import http.client
 import json
 import os
@@ -164,12 +166,22 @@ def password_times(cluster, rounds):
     return times
 
 
+@contextlib.contextmanager
+def operators_away(cluster):
+    def wanted(count):
+        cluster.kubectl("-n", "quorumail-system", "scale", "deployment/quorumail-operator", f"--replicas={count}")
+
+    wanted(0)
+    try:
+        until(lambda: not operators(), 60, "operators that are away")
+        yield
+    finally:
+        wanted(2)
+
+
 def bare(cluster, marked):
     """Seconds that the writes for a mailbox take when nobody serves it: with the operators away. `marked`: the API server puts
     finalizers itself."""
-    def operators_wanted(count):
-        cluster.kubectl("-n", "quorumail-system", "scale", "deployment/quorumail-operator", f"--replicas={count}")
-
     def condition(kind, status):
         return {"type": kind, "status": status, "reason": "Served", "message": "the mailnodes confirmed the account",
                 "lastTransitionTime": "2026-01-01T00:00:00Z", "observedGeneration": 1}
@@ -191,21 +203,19 @@ def bare(cluster, marked):
                 text = answer.read()
                 assert answer.status == 200, text
 
-    operators_wanted(0)
     proxy = subprocess.Popen([*cluster.kubectl_line(), "proxy", "--port=0"], env=cluster.env, stdout=subprocess.PIPE, text=True)
     try:
         address = re.search(r"127\.0\.0\.1:\d+", proxy.stdout.readline())[0]
-        until(lambda: not operators(), 60, "operators that are away")
-        begun = time.monotonic()
-        in_batches([thing("Mailbox", f"bare{number}", OTHERS, spec={"address": f"bare{number}@{DOMAIN}"}) for number in range(BARE)], write)
-        took = time.monotonic() - begun
-        in_batches([f"bare{number}" for number in range(BARE)], lambda names: cluster.kubectl(
-            "-n", OTHERS, "patch", "mailbox", *names, "--type=merge", "-p", '{"metadata": {"finalizers": null}}'))
-        cluster.kubectl("-n", OTHERS, "delete", "mailboxes", "--all", "--wait=false")
+        with operators_away(cluster):
+            begun = time.monotonic()
+            in_batches([thing("Mailbox", f"bare{number}", OTHERS, spec={"address": f"bare{number}@{DOMAIN}"}) for number in range(BARE)], write)
+            took = time.monotonic() - begun
+            in_batches([f"bare{number}" for number in range(BARE)], lambda names: cluster.kubectl(
+                "-n", OTHERS, "patch", "mailbox", *names, "--type=merge", "-p", '{"metadata": {"finalizers": null}}'))
+            cluster.kubectl("-n", OTHERS, "delete", "mailboxes", "--all", "--wait=false")
     finally:
         proxy.terminate()
         proxy.wait()
-        operators_wanted(2)
     cluster.kubectl("-n", "quorumail-system", "rollout", "status", "deployment/quorumail-operator", "--timeout=120s")
     print(f"the same writes without an operator: {BARE / took:.0f} mailboxes a second", flush=True)
     return took / BARE
@@ -213,9 +223,10 @@ def bare(cluster, marked):
 
 def measure(cluster, count, before, arguments, without):
     new = [mailbox(number, arguments) for number in range(before, count)]
-    written, taken, begun = writes(cluster), processors(), time.monotonic()
-    create(cluster, new)
-    applied = time.monotonic() - begun
+    with operators_away(cluster) if arguments.applied_first else contextlib.nullcontext():
+        written, taken, begun = writes(cluster), processors(), time.monotonic()
+        create(cluster, new)
+        applied = time.monotonic() - begun
     # To read them all keeps the API server busy for seconds. So that is not done before a few of the last are Ready.
     last = [new[at]["metadata"]["name"] for at in range(-1, -len(new) - 1, -BATCH)][:AT_ONCE * 2]
     # One name alone is answered without a list.
@@ -300,6 +311,7 @@ def main():
     parser.add_argument("--credentials", choices=["password", "hash", "generated"], default="password")
     parser.add_argument("--finalizer-policy", default="", help="version of MutatingAdmissionPolicy that the API server has")
     parser.add_argument("--with-finalizers", action="store_true")
+    parser.add_argument("--applied-first", action="store_true")
     parser.add_argument("--passwords", type=int, default=30, help="how often one is changed")
     arguments = parser.parse_args()
     counts = [int(count) for count in arguments.counts.split(",")]
