@@ -21,7 +21,7 @@ def main():
     known = set(re.findall(r"^\| `(\w+)`", (ROOT / "docs/reference/metrics.md").read_text(), re.M))
     sampled = named(*(ROOT / "mailnode/server/src/metrics").glob("*.rs"))
     there = {name if name.startswith("process_") else f"quorumail_{name}" for name in sampled}
-    whole = named(*(ROOT / "operator/src").rglob("*.rs"), *(ROOT / "logging/src").glob("*.rs"))
+    whole = named(*(ROOT / "operator/src").rglob("*.rs"), *(ROOT / "mailnode/logging/src").glob("*.rs"))
     there |= {name for name in whole if name.startswith("quorumail_")}
     for name in sorted(there - known):
         print(f"{name} is missing in docs/reference/metrics.md", file=sys.stderr)

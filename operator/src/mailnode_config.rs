@@ -1,4 +1,7 @@
 //! The configuration file of a mailnode, as the operator and `quorumail dev` write it.
+//!
+//! The mailnode reads it with [`quorumail_config`], which owns the defaults and the validation. These types hold only
+//! the fields that resources can set, so the file keeps its text (and pods keep running) when a default changes.
 
 use quorumail_crds::mailcluster::DmarcHandling;
 use serde::{Deserialize, Serialize};
@@ -8,26 +11,28 @@ pub const DATA_DIR: &str = "/var/lib/quorumail";
 
 /// The ports of a mailnode, before `portOffset` is added.
 pub mod port {
+    use quorumail_config::Port;
+
     /// SMTP for other mail servers, STARTTLS.
-    pub const SMTP: u16 = 2525;
+    pub const SMTP: u16 = Port::SmtpMx as u16;
     /// Submission with STARTTLS. RFC 6409.
-    pub const SUBMISSION: u16 = 2587;
+    pub const SUBMISSION: u16 = Port::Submission as u16;
     /// Submission with TLS from the start. RFC 8314 3.3.
-    pub const SUBMISSIONS: u16 = 2465;
+    pub const SUBMISSIONS: u16 = Port::SubmissionTls as u16;
     /// IMAP with STARTTLS.
-    pub const IMAP: u16 = 2143;
+    pub const IMAP: u16 = Port::Imap as u16;
     /// IMAP with TLS from the start. RFC 8314 3.2.
-    pub const IMAPS: u16 = 2993;
+    pub const IMAPS: u16 = Port::ImapTls as u16;
     /// /livez, /readyz, /metrics.
-    pub const HTTP: u16 = 8080;
+    pub const HTTP: u16 = Port::Http as u16;
     /// HTTP of the public parts alone.
-    pub const WEB: u16 = 8081;
+    pub const WEB: u16 = Port::Web as u16;
     /// HTTPS of the public parts.
-    pub const HTTPS: u16 = 8443;
+    pub const HTTPS: u16 = Port::Https as u16;
     /// gRPC of the operator and the CLI, mutual TLS.
-    pub const ADMIN: u16 = 9443;
+    pub const ADMIN: u16 = Port::Admin as u16;
     /// gRPC between mailnodes, mutual TLS.
-    pub const PEER: u16 = 9444;
+    pub const PEER: u16 = Port::Peer as u16;
 }
 
 /// The whole file.
@@ -246,20 +251,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_written_configuration_reads_back() {
+    fn a_written_configuration_reads_back_and_is_accepted_by_the_mailnode() {
         let config = MailnodeConfig {
             cluster: "uid".into(),
             node: None,
             hostname: "mail.example.org".into(),
             data_dir: DATA_DIR.into(),
             listen: Listen { host: "0.0.0.0".into(), port_offset: 0 },
-            peers: vec![Peer {
-                node: 0,
-                address: "mc-0:9444".into(),
-                admin: "mc-0:9443".into(),
-                zone: "west".into(),
-                leaving: true,
-            }],
+            peers: (0..2)
+                .map(|node| Peer {
+                    node,
+                    address: format!("mc-{node}:9444"),
+                    admin: format!("mc-{node}:9443"),
+                    zone: "west".into(),
+                    leaving: node == 1,
+                })
+                .collect(),
             generation: 3,
             founders: vec![0],
             partitions: 16,
@@ -285,5 +292,9 @@ mod tests {
             "{text}"
         );
         assert_eq!(serde_yaml::from_str::<MailnodeConfig>(&text).unwrap(), config);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), &text).unwrap();
+        let loaded = quorumail_config::Config::load(file.path(), Some(0)).unwrap();
+        assert_eq!(loaded.deleted_mail.keep.as_secs(), 7 * 24 * 3600);
     }
 }

@@ -71,8 +71,8 @@ pub struct Retry {
 
 impl Default for Retry {
     fn default() -> Self {
-        const HOUR: Duration = Duration::from_secs(3600);
-        Self { initial: Duration::from_secs(60), max: HOUR, give_up_after: 5 * 24 * HOUR }
+        let quorumail_config::Retry { initial, max, give_up_after } = quorumail_config::Retry::default();
+        Self { initial, max, give_up_after }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_message::Domain;
-use quorumail_smtp::client::{self, Answer, Options, Outcome, Outgoing, Target, Timeouts, TlsMode};
+use quorumail_smtp_client::{self as client, Answer, Options, Outcome, Outgoing, Target, Timeouts, TlsMode};
 
 use crate::{ConnectFailure, Credentials, Host, RecipientResult, RemoteEnvelope, Tls, Transport};
 

@@ -20,8 +20,6 @@ mod date;
 mod digest;
 pub mod envelope;
 mod fetch;
-pub mod mime;
-pub mod mutf7;
 mod observer;
 pub mod parse;
 pub mod response;
@@ -40,5 +38,6 @@ pub use backend::{
 pub use config::{Config, Limits, TlsSource};
 pub use digest::{DIGEST_VERSION, Digest};
 pub use observer::{Closed, Event, Limit, Observer, Status, Unobserved};
+pub use quorumail_message::{mime, mutf7};
 pub use server::serve;
 pub use uid_set::UidSet;

@@ -1,4 +1,4 @@
-//! What is done to one message: addresses, headers, delivery status notifications.
+//! Message handling: addresses, headers, MIME structure, delivery status notifications, and folder name encoding.
 //!
 //! Pure functions on bytes; no I/O and no clock. RFC 5322 (format), RFC 5321 4.4 (trace), RFC 3464 (DSN), RFC 2369 and 2919
 //! (mailing lists).
@@ -8,6 +8,8 @@ pub mod date;
 pub mod dsn;
 pub mod headers;
 pub mod list;
+pub mod mime;
+pub mod mutf7;
 pub mod received;
 pub mod status;
 

@@ -10,7 +10,6 @@ pub mod auth;
 mod buffered;
 pub mod channels;
 pub mod compactor;
-pub mod config;
 pub mod data_dir;
 pub mod delivery_queue;
 pub mod disk;
@@ -40,3 +39,5 @@ pub mod transport;
 pub mod verify;
 pub mod watch;
 pub mod web;
+
+pub use quorumail_config as config;

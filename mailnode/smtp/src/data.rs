@@ -380,4 +380,28 @@ mod tests {
         assert_eq!(first.finish().unwrap().0.len(), text.len());
         assert_eq!(memory.used(), 0);
     }
+
+    fn stuff(blocks: &[&[u8]]) -> Vec<u8> {
+        let (mut stuffing, mut out) = (quorumail_smtp_client::Stuffing::new(), Vec::new());
+        blocks.iter().for_each(|block| stuffing.block(block, &mut out));
+        stuffing.finish(&mut out);
+        out
+    }
+
+    proptest! {
+        #[test]
+        fn a_message_from_our_client_ends_only_at_its_end(
+            body in prop::collection::vec(prop_oneof![Just(b'.'), Just(b'\r'), Just(b'\n'), 1u8..=255], 0..200),
+            cut in any::<prop::sample::Index>(),
+        ) {
+            let (a, b) = body.split_at(cut.index(body.len() + 1));
+            let out = stuff(&[a, b]);
+            prop_assert_eq!(&out, &stuff(&[&body]));
+            let mut scanner = Scanner::new(10_000, 10_000, Budget::new(1 << 20));
+            let (used, end) = scanner.feed(&out);
+            prop_assert!(end.is_some());
+            prop_assert_eq!(used, out.len());
+            prop_assert!(scanner.finish().is_ok());
+        }
+    }
 }

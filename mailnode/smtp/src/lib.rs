@@ -1,4 +1,4 @@
-//! SMTP: server sessions (MX and submission) and the client of outgoing mail.
+//! The SMTP server: MX and submission sessions. The client is in `quorumail-smtp-client`.
 //!
 //! The protocol is a machine without I/O (bytes in, replies and calls out) with a thin asynchronous driver around it.
 //! What a session needs of the rest is the trait [`Backend`]; this crate knows neither Raft nor the store.
@@ -7,7 +7,6 @@
 
 mod backend;
 mod budget;
-pub mod client;
 mod command;
 mod config;
 mod connection;
@@ -22,4 +21,5 @@ pub use backend::{AuthFailure, Backend, Envelope, Identity, Reject, Service};
 pub use budget::Budget;
 pub use config::{Config, Limits, TlsSource};
 pub use observer::{Closed, Event, Limit, Observer, ProtocolError, Unobserved};
+pub use quorumail_smtp_client as client;
 pub use server::serve;

@@ -9,7 +9,7 @@ use std::{collections::HashMap, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorumail_imap::mutf7;
+use quorumail_message::mutf7;
 use quorumail_proto::admin::{ExportMailboxRequest, ExportedBefore, MailFolder, MailMessage, export_item};
 use tokio::time::timeout;
 use tonic::Status;

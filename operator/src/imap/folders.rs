@@ -1,6 +1,6 @@
 //! The folders of a mailbox at another server: what they are called here and there, and what they are used for.
 
-use quorumail_imap::mutf7;
+use quorumail_message::mutf7;
 
 use super::{
     ImapError,

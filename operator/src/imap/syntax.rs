@@ -2,7 +2,7 @@
 //! none.
 
 use jiff::{Timestamp, fmt::strtime, tz::TimeZone};
-use quorumail_imap::mutf7;
+use quorumail_message::mutf7;
 
 use super::{LITERAL, Response};
 

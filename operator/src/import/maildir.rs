@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorumail_imap::mutf7;
+use quorumail_message::mutf7;
 use tokio::sync::mpsc;
 
 use super::{

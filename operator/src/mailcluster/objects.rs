@@ -310,7 +310,7 @@ pub fn config(
 /// the mailnodes have it.
 pub fn invalid_retry(cluster: &MailCluster) -> Option<Observed> {
     let retry = cluster.spec.smtp.retry.as_ref()?;
-    let unless_given = quorumail_delivery::Retry::default();
+    let unless_given = quorumail_config::Retry::default();
     let or = |given: &Option<Span>, default| given.as_ref().map_or(default, Span::duration);
     let waits = [
         or(&retry.initial, unless_given.initial),

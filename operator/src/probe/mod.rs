@@ -9,7 +9,7 @@ use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use quorumail_message::{Address, rfc5322_date};
-use quorumail_smtp::client::{
+use quorumail_smtp_client::{
     Credentials, Delivery, Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver,
 };
 use rustls::{

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::{Timestamp as Date, tz::TimeZone};
 use quorumail_backup::RepositoryConfig;
-use quorumail_imap::mutf7;
+use quorumail_message::mutf7;
 use quorumail_store::{MessageMeta, UidValidity};
 
 use super::{

@@ -1,10 +1,10 @@
-//! The client: gives one message to one server, and tells for every recipient what became of it.
+//! The SMTP client: sends one message to one server and reports the outcome for every recipient.
 //!
 //! RFC 5321 3.3 and 4.5.3.2 (timeouts), RFC 3207 (STARTTLS), RFC 4954 (AUTH), RFC 1870 (SIZE), RFC 2920 (PIPELINING),
 //! RFC 6152 (8BITMIME). It does not choose servers and does not retry: that is the queue's.
 
 mod reply;
-mod text;
+mod stuffing;
 mod tls;
 mod transaction;
 
@@ -13,6 +13,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use quorumail_message::Address;
 use tokio::{net::TcpStream, time::timeout};
 
+pub use stuffing::Stuffing;
 pub use tls::Tls;
 use transaction::{Peer, Trouble};
 

@@ -1,21 +1,28 @@
-//! The text of a message on its way out. RFC 5321 4.5.2 (transparency) and 2.3.8 (line ends).
+//! Dot-stuffing of outgoing messages. RFC 5321 4.5.2 (transparency) and 2.3.8 (line ends).
 
 /// Puts dots before dots at the start of lines and makes every line end a CRLF, block by block.
 ///
 /// A bare CR or LF must never go out (RFC 5321 2.3.8): to a laxer server it could hide the end of the message.
 #[derive(Debug)]
-pub(super) struct Stuffing {
+pub struct Stuffing {
     line_start: bool,
     cr: bool,
 }
 
+impl Default for Stuffing {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Stuffing {
-    pub(super) fn new() -> Self {
+    /// An encoder at the start of a message.
+    pub fn new() -> Self {
         Self { line_start: true, cr: false }
     }
 
     /// Appends a block of the message.
-    pub(super) fn block(&mut self, block: &[u8], out: &mut Vec<u8>) {
+    pub fn block(&mut self, block: &[u8], out: &mut Vec<u8>) {
         for &octet in block {
             if octet == b'\n' {
                 self.end_line(out);
@@ -40,7 +47,7 @@ impl Stuffing {
     }
 
     /// Appends the end of the text.
-    pub(super) fn finish(mut self, out: &mut Vec<u8>) {
+    pub fn finish(mut self, out: &mut Vec<u8>) {
         if self.cr || !self.line_start {
             self.end_line(out);
         }
@@ -55,12 +62,7 @@ impl Stuffing {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use proptest::prelude::*;
-
     use super::*;
-    use crate::{Budget, data::Scanner};
 
     fn stuff(blocks: &[&[u8]]) -> Vec<u8> {
         let (mut stuffing, mut out) = (Stuffing::new(), Vec::new());
@@ -75,22 +77,5 @@ mod tests {
         assert_eq!(stuff(&[b"a\n.\nb\r.\rc"]), b"a\r\n..\r\nb\r\n..\r\nc\r\n.\r\n");
         assert_eq!(stuff(&[b"a\r", b"\n.", b"b"]), b"a\r\n..b\r\n.\r\n");
         assert_eq!(stuff(&[]), b".\r\n");
-    }
-
-    proptest! {
-        #[test]
-        fn what_goes_out_ends_only_at_its_end(
-            body in prop::collection::vec(prop_oneof![Just(b'.'), Just(b'\r'), Just(b'\n'), 1u8..=255], 0..200),
-            cut in any::<prop::sample::Index>(),
-        ) {
-            let (a, b) = body.split_at(cut.index(body.len() + 1));
-            let out = stuff(&[a, b]);
-            prop_assert_eq!(&out, &stuff(&[&body]));
-            let mut scanner = Scanner::new(10_000, 10_000, Arc::clone(&Budget::new(1 << 20)));
-            let (used, end) = scanner.feed(&out);
-            prop_assert!(end.is_some());
-            prop_assert_eq!(used, out.len());
-            prop_assert!(scanner.finish().is_ok());
-        }
     }
 }

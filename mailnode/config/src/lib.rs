@@ -359,8 +359,8 @@ pub struct Retry {
 
 impl Default for Retry {
     fn default() -> Self {
-        let quorumail_delivery::Retry { initial, max, give_up_after } = quorumail_delivery::Retry::default();
-        Self { initial, max, give_up_after }
+        const HOUR: Duration = Duration::from_secs(3600);
+        Self { initial: Duration::from_secs(60), max: HOUR, give_up_after: 5 * 24 * HOUR }
     }
 }
 

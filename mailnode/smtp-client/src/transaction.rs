@@ -12,7 +12,7 @@ use tokio::{
 use super::{
     Answer, Credentials, Delivery, Outcome, Outgoing, Timeouts,
     reply::{MAX_LINE, MAX_LINES, Reply, clean, parse_line},
-    text::Stuffing,
+    stuffing::Stuffing,
 };
 
 /// Recipients sent before their replies are read (RFC 2920): few enough to fit in any socket's buffers, so that
