@@ -19,16 +19,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc, domain: down.org}
             exp_annotations:
-              summary: "No probe of down.org passed for 10 minutes"
-              description: "Every minute a message is sent by submission, as people's programs do it, and one by port 25, as other servers do it, and both are read by IMAP, at mail/mc. `quorumail probe` says which way fails."
+              summary: "No probe of down.org has passed for 10 minutes"
+              description: "Every minute the probe sends one message to mail/mc through submission, like a mail client, and one through port 25, like a remote server, and reads both over IMAP. `quorumail probe` shows which path fails."
               runbook_url: RUNBOOKS/ProbeFailing.md
       - eval_time: 90m
         alertname: UptimeBudgetBurn
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "25% of the probes of mail/mc fail"
-              description: "Messages that are sent every minute do not come back. At this rate the failures that a month may have with an uptime of 99.9 % are used up within days."
+              summary: "25% of the probes of mail/mc are failing"
+              description: "Probe messages, sent every minute, are not arriving. At this rate the monthly error budget for 99.9 % uptime will be exhausted within days."
               runbook_url: RUNBOOKS/UptimeBudgetBurn.md
 
   - name: a mail service of which nothing answers, one that starts, and one that is well
@@ -45,7 +45,7 @@ tests:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: down}
             exp_annotations:
               summary: "MailCluster mail/down is not Ready"
-              description: "Most of its mailnodes do not answer, partitions have no leader, or what it needs to be started is missing. The condition Ready says which."
+              description: "A majority of its mailnodes is unreachable, partitions have no leader, or something it needs to start is missing. See the Ready condition."
               runbook_url: RUNBOOKS/MailClusterNotReady.md
 
   - name: nodes that are added and find no room, and others that start
@@ -65,8 +65,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: full}
             exp_annotations:
-              summary: "A mailnode of mail/full does not serve mail"
-              description: "There are fewer than spec.nodes asks for: as a rule Kubernetes has no room for a pod. The condition Degraded says why."
+              summary: "A mailnode of mail/full is not serving mail"
+              description: "There are fewer mailnodes than spec.nodes requests, usually because a pod cannot be scheduled. See the Degraded condition."
               runbook_url: RUNBOOKS/MailnodeNotReady.md
 
   - name: mailnodes that share a Kubernetes node, and others that did while one was drained
@@ -81,8 +81,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: shared}
             exp_annotations:
-              summary: "One Kubernetes node has most replicas of partitions of mail/shared"
-              description: "Mail is safe and served, but the loss of this node stops partitions. The condition ReplicasApart names it, and says what to do."
+              summary: "One Kubernetes node holds a majority of the replicas of some partitions of mail/shared"
+              description: "Mail is safe and available, but losing this node would make partitions unavailable. The ReplicasApart condition names the node and says what to do."
               runbook_url: RUNBOOKS/ReplicasShareNode.md
 
   - name: DNS records that are missing, and mailboxes that are nearly full
@@ -103,8 +103,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, domain: a.org, purpose: dkim}
             exp_annotations:
-              summary: "The dkim record of a.org is missing or is not what it should be"
-              description: "Others cannot tell mail of the domain from forgeries: they may refuse it or file it as spam."
+              summary: "The dkim record of a.org is missing or incorrect"
+              description: "Receivers cannot authenticate mail from the domain and may reject it or file it as spam."
               runbook_url: RUNBOOKS/DomainAuthBroken.md
       - {eval_time: 20m, alertname: BlockListed}
       - eval_time: 30m
@@ -112,8 +112,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, list: bad.example}
             exp_annotations:
-              summary: "bad.example lists an address of mail/mc"
-              description: "Servers that ask this block list refuse mail from there or file it as spam."
+              summary: "An outbound address of mail/mc is listed on bad.example"
+              description: "Servers that use this block list reject mail from the address or file it as spam."
               runbook_url: RUNBOOKS/BlockListed.md
       - {eval_time: 45m, alertname: BlockListed}
       - eval_time: 80m
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: info, namespace: mail, mailcluster: mc}
             exp_annotations:
               summary: "3 mailboxes of mail/mc use more than 90 % of their quota"
-              description: "Mail for a mailbox that is full waits, and goes back to its sender in the end."
+              description: "Mail for a full mailbox is deferred and eventually bounces."
               runbook_url: RUNBOOKS/MailboxNearQuota.md
 
   - name: a partition without a leader, and one of which a node that is cut off knows none
@@ -140,7 +140,7 @@ tests:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc, group: "1"}
             exp_annotations:
               summary: "Partition 1 of mail/mc has no leader"
-              description: "No mailnode knows a leader of the partition: its mailboxes can neither be read nor written, and mail for them is deferred. As a rule a majority of its replicas is down."
+              description: "No mailnode knows of a leader for the partition: its mailboxes cannot be read or written, and mail for them is deferred. Usually a majority of its replicas is down."
               runbook_url: RUNBOOKS/PartitionLeaderless.md
       - {eval_time: 20m, alertname: PartitionLeaderless}
 
@@ -165,8 +165,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, group: "1"}
             exp_annotations:
-              summary: "Partition 1 of mail/mc lacks 1 replicas"
-              description: "Mail is safe and served, but the loss of another node may stop the partition."
+              summary: "Partition 1 of mail/mc is missing 1 replicas"
+              description: "Mail is safe and available, but losing another node may make the partition unavailable."
               runbook_url: RUNBOOKS/PartitionUnderReplicated.md
       - {eval_time: 14m, alertname: MailnodeNotReady}
       - eval_time: 20m
@@ -174,8 +174,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, pod: mc-1}
             exp_annotations:
-              summary: "Mailnode mc-1 of mail/mc does not serve mail"
-              description: "The process runs and is not ready: it recovers, its disk is full, or it cannot reach the others."
+              summary: "Mailnode mc-1 of mail/mc is not serving mail"
+              description: "The process is running but not ready: it is recovering, its disk is full, or it cannot reach the other nodes."
               runbook_url: RUNBOOKS/MailnodeNotReady.md
       - {eval_time: 30m, alertname: ReplicaUnreadable}
       - eval_time: 40m
@@ -183,8 +183,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, pod: mc-1}
             exp_annotations:
-              summary: "The disk of mailnode mc-1 of mail/mc rots faster than it is repaired"
-              description: "Something on the disk is not what was written, and could not be fetched from another replica. Mail there is safe as long as the others have it."
+              summary: "The disk of mailnode mc-1 of mail/mc has unrepaired corrupt records"
+              description: "Data on the disk is corrupt and could not be repaired from another replica. The affected mail is safe as long as the other replicas have it."
               runbook_url: RUNBOOKS/ReplicaUnreadable.md
       - {eval_time: 30m, alertname: DiskSlow}
       - eval_time: 40m
@@ -192,8 +192,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, pod: mc-1}
             exp_annotations:
-              summary: "The disk of mailnode mc-1 of mail/mc is far slower than those of the others"
-              description: "The node has given its leads away and is of use as a replica only."
+              summary: "The disk of mailnode mc-1 of mail/mc is much slower than those of the other nodes"
+              description: "The node has transferred leadership of its partitions and acts only as a follower."
               runbook_url: RUNBOOKS/DiskSlow.md
       - {eval_time: 20h, alertname: VersionsDiffer}
       - eval_time: 27h
@@ -201,8 +201,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "mail/mc is half updated for a day"
-              description: "Some mailnodes know a newer format than the cluster writes: an update did not reach all of them."
+              summary: "mail/mc has been partially updated for a day"
+              description: "Some mailnodes support a newer format than the cluster writes: an update has not reached all of them."
               runbook_url: RUNBOOKS/VersionsDiffer.md
 
   - name: queues that do not move
@@ -226,8 +226,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, namespace: mail, mailcluster: well}
             exp_annotations:
-              summary: "Mail for 3 recipients waits for room in full mailboxes of mail/well"
-              description: "It is delivered once there is room, and goes back to its senders in the end."
+              summary: "Mail for 3 recipients is deferred because their mailboxes on mail/well are over quota"
+              description: "It is delivered once space is available; otherwise it eventually bounces."
               runbook_url: RUNBOOKS/MailboxNearQuota.md
       - {eval_time: 20m, alertname: LocalQueueStuck}
       - eval_time: 30m
@@ -235,8 +235,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "Mail for mailboxes of mail/mc waits for 25m 0s"
-              description: "Mail that was accepted is not put into its mailboxes: a partition has no leader, or delivery does not work. Mail for full mailboxes is not counted."
+              summary: "Mail for local mailboxes of mail/mc has been queued for 25m 0s"
+              description: "Accepted mail is not being delivered to its mailboxes: a partition has no leader, or local delivery is failing. Mail for full mailboxes is not counted."
               runbook_url: RUNBOOKS/QueueStuck.md
       - {eval_time: 40m, alertname: RemoteQueueStuck}
       - eval_time: 80m
@@ -244,8 +244,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "200 recipients elsewhere wait for mail of mail/mc, and none got any for 30 minutes"
-              description: "Outgoing mail does not go out: no way to the net, DNS that does not answer, a relay that refuses, or an address that others block."
+              summary: "200 remote recipients are queued on mail/mc, and nothing was delivered for 30 minutes"
+              description: "Outbound mail is not being delivered. Possible causes: no outbound connectivity, DNS failures, a relay host that rejects mail, or a blocked IP address."
               runbook_url: RUNBOOKS/QueueStuck.md
       - {eval_time: 50m, alertname: RemoteQueueOld}
       - eval_time: 80m
@@ -253,8 +253,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "The oldest outgoing mail of mail/mc is 1d 1h 0m 0s old"
-              description: "Some receiver does not take its mail. The sender is told when it is given up."
+              summary: "The oldest outbound message of mail/mc is 1d 1h 0m 0s old"
+              description: "A receiver is not accepting its mail. The sender gets a bounce when the retries end."
               runbook_url: RUNBOOKS/QueueStuck.md
       - {eval_time: 15m, alertname: BadQueueNotEmpty}
       - eval_time: 30m
@@ -262,8 +262,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "3 reports of mail/mc could not be delivered to a mailbox here"
-              description: "A person must look: the sender of a message is a mailbox here, does not know that it failed, and cannot be told."
+              summary: "3 bounces on mail/mc could not be delivered to a local mailbox"
+              description: "Manual action is required: a message from a local sender failed, and the sender cannot be notified."
               runbook_url: RUNBOOKS/BadQueueNotEmpty.md
 
   - name: a big receiver that refuses what others take, and a small one
@@ -283,8 +283,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, receiver: google}
             exp_annotations:
-              summary: "google took only 75% of the mail of mail/mc today"
-              description: "A big receiver refuses what others take: its opinion of this service's address or domains is bad."
+              summary: "google accepted only 75% of the mail of mail/mc in the last 24 hours"
+              description: "A major provider rejects mail that others accept: this service's IP address or domains have a poor reputation there."
               runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
 
   - name: no mail that ever went out, and then all of it comes back
@@ -299,32 +299,32 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "200 recipients elsewhere wait for mail of mail/mc, and none got any for 30 minutes"
-              description: "Outgoing mail does not go out: no way to the net, DNS that does not answer, a relay that refuses, or an address that others block."
+              summary: "200 remote recipients are queued on mail/mc, and nothing was delivered for 30 minutes"
+              description: "Outbound mail is not being delivered. Possible causes: no outbound connectivity, DNS failures, a relay host that rejects mail, or a blocked IP address."
               runbook_url: RUNBOOKS/QueueStuck.md
       - eval_time: 95m
         alertname: DeliverabilityBelowTarget
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "Only 0% of the mail of mail/mc reached its receivers today"
-              description: "Of recipients elsewhere for whom the outcome is final, less than 98 % got their mail in the last 24 hours."
+              summary: "Only 0% of the outbound mail of mail/mc was delivered in the last 24 hours"
+              description: "Of remote recipients with a final outcome in the last 24 hours, fewer than 98 % received their mail."
               runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - eval_time: 95m
         alertname: ReceiverRefusesMail
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, receiver: google}
             exp_annotations:
-              summary: "google took only 0% of the mail of mail/mc today"
-              description: "A big receiver refuses what others take: its opinion of this service's address or domains is bad."
+              summary: "google accepted only 0% of the mail of mail/mc in the last 24 hours"
+              description: "A major provider rejects mail that others accept: this service's IP address or domains have a poor reputation there."
               runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - eval_time: 95m
         alertname: BounceSurge
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "300 recipients refused mail of mail/mc within 15 minutes, more than took any"
-              description: "A mailbox that was broken into and sends spam, or a block list that names an address of this service."
+              summary: "Mail from mail/mc bounced for 300 recipients within 15 minutes, more than were delivered"
+              description: "Likely causes: a compromised mailbox is sending spam, or an address of this service is on a block list."
               runbook_url: RUNBOOKS/BounceSurge.md
 
   - name: mail that others refuse
@@ -341,8 +341,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "Only 90% of the mail of mail/mc reached its receivers today"
-              description: "Of recipients elsewhere for whom the outcome is final, less than 98 % got their mail in the last 24 hours."
+              summary: "Only 90% of the outbound mail of mail/mc was delivered in the last 24 hours"
+              description: "Of remote recipients with a final outcome in the last 24 hours, fewer than 98 % received their mail."
               runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - {eval_time: 50m, alertname: BounceSurge}
       - eval_time: 95m
@@ -350,8 +350,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "300 recipients refused mail of mail/mc within 15 minutes, more than took any"
-              description: "A mailbox that was broken into and sends spam, or a block list that names an address of this service."
+              summary: "Mail from mail/mc bounced for 300 recipients within 15 minutes, more than were delivered"
+              description: "Likely causes: a compromised mailbox is sending spam, or an address of this service is on a block list."
               runbook_url: RUNBOOKS/BounceSurge.md
 
   - name: a new service of which nobody ever took mail, and one whose mail waits from the first day
@@ -365,32 +365,32 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: new}
             exp_annotations:
-              summary: "60 recipients refused mail of mail/new within 15 minutes, more than took any"
-              description: "A mailbox that was broken into and sends spam, or a block list that names an address of this service."
+              summary: "Mail from mail/new bounced for 60 recipients within 15 minutes, more than were delivered"
+              description: "Likely causes: a compromised mailbox is sending spam, or an address of this service is on a block list."
               runbook_url: RUNBOOKS/BounceSurge.md
       - eval_time: 40m
         alertname: DeliverabilityBelowTarget
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: new}
             exp_annotations:
-              summary: "Only 0% of the mail of mail/new reached its receivers today"
-              description: "Of recipients elsewhere for whom the outcome is final, less than 98 % got their mail in the last 24 hours."
+              summary: "Only 0% of the outbound mail of mail/new was delivered in the last 24 hours"
+              description: "Of remote recipients with a final outcome in the last 24 hours, fewer than 98 % received their mail."
               runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - eval_time: 40m
         alertname: ReceiverRefusesMail
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: new, receiver: google}
             exp_annotations:
-              summary: "google took only 0% of the mail of mail/new today"
-              description: "A big receiver refuses what others take: its opinion of this service's address or domains is bad."
+              summary: "google accepted only 0% of the mail of mail/new in the last 24 hours"
+              description: "A major provider rejects mail that others accept: this service's IP address or domains have a poor reputation there."
               runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - eval_time: 40m
         alertname: RemoteQueueStuck
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: shut}
             exp_annotations:
-              summary: "60 recipients elsewhere wait for mail of mail/shut, and none got any for 30 minutes"
-              description: "Outgoing mail does not go out: no way to the net, DNS that does not answer, a relay that refuses, or an address that others block."
+              summary: "60 remote recipients are queued on mail/shut, and nothing was delivered for 30 minutes"
+              description: "Outbound mail is not being delivered. Possible causes: no outbound connectivity, DNS failures, a relay host that rejects mail, or a blocked IP address."
               runbook_url: RUNBOOKS/QueueStuck.md
 
   - name: an archive that falls behind or has a hole, and a rehearsal that failed
@@ -411,7 +411,7 @@ tests:
           - exp_labels: {severity: warning, namespace: mail, policy: nightly}
             exp_annotations:
               summary: "The archive of BackupPolicy mail/nightly is 16m 40s behind"
-              description: "So much mail would be lost now with the MailCluster (RPO): more than twice what spec.continuous.maxLag asks for."
+              description: "This much mail would be lost if the MailCluster were lost now (RPO): more than twice spec.continuous.maxLag."
               runbook_url: RUNBOOKS/ArchiveLagging.md
       - {eval_time: 15m, alertname: ArchiveBroken}
       - eval_time: 30m
@@ -419,8 +419,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "Partitions of mail/mc are not archived"
-              description: "A mailnode cannot ship what it leads, or its log was purged before it was shipped: instants in between cannot be restored until the next backup."
+              summary: "Partitions of mail/mc are not being archived"
+              description: "A mailnode cannot archive the partitions it leads, or its log was purged before it was archived. Points in time between then and the next backup cannot be restored."
               runbook_url: RUNBOOKS/ArchiveLagging.md
       - {eval_time: 5m, alertname: RehearsalFailed}
       - eval_time: 20m
@@ -428,8 +428,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, policy: nightly}
             exp_annotations:
-              summary: "The restore of BackupPolicy mail/nightly was rehearsed and failed, or the rehearsal is overdue"
-              description: "A backup that was not restored is a hope. Mail is served and backups go on."
+              summary: "The restore rehearsal of BackupPolicy mail/nightly failed or is overdue"
+              description: "It is not confirmed that the backups can be restored. Mail service and backups continue."
               runbook_url: RUNBOOKS/RehearsalFailed.md
 
   - name: an operator that is gone, and one of which a part only fails
@@ -448,8 +448,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "No operator of Quorumail is at work"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
       - {eval_time: 20m, alertname: OperatorStuck}
       - eval_time: 70m
@@ -457,8 +457,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, controller: accounts}
             exp_annotations:
-              summary: "The part `accounts` of the operator has only failed for 45 minutes"
-              description: "Changes of the resources that it looks after have no effect."
+              summary: "Controller `accounts` of the operator has failed every reconciliation for 45 minutes"
+              description: "Changes to the resources it manages have no effect."
               runbook_url: RUNBOOKS/OperatorDown.md
 
   - name: an operator that ends again and again, and is at work for moments
@@ -473,8 +473,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "No operator of Quorumail is at work"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
       - {eval_time: 70m, alertname: OperatorDown}
 
@@ -487,8 +487,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "No operator of Quorumail is at work"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
 
   - name: operators of several namespaces, of which one is well, one is not at work, one is gone, one ends again and again, and one only fails
@@ -510,18 +510,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, operator_namespace: waits}
             exp_annotations: &waits
-              summary: "No operator of Quorumail is at work in namespace waits"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active in namespace waits"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
           - exp_labels: {severity: warning, operator_namespace: gone}
             exp_annotations: &gone
-              summary: "No operator of Quorumail is at work in namespace gone"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active in namespace gone"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
           - exp_labels: {severity: warning, operator_namespace: ends}
             exp_annotations:
-              summary: "No operator of Quorumail is at work in namespace ends"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active in namespace ends"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
       - eval_time: 70m
         alertname: OperatorDown
@@ -534,8 +534,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, operator_namespace: fails, controller: accounts}
             exp_annotations:
-              summary: "The part `accounts` of the operator in namespace fails has only failed for 45 minutes"
-              description: "Changes of the resources that it looks after have no effect."
+              summary: "Controller `accounts` of the operator in namespace fails has failed every reconciliation for 45 minutes"
+              description: "Changes to the resources it manages have no effect."
               runbook_url: RUNBOOKS/OperatorDown.md
 
   - name: a change that nobody looks at
@@ -550,7 +550,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, kind: Mailbox}
             exp_annotations:
-              summary: "A change of a Mailbox has waited for 30m 0s for the operator"
-              description: "It has no effect, and nobody is told why not."
+              summary: "A change to a Mailbox has been waiting for the operator for 30m 0s"
+              description: "The change has not taken effect, and the resource's status does not say why."
               runbook_url: RUNBOOKS/OperatorDown.md
       - {eval_time: 70m, alertname: ChangeWaiting}

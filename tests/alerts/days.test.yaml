@@ -15,8 +15,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "0.4975% of the probes of mail/mc failed in three days"
-              description: "As it goes the uptime of this month is below 99.9 %."
+              summary: "0.4975% of the probes of mail/mc failed in the last three days"
+              description: "At this rate, uptime for this month will be below 99.9 %."
               runbook_url: RUNBOOKS/UptimeBudgetBurn.md
       - {eval_time: 80h, alertname: UptimeBudgetBurn}
 
@@ -32,8 +32,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: often}
             exp_annotations:
-              summary: "2.5% of the probes of mail/often fail"
-              description: "Messages that are sent every minute do not come back. At this rate the failures that a month may have with an uptime of 99.9 % are used up within days."
+              summary: "2.5% of the probes of mail/often are failing"
+              description: "Probe messages, sent every minute, are not arriving. At this rate the monthly error budget for 99.9 % uptime will be exhausted within days."
               runbook_url: RUNBOOKS/UptimeBudgetBurn.md
 
   - name: a disk that has little room, one that will be full in days, one that is, and one that is neither
@@ -53,13 +53,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, pod: small}
             exp_annotations:
-              summary: "The volume of mailnode small of mail/mc fills up"
-              description: "Less than 15 % is free, or as it goes nothing will be in four days. Before it is full the node stops taking mail."
+              summary: "The volume of mailnode small of mail/mc is filling up"
+              description: "Less than 15 % is free, or the volume is predicted to be full within four days. The node stops accepting mail before it is completely full."
               runbook_url: RUNBOOKS/DiskFilling.md
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, pod: filling}
             exp_annotations:
-              summary: "The volume of mailnode filling of mail/mc fills up"
-              description: "Less than 15 % is free, or as it goes nothing will be in four days. Before it is full the node stops taking mail."
+              summary: "The volume of mailnode filling of mail/mc is filling up"
+              description: "Less than 15 % is free, or the volume is predicted to be full within four days. The node stops accepting mail before it is completely full."
               runbook_url: RUNBOOKS/DiskFilling.md
       - {eval_time: 8h, alertname: DiskFull}
       - eval_time: 10h
@@ -68,7 +68,7 @@ tests:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc, pod: small}
             exp_annotations:
               summary: "The volume of mailnode small of mail/mc is full"
-              description: "The node takes no new mail (1) or is read only (0): 1. When a majority of a partition's nodes does, its mail is deferred."
+              description: "The node rejects new mail (1) or is read-only (0): 1. If this affects a majority of a partition's nodes, mail for that partition is deferred."
               runbook_url: RUNBOOKS/DiskFilling.md
 
   - name: certificates that end in 10 days and in one
@@ -83,7 +83,7 @@ tests:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, section: public}
             exp_annotations:
               summary: "The certificate `public` of mail/mc expires in 10d 0h 0m 0s"
-              description: "Those that the operator makes are renewed long before. What expires here is given from outside, or its renewal does not work."
+              description: "Certificates issued by the operator are renewed much earlier. This one is provided externally, or its renewal is failing."
               runbook_url: RUNBOOKS/CertificateExpiring.md
       - {eval_time: 4h, alertname: CertificateExpired}
       - eval_time: 230h
@@ -91,8 +91,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc, section: public}
             exp_annotations:
-              summary: "The certificate `public` of mail/mc is about to end, or has ended"
-              description: "Programs of people and other servers refuse connections then."
+              summary: "The certificate `public` of mail/mc is about to expire or has expired"
+              description: "Mail clients and other servers refuse to connect once it has expired."
               runbook_url: RUNBOOKS/CertificateExpiring.md
 
   - name: backups that fail, that never succeeded or could not be begun, that take their time, and of a policy that is suspended
@@ -114,21 +114,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, policy: new}
             exp_annotations:
-              summary: "The backup of BackupPolicy mail/new that was due is not there"
-              description: "Since four hours no backup has succeeded that should have. What mail would be lost with the MailCluster is what came since the last one, or since the continuous archive's last word."
+              summary: "The scheduled backup of BackupPolicy mail/new is overdue"
+              description: "A backup has been due for four hours and none has succeeded. Losing the MailCluster would lose all mail since the last backup, or since the last upload to the continuous archive."
               runbook_url: RUNBOOKS/BackupOverdue.md
       - eval_time: 12h
         alertname: BackupOverdue
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, policy: fails}
             exp_annotations:
-              summary: "The backup of BackupPolicy mail/fails that was due is not there"
-              description: "Since four hours no backup has succeeded that should have. What mail would be lost with the MailCluster is what came since the last one, or since the continuous archive's last word."
+              summary: "The scheduled backup of BackupPolicy mail/fails is overdue"
+              description: "A backup has been due for four hours and none has succeeded. Losing the MailCluster would lose all mail since the last backup, or since the last upload to the continuous archive."
               runbook_url: RUNBOOKS/BackupOverdue.md
           - exp_labels: {severity: critical, namespace: mail, policy: new}
             exp_annotations:
-              summary: "The backup of BackupPolicy mail/new that was due is not there"
-              description: "Since four hours no backup has succeeded that should have. What mail would be lost with the MailCluster is what came since the last one, or since the continuous archive's last word."
+              summary: "The scheduled backup of BackupPolicy mail/new is overdue"
+              description: "A backup has been due for four hours and none has succeeded. Losing the MailCluster would lose all mail since the last backup, or since the last upload to the continuous archive."
               runbook_url: RUNBOOKS/BackupOverdue.md
 
   - name: retention that is not applied for days, and that of a policy that is suspended
@@ -145,8 +145,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, policy: nightly}
             exp_annotations:
-              summary: "Retention of BackupPolicy mail/nightly was not applied for 3d 2h 0m 0s"
-              description: "It is applied after each backup and once a day. Until then the bucket grows, and what should be gone by now is there."
+              summary: "Retention of BackupPolicy mail/nightly has not been applied for 3d 2h 0m 0s"
+              description: "Retention runs after each backup and once a day. Until it succeeds, the bucket grows and expired backups remain."
               runbook_url: RUNBOOKS/RetentionOverdue.md
 
   - name: an operator that is gone while another works, and what was told before Prometheus gave series a namespace
@@ -162,8 +162,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, operator_namespace: gone}
             exp_annotations:
-              summary: "No operator of Quorumail is at work in namespace gone"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active in namespace gone"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
       - {eval_time: 75h, alertname: OperatorDown}
 
@@ -177,8 +177,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, operator_namespace: quorumail-system}
             exp_annotations: &named
-              summary: "No operator of Quorumail is at work in namespace quorumail-system"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active in namespace quorumail-system"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
       - eval_time: 73h50m
         alertname: OperatorDown
@@ -186,8 +186,8 @@ tests:
           - {exp_labels: {severity: warning, operator_namespace: quorumail-system}, exp_annotations: *named}
           - exp_labels: {severity: warning}
             exp_annotations: &unnamed
-              summary: "No operator of Quorumail is at work"
-              description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+              summary: "No Quorumail operator is active"
+              description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
               runbook_url: RUNBOOKS/OperatorDown.md
       - eval_time: 80h
         alertname: OperatorDown

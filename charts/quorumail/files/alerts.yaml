@@ -35,8 +35,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.namespace }}/{{ $labels.mailcluster }} fail"
-          description: "Messages that are sent every minute do not come back. At this rate the failures that a month may have with an uptime of 99.9 % are used up within days."
+          summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.namespace }}/{{ $labels.mailcluster }} are failing"
+          description: "Probe messages, sent every minute, are not arriving. At this rate the monthly error budget for 99.9 % uptime will be exhausted within days."
           runbook_url: RUNBOOKS/UptimeBudgetBurn.md
       - alert: UptimeBudgetBurnSlow
         expr: >-
@@ -45,16 +45,16 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.namespace }}/{{ $labels.mailcluster }} failed in three days"
-          description: "As it goes the uptime of this month is below 99.9 %."
+          summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.namespace }}/{{ $labels.mailcluster }} failed in the last three days"
+          description: "At this rate, uptime for this month will be below 99.9 %."
           runbook_url: RUNBOOKS/UptimeBudgetBurn.md
       - alert: ProbeFailing
         expr: sum by (namespace, mailcluster, domain) (increase(quorumail_probe_results_total{result="ok"}[10m])) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "No probe of {{ $labels.domain }} passed for 10 minutes"
-          description: "Every minute a message is sent by submission, as people's programs do it, and one by port 25, as other servers do it, and both are read by IMAP, at {{ $labels.namespace }}/{{ $labels.mailcluster }}. `quorumail probe` says which way fails."
+          summary: "No probe of {{ $labels.domain }} has passed for 10 minutes"
+          description: "Every minute the probe sends one message to {{ $labels.namespace }}/{{ $labels.mailcluster }} through submission, like a mail client, and one through port 25, like a remote server, and reads both over IMAP. `quorumail probe` shows which path fails."
           runbook_url: RUNBOOKS/ProbeFailing.md
   - name: quorumail-accounts
     rules:
@@ -63,16 +63,16 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.purpose }} record of {{ $labels.domain }} is missing or is not what it should be"
-          description: "Others cannot tell mail of the domain from forgeries: they may refuse it or file it as spam."
+          summary: "The {{ $labels.purpose }} record of {{ $labels.domain }} is missing or incorrect"
+          description: "Receivers cannot authenticate mail from the domain and may reject it or file it as spam."
           runbook_url: RUNBOOKS/DomainAuthBroken.md
       - alert: BlockListed
         expr: max by (namespace, mailcluster, list) (quorumail_block_list_addresses{state="listed"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.list }} lists an address of {{ $labels.namespace }}/{{ $labels.mailcluster }}"
-          description: "Servers that ask this block list refuse mail from there or file it as spam."
+          summary: "An outbound address of {{ $labels.namespace }}/{{ $labels.mailcluster }} is listed on {{ $labels.list }}"
+          description: "Servers that use this block list reject mail from the address or file it as spam."
           runbook_url: RUNBOOKS/BlockListed.md
       - alert: MailboxNearQuota
         expr: max by (namespace, mailcluster) (quorumail_mailboxes_near_quota) > 0
@@ -80,15 +80,15 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $value }} mailboxes of {{ $labels.namespace }}/{{ $labels.mailcluster }} use more than 90 % of their quota"
-          description: "Mail for a mailbox that is full waits, and goes back to its sender in the end."
+          description: "Mail for a full mailbox is deferred and eventually bounces."
           runbook_url: RUNBOOKS/MailboxNearQuota.md
       - alert: MailboxFull
         expr: sum by (namespace, mailcluster) (quorumail_queue_recipients{class="full"}) > 0
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "Mail for {{ $value }} recipients waits for room in full mailboxes of {{ $labels.namespace }}/{{ $labels.mailcluster }}"
-          description: "It is delivered once there is room, and goes back to its senders in the end."
+          summary: "Mail for {{ $value }} recipients is deferred because their mailboxes on {{ $labels.namespace }}/{{ $labels.mailcluster }} are over quota"
+          description: "It is delivered once space is available; otherwise it eventually bounces."
           runbook_url: RUNBOOKS/MailboxNearQuota.md
   - name: quorumail-replication
     rules:
@@ -99,7 +99,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "MailCluster {{ $labels.namespace }}/{{ $labels.mailcluster }} is not Ready"
-          description: "Most of its mailnodes do not answer, partitions have no leader, or what it needs to be started is missing. The condition Ready says which."
+          description: "A majority of its mailnodes is unreachable, partitions have no leader, or something it needs to start is missing. See the Ready condition."
           runbook_url: RUNBOOKS/MailClusterNotReady.md
       - alert: PartitionLeaderless
         expr: max by (namespace, mailcluster, group) (quorumail_group_has_leader) == 0
@@ -107,23 +107,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partition {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} has no leader"
-          description: "No mailnode knows a leader of the partition: its mailboxes can neither be read nor written, and mail for them is deferred. As a rule a majority of its replicas is down."
+          description: "No mailnode knows of a leader for the partition: its mailboxes cannot be read or written, and mail for them is deferred. Usually a majority of its replicas is down."
           runbook_url: RUNBOOKS/PartitionLeaderless.md
       - alert: PartitionUnderReplicated
         expr: max by (namespace, mailcluster, group) (quorumail_group_voters - quorumail_group_voters_in_sync) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Partition {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} lacks {{ $value }} replicas"
-          description: "Mail is safe and served, but the loss of another node may stop the partition."
+          summary: "Partition {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is missing {{ $value }} replicas"
+          description: "Mail is safe and available, but losing another node may make the partition unavailable."
           runbook_url: RUNBOOKS/PartitionUnderReplicated.md
       - alert: ReplicasShareNode
         expr: max by (namespace, mailcluster) (quorumail_mailcluster_replicas_apart) == 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "One Kubernetes node has most replicas of partitions of {{ $labels.namespace }}/{{ $labels.mailcluster }}"
-          description: "Mail is safe and served, but the loss of this node stops partitions. The condition ReplicasApart names it, and says what to do."
+          summary: "One Kubernetes node holds a majority of the replicas of some partitions of {{ $labels.namespace }}/{{ $labels.mailcluster }}"
+          description: "Mail is safe and available, but losing this node would make partitions unavailable. The ReplicasApart condition names the node and says what to do."
           runbook_url: RUNBOOKS/ReplicasShareNode.md
       # One that never started tells nothing: the operator counts those.
       - alert: MailnodeNotReady
@@ -134,32 +134,32 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ with $labels.pod }}Mailnode {{ . }}{{ else }}A mailnode{{ end }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} does not serve mail"
-          description: "{{ if $labels.pod }}The process runs and is not ready: it recovers, its disk is full, or it cannot reach the others.{{ else }}There are fewer than spec.nodes asks for: as a rule Kubernetes has no room for a pod. The condition Degraded says why.{{ end }}"
+          summary: "{{ with $labels.pod }}Mailnode {{ . }}{{ else }}A mailnode{{ end }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is not serving mail"
+          description: "{{ if $labels.pod }}The process is running but not ready: it is recovering, its disk is full, or it cannot reach the other nodes.{{ else }}There are fewer mailnodes than spec.nodes requests, usually because a pod cannot be scheduled. See the Degraded condition.{{ end }}"
           runbook_url: RUNBOOKS/MailnodeNotReady.md
       - alert: ReplicaUnreadable
         expr: max by (namespace, mailcluster, pod) (quorumail_unreadable_replicas) > 0 or max by (namespace, mailcluster, pod) (sum by (namespace, mailcluster, pod) (quorumail_unrepaired)) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} rots faster than it is repaired"
-          description: "Something on the disk is not what was written, and could not be fetched from another replica. Mail there is safe as long as the others have it."
+          summary: "The disk of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} has unrepaired corrupt records"
+          description: "Data on the disk is corrupt and could not be repaired from another replica. The affected mail is safe as long as the other replicas have it."
           runbook_url: RUNBOOKS/ReplicaUnreadable.md
       - alert: DiskSlow
         expr: quorumail_disk_slow == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is far slower than those of the others"
-          description: "The node has given its leads away and is of use as a replica only."
+          summary: "The disk of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is much slower than those of the other nodes"
+          description: "The node has transferred leadership of its partitions and acts only as a follower."
           runbook_url: RUNBOOKS/DiskSlow.md
       - alert: VersionsDiffer
         expr: max by (namespace, mailcluster) (quorumail_format_level_known) > min by (namespace, mailcluster) (quorumail_format_level)
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.mailcluster }} is half updated for a day"
-          description: "Some mailnodes know a newer format than the cluster writes: an update did not reach all of them."
+          summary: "{{ $labels.namespace }}/{{ $labels.mailcluster }} has been partially updated for a day"
+          description: "Some mailnodes support a newer format than the cluster writes: an update has not reached all of them."
           runbook_url: RUNBOOKS/VersionsDiffer.md
   - name: quorumail-disk
     rules:
@@ -168,8 +168,8 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The volume of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} fills up"
-          description: "Less than 15 % is free, or as it goes nothing will be in four days. Before it is full the node stops taking mail."
+          summary: "The volume of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is filling up"
+          description: "Less than 15 % is free, or the volume is predicted to be full within four days. The node stops accepting mail before it is completely full."
           runbook_url: RUNBOOKS/DiskFilling.md
       - alert: DiskFull
         expr: quorumail_disk_room < 2
@@ -177,7 +177,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The volume of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is full"
-          description: "The node takes no new mail (1) or is read only (0): {{ $value }}. When a majority of a partition's nodes does, its mail is deferred."
+          description: "The node rejects new mail (1) or is read-only (0): {{ $value }}. If this affects a majority of a partition's nodes, mail for that partition is deferred."
           runbook_url: RUNBOOKS/DiskFilling.md
   # A mailnode has no series for an outcome that there never was. Nothing delivered at all must alert as well, and so the rules ask whether
   # there was enough of it, not whether there was too little.
@@ -188,32 +188,32 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Mail for mailboxes of {{ $labels.namespace }}/{{ $labels.mailcluster }} waits for {{ $value | humanizeDuration }}"
-          description: "Mail that was accepted is not put into its mailboxes: a partition has no leader, or delivery does not work. Mail for full mailboxes is not counted."
+          summary: "Mail for local mailboxes of {{ $labels.namespace }}/{{ $labels.mailcluster }} has been queued for {{ $value | humanizeDuration }}"
+          description: "Accepted mail is not being delivered to its mailboxes: a partition has no leader, or local delivery is failing. Mail for full mailboxes is not counted."
           runbook_url: RUNBOOKS/QueueStuck.md
       - alert: RemoteQueueStuck
         expr: sum by (namespace, mailcluster) (quorumail_queue_recipients{class="remote"}) > 50 unless sum by (namespace, mailcluster) (increase(quorumail_delivery_recipients_total{class="remote", outcome="delivered"}[30m])) > 0
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} recipients elsewhere wait for mail of {{ $labels.namespace }}/{{ $labels.mailcluster }}, and none got any for 30 minutes"
-          description: "Outgoing mail does not go out: no way to the net, DNS that does not answer, a relay that refuses, or an address that others block."
+          summary: "{{ $value }} remote recipients are queued on {{ $labels.namespace }}/{{ $labels.mailcluster }}, and nothing was delivered for 30 minutes"
+          description: "Outbound mail is not being delivered. Possible causes: no outbound connectivity, DNS failures, a relay host that rejects mail, or a blocked IP address."
           runbook_url: RUNBOOKS/QueueStuck.md
       - alert: RemoteQueueOld
         expr: max by (namespace, mailcluster) (quorumail_queue_oldest_seconds{class="remote"}) > 86400
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: "The oldest outgoing mail of {{ $labels.namespace }}/{{ $labels.mailcluster }} is {{ $value | humanizeDuration }} old"
-          description: "Some receiver does not take its mail. The sender is told when it is given up."
+          summary: "The oldest outbound message of {{ $labels.namespace }}/{{ $labels.mailcluster }} is {{ $value | humanizeDuration }} old"
+          description: "A receiver is not accepting its mail. The sender gets a bounce when the retries end."
           runbook_url: RUNBOOKS/QueueStuck.md
       - alert: BadQueueNotEmpty
         expr: sum by (namespace, mailcluster) (quorumail_queue_recipients{class="bad"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} reports of {{ $labels.namespace }}/{{ $labels.mailcluster }} could not be delivered to a mailbox here"
-          description: "A person must look: the sender of a message is a mailbox here, does not know that it failed, and cannot be told."
+          summary: "{{ $value }} bounces on {{ $labels.namespace }}/{{ $labels.mailcluster }} could not be delivered to a local mailbox"
+          description: "Manual action is required: a message from a local sender failed, and the sender cannot be notified."
           runbook_url: RUNBOOKS/BadQueueNotEmpty.md
       - alert: DeliverabilityBelowTarget
         expr: >-
@@ -223,8 +223,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Only {{ $value | humanizePercentage }} of the mail of {{ $labels.namespace }}/{{ $labels.mailcluster }} reached its receivers today"
-          description: "Of recipients elsewhere for whom the outcome is final, less than 98 % got their mail in the last 24 hours."
+          summary: "Only {{ $value | humanizePercentage }} of the outbound mail of {{ $labels.namespace }}/{{ $labels.mailcluster }} was delivered in the last 24 hours"
+          description: "Of remote recipients with a final outcome in the last 24 hours, fewer than 98 % received their mail."
           runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - alert: ReceiverRefusesMail
         expr: >-
@@ -234,8 +234,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.receiver }} took only {{ $value | humanizePercentage }} of the mail of {{ $labels.namespace }}/{{ $labels.mailcluster }} today"
-          description: "A big receiver refuses what others take: its opinion of this service's address or domains is bad."
+          summary: "{{ $labels.receiver }} accepted only {{ $value | humanizePercentage }} of the mail of {{ $labels.namespace }}/{{ $labels.mailcluster }} in the last 24 hours"
+          description: "A major provider rejects mail that others accept: this service's IP address or domains have a poor reputation there."
           runbook_url: RUNBOOKS/DeliverabilityBelowTarget.md
       - alert: BounceSurge
         expr: >-
@@ -245,8 +245,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanize }} recipients refused mail of {{ $labels.namespace }}/{{ $labels.mailcluster }} within 15 minutes, more than took any"
-          description: "A mailbox that was broken into and sends spam, or a block list that names an address of this service."
+          summary: "Mail from {{ $labels.namespace }}/{{ $labels.mailcluster }} bounced for {{ $value | humanize }} recipients within 15 minutes, more than were delivered"
+          description: "Likely causes: a compromised mailbox is sending spam, or an address of this service is on a block list."
           runbook_url: RUNBOOKS/BounceSurge.md
   - name: quorumail-certificates
     rules:
@@ -256,15 +256,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate `{{ $labels.section }}` of {{ $labels.namespace }}/{{ $labels.mailcluster }} expires in {{ $value | humanizeDuration }}"
-          description: "Those that the operator makes are renewed long before. What expires here is given from outside, or its renewal does not work."
+          description: "Certificates issued by the operator are renewed much earlier. This one is provided externally, or its renewal is failing."
           runbook_url: RUNBOOKS/CertificateExpiring.md
       - alert: CertificateExpired
         expr: min by (namespace, mailcluster, section) (quorumail_certificate_not_after_seconds) - time() < 2 * 86400
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The certificate `{{ $labels.section }}` of {{ $labels.namespace }}/{{ $labels.mailcluster }} is about to end, or has ended"
-          description: "Programs of people and other servers refuse connections then."
+          summary: "The certificate `{{ $labels.section }}` of {{ $labels.namespace }}/{{ $labels.mailcluster }} is about to expire or has expired"
+          description: "Mail clients and other servers refuse to connect once it has expired."
           runbook_url: RUNBOOKS/CertificateExpiring.md
   # What the operator tells has the name of its pod: an alert that kept it would begin anew with each operator.
   - name: quorumail-backups
@@ -280,8 +280,8 @@ groups:
         for: 4h
         labels: {severity: critical}
         annotations:
-          summary: "The backup of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} that was due is not there"
-          description: "Since four hours no backup has succeeded that should have. What mail would be lost with the MailCluster is what came since the last one, or since the continuous archive's last word."
+          summary: "The scheduled backup of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} is overdue"
+          description: "A backup has been due for four hours and none has succeeded. Losing the MailCluster would lose all mail since the last backup, or since the last upload to the continuous archive."
           runbook_url: RUNBOOKS/BackupOverdue.md
       - alert: RetentionOverdue
         # It rests on purpose while the policy is suspended or paused, and no backup is due then.
@@ -291,8 +291,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "Retention of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} was not applied for {{ $value | humanizeDuration }}"
-          description: "It is applied after each backup and once a day. Until then the bucket grows, and what should be gone by now is there."
+          summary: "Retention of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} has not been applied for {{ $value | humanizeDuration }}"
+          description: "Retention runs after each backup and once a day. Until it succeeds, the bucket grows and expired backups remain."
           runbook_url: RUNBOOKS/RetentionOverdue.md
       - alert: ArchiveLagging
         expr: max by (namespace, policy) (quorumail_recovery_point_age_seconds) > 2 * max by (namespace, policy) (quorumail_recovery_point_wanted_age_seconds) + 90
@@ -300,23 +300,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The archive of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} is {{ $value | humanizeDuration }} behind"
-          description: "So much mail would be lost now with the MailCluster (RPO): more than twice what spec.continuous.maxLag asks for."
+          description: "This much mail would be lost if the MailCluster were lost now (RPO): more than twice spec.continuous.maxLag."
           runbook_url: RUNBOOKS/ArchiveLagging.md
       - alert: ArchiveBroken
         expr: max by (namespace, mailcluster) (quorumail_archive_groups_in_trouble) > 0 or sum by (namespace, mailcluster) (increase(quorumail_archive_gaps_total[1h])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Partitions of {{ $labels.namespace }}/{{ $labels.mailcluster }} are not archived"
-          description: "A mailnode cannot ship what it leads, or its log was purged before it was shipped: instants in between cannot be restored until the next backup."
+          summary: "Partitions of {{ $labels.namespace }}/{{ $labels.mailcluster }} are not being archived"
+          description: "A mailnode cannot archive the partitions it leads, or its log was purged before it was archived. Points in time between then and the next backup cannot be restored."
           runbook_url: RUNBOOKS/ArchiveLagging.md
       - alert: RehearsalFailed
         expr: max by (namespace, policy) (quorumail_rehearsal_succeeded) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The restore of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} was rehearsed and failed, or the rehearsal is overdue"
-          description: "A backup that was not restored is a hope. Mail is served and backups go on."
+          summary: "The restore rehearsal of BackupPolicy {{ $labels.namespace }}/{{ $labels.policy }} failed or is overdue"
+          description: "It is not confirmed that the backups can be restored. Mail service and backups continue."
           runbook_url: RUNBOOKS/RehearsalFailed.md
   - name: quorumail-operator
     rules:
@@ -334,8 +334,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "No operator of Quorumail is at work{{ with $labels.operator_namespace }} in namespace {{ . }}{{ end }}"
-          description: "Mail is served without it. Changes of resources, backups, and the replacement of lost nodes wait."
+          summary: "No Quorumail operator is active{{ with $labels.operator_namespace }} in namespace {{ . }}{{ end }}"
+          description: "Mail service continues without it. Resource changes, backups and the replacement of lost nodes are on hold."
           runbook_url: RUNBOOKS/OperatorDown.md
       - alert: OperatorStuck
         expr: >-
@@ -346,14 +346,14 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The part `{{ $labels.controller }}` of the operator{{ with $labels.operator_namespace }} in namespace {{ . }}{{ end }} has only failed for 45 minutes"
-          description: "Changes of the resources that it looks after have no effect."
+          summary: "Controller `{{ $labels.controller }}` of the operator{{ with $labels.operator_namespace }} in namespace {{ . }}{{ end }} has failed every reconciliation for 45 minutes"
+          description: "Changes to the resources it manages have no effect."
           runbook_url: RUNBOOKS/OperatorDown.md
       - alert: ChangeWaiting
         expr: max by (kind) (quorumail_operator_change_waiting_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A change of a {{ $labels.kind }} has waited for {{ $value | humanizeDuration }} for the operator"
-          description: "It has no effect, and nobody is told why not."
+          summary: "A change to a {{ $labels.kind }} has been waiting for the operator for {{ $value | humanizeDuration }}"
+          description: "The change has not taken effect, and the resource's status does not say why."
           runbook_url: RUNBOOKS/OperatorDown.md
