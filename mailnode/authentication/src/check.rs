@@ -89,12 +89,12 @@ impl Checker {
         match answered {
             Ok(Ok(verdict)) => verdict,
             Ok(Err(error)) => {
-                tracing::error!(%error, "the check of a message failed");
+                tracing::error!(%error, "message authentication check failed");
                 temporary
             }
             Err(_) => {
                 task.abort();
-                tracing::debug!("the check of a message ran out of time");
+                tracing::debug!("message authentication check timed out");
                 temporary
             }
         }
@@ -109,7 +109,10 @@ impl Checker {
         outage.in_a_row = outage.in_a_row.saturating_add(1);
         if outage.in_a_row >= OUT_AFTER {
             outage.until = Some(Instant::now() + OUT_FOR);
-            tracing::warn!("DNS does not answer: mail is taken unchecked for {} seconds", OUT_FOR.as_secs());
+            tracing::warn!(
+                "DNS is not responding: accepting mail without authentication checks for {} seconds",
+                OUT_FOR.as_secs()
+            );
         }
     }
 }
@@ -196,7 +199,7 @@ fn take_weak(message: &mut AuthenticatedMessage<'_>) -> Vec<Dkim> {
         if is_weak {
             weak.push(Dkim {
                 outcome: Outcome::Policy,
-                reason: "SHA-1 does not count",
+                reason: "SHA-1 is not accepted",
                 domain: signature.d.clone(),
                 selector: signature.s.clone(),
                 signature: STANDARD.encode(&signature.b).chars().take(8).collect(),
@@ -293,16 +296,16 @@ fn reason(error: &Error) -> &'static str {
     match error {
         Error::Dkim(DkimError::FailedBodyHashMatch) => "body hash did not verify",
         Error::Dkim(DkimError::SignatureExpired) => "signature expired",
-        Error::Dkim(DkimError::SignatureLength) => "covers only a part of the body",
+        Error::Dkim(DkimError::SignatureLength) => "signature covers only part of the body",
         Error::Dkim(DkimError::RevokedPublicKey) => "key revoked",
         Error::Dkim(DkimError::FailedAuidMatch) => "identity does not match the domain",
         Error::Dkim(_) => "unsupported signature",
         Error::Crypto(CryptoError::FailedVerification | CryptoError::Library(_)) => {
             "signature did not verify"
         }
-        Error::Crypto(CryptoError::IncompatibleAlgorithms) => "key is of another algorithm",
-        Error::Dns(mail_auth::DnsError::Resolver(_)) => "DNS did not answer",
+        Error::Crypto(CryptoError::IncompatibleAlgorithms) => "key algorithm mismatch",
+        Error::Dns(mail_auth::DnsError::Resolver(_)) => "DNS lookup failed",
         Error::Dns(_) => "no key for signature",
-        _ => "not readable",
+        _ => "malformed",
     }
 }

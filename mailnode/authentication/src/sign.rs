@@ -75,11 +75,14 @@ impl Algorithm {
 pub enum KeyError {
     /// It is no key of its algorithm in PKCS #8 form.
     #[error(
-        "the key of selector {0} is no {1:?} key in PKCS #8 form, or RSA with less than {LEAST_RSA_BITS} bits"
+        "the key of selector {0} is not a valid {1:?} key in PKCS #8 format, or is an RSA key shorter than \
+         {LEAST_RSA_BITS} bits"
     )]
     NotAKey(String, Algorithm),
     /// RFC 6376 3.1: labels of a name.
-    #[error("{0:?} is no selector: letters, digits and hyphens, in labels of at most 63")]
+    #[error(
+        "{0:?} is not a valid selector: use letters, digits and hyphens, in labels of at most 63 characters"
+    )]
     NotASelector(String),
 }
 
@@ -221,7 +224,7 @@ pub fn sign(message: &[u8], domain: &Domain, keys: &[SigningKey], at: i64) -> St
         // RFC 6376 3.7: without its line end.
         header.truncate(header.len() - 2);
         let Some(signed) = key.sign(&header) else {
-            tracing::error!(selector = key.selector, "a message could not be signed");
+            tracing::error!(selector = key.selector, "failed to DKIM-sign a message");
             continue;
         };
         top.push_str(&field);

@@ -408,7 +408,9 @@ fn hostname<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Domain, D::Err
 fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     let text = String::deserialize(deserializer)?;
     parse_duration(&text).ok_or_else(|| {
-        D::Error::custom(format!("{text:?} is no duration; expected something like 90s, 1h30m or 5d"))
+        D::Error::custom(format!(
+            "{text:?} is not a valid duration; expected something like 90s, 1h30m or 5d"
+        ))
     })
 }
 
@@ -464,7 +466,7 @@ impl Config {
         let Some(node) = self.node else {
             return invalid(
                 "node",
-                "is not known: give --node, the field, or POD_NAME ending in -N".to_owned(),
+                "is not set: use --node, set the field, or set POD_NAME to a name ending in -N".to_owned(),
             );
         };
         if self.cluster.trim().is_empty() {
@@ -475,16 +477,16 @@ impl Config {
             return invalid("peers", "a node is listed twice".to_owned());
         }
         if is_peer && !numbers.contains(&node) {
-            return invalid("peers", format!("this node ({node}) is not among them"));
+            return invalid("peers", format!("this node ({node}) is not listed"));
         }
         if self.generation == 0 {
             return invalid("generation", "must be at least 1".to_owned());
         }
         if self.generation > 1 && self.founders.is_empty() {
-            return invalid("founders", "must name the nodes that founded the cluster".to_owned());
+            return invalid("founders", "must list the founding nodes of the cluster".to_owned());
         }
         if self.peers.iter().all(|peer| peer.leaving) {
-            return invalid("peers", "all nodes are leaving: none could hold the mail".to_owned());
+            return invalid("peers", "all nodes are leaving: none would be left to store mail".to_owned());
         }
         for peer in &self.peers {
             for address in [&peer.address, &peer.admin] {
@@ -522,7 +524,7 @@ impl Config {
             return invalid("snapshots.bytesPerSecond", format!("must be at least {MIN_SNAPSHOT_RATE}"));
         }
         if (Port::Peer as u16).checked_add(self.listen.port_offset).is_none() {
-            return invalid("listen.portOffset", "leads beyond port 65535".to_owned());
+            return invalid("listen.portOffset", "results in a port above 65535".to_owned());
         }
         self.smtp.check()
     }
@@ -552,7 +554,7 @@ impl Smtp {
                 return invalid("smtp.relay", "needs a host and a port".to_owned());
             }
             if relay.username.is_some() != relay.password_file.is_some() {
-                return invalid("smtp.relay", "username and passwordFile go together".to_owned());
+                return invalid("smtp.relay", "username and passwordFile must be set together".to_owned());
             }
             if relay.username.is_some() && relay.tls == RelayTls::None {
                 return invalid("smtp.relay.tls", "must not be None when a password is sent".to_owned());

@@ -42,7 +42,7 @@ pub enum Failure {
     #[error("the mailbox is over its quota")]
     OverQuota,
     /// NOPERM: it is there, and only to be read.
-    #[error("shared folders can only be read")]
+    #[error("shared folders are read-only")]
     ReadOnly,
     /// CANNOT, with a text.
     #[error("{0}")]
@@ -51,7 +51,7 @@ pub enum Failure {
     #[error("temporarily unavailable, try again")]
     Unavailable,
     /// UNAVAILABLE: all is well but for the octets of some message, which cannot be read just now.
-    #[error("a message cannot be read just now, try again")]
+    #[error("a message is temporarily unreadable, try again")]
     Unreadable,
 }
 

@@ -151,7 +151,7 @@ impl Framer {
                         announced.and_then(|found| found.non_sync.then_some(found.octets)).unwrap_or(0);
                     self.buffer.advance(at + 1);
                     if more > self.discard_limit() {
-                        return Some(Input::Fatal("a literal is too long"));
+                        return Some(Input::Fatal("literal too long"));
                     }
                     self.state = State::Discard { octets: more, line: more > 0 };
                 }
@@ -172,26 +172,26 @@ impl Framer {
     pub fn next_line(&mut self) -> Option<Result<Bytes, &'static str>> {
         let limit = if self.authenticated { MAX_COMMAND } else { MAX_COMMAND_BEFORE_LOGIN };
         let Some(at) = find_lf(&self.buffer) else {
-            return (self.buffer.len() > limit).then_some(Err("a line is too long"));
+            return (self.buffer.len() > limit).then_some(Err("line too long"));
         };
         let line = self.buffer.split_to(at + 1).freeze();
         self.reset();
         Some(match strip_crlf(&line) {
             Some(text) if text.len() <= limit => Ok(line.slice(..text.len())),
-            Some(_) => Err("a line is too long"),
-            None => Err("lines end in CRLF"),
+            Some(_) => Err("line too long"),
+            None => Err("lines must end in CRLF"),
         })
     }
 
     /// A line of the frame ends at `end` (LF included): the command is whole, or a literal follows.
     fn line(&mut self, end: usize) -> Option<Input> {
         let Some(line) = strip_crlf(&self.buffer[self.line_start..end]) else {
-            return Some(self.refuse(end, None, false, "lines end in CRLF"));
+            return Some(self.refuse(end, None, false, "lines must end in CRLF"));
         };
         let text_end = self.line_start + line.len();
         let found = literal(line);
         if end - self.message > self.max_command() {
-            return Some(self.refuse(end, found, false, "the command is too long"));
+            return Some(self.refuse(end, found, false, "command too long"));
         }
         let Some(found) = found else {
             let frame = self.buffer.split_to(end).freeze().slice(..text_end);
@@ -206,14 +206,14 @@ impl Framer {
             (false, false) => MAX_LITERAL_BEFORE_LOGIN,
         };
         let Some(octets) = usize::try_from(found.octets).ok().filter(|_| found.octets <= max && room) else {
-            return Some(self.refuse(end, Some(found), for_message, "a literal is too long"));
+            return Some(self.refuse(end, Some(found), for_message, "literal too long"));
         };
         if for_message && self.message == 0 && found.octets > MAX_LITERAL {
             self.message = octets;
         } else {
             self.literals += octets;
             if self.literals > self.max_command() {
-                return Some(self.refuse(end, Some(found), false, "the command is too long"));
+                return Some(self.refuse(end, Some(found), false, "command too long"));
             }
         }
         self.state = State::Literal { until: end + octets };
@@ -237,7 +237,7 @@ impl Framer {
         self.reset();
         self.keep_tail();
         self.state = State::Discard { octets: 0, line: true };
-        Some(Input::Refused(Refusal { start, too_big: false, why: "the command is too long" }))
+        Some(Input::Refused(Refusal { start, too_big: false, why: "command too long" }))
     }
 
     fn refuse(&mut self, end: usize, announced: Option<Literal>, too_big: bool, why: &'static str) -> Input {

@@ -219,7 +219,7 @@ impl View {
         if !uid {
             let ranges = set.ranges(self.announced);
             if ranges.iter().any(|&(low, high)| low == 0 || high > self.announced) {
-                return Err("there is no such message number");
+                return Err("invalid message sequence number");
             }
             return Ok(Runs(ranges));
         }

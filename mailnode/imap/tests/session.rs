@@ -20,7 +20,7 @@ async fn login_needs_the_right_password_and_says_no_more_than_that() {
     assert!(client.refused("LOGIN alice@example.org wrong").await.starts_with("NO [AUTHENTICATIONFAILED]"));
     assert!(client.refused("LOGIN throttled x").await.starts_with("NO [UNAVAILABLE]"));
     client.send("x LOGIN nobody x\r\n").await;
-    assert_eq!(client.rest().await, ["* BYE too many failed log-ins"]);
+    assert_eq!(client.rest().await, ["* BYE too many failed logins"]);
 }
 
 #[tokio::test]
@@ -344,7 +344,7 @@ async fn junk_ends_in_bad_and_then_in_bye() {
     client.send(b"\x16\x03\x01\x02\r\n\0\0\0\r\nGET / HTTP/1.1\r\nx LOGIN {99999}\r\ny LOGIN {5+}\r\na\0b\0c d\r\n").await;
     let lines = client.rest().await;
     assert!(
-        lines.iter().any(|l| l == "x BAD a literal is too long")
+        lines.iter().any(|l| l == "x BAD literal too long")
             && lines.iter().any(|l| l.starts_with("y BAD NUL")),
         "{lines:?}"
     );
@@ -361,7 +361,7 @@ async fn oversize_messages_are_refused_before_they_are_sent() {
     assert!(client.append("INBOX", "", &huge).await.starts_with("NO [TOOBIG]"));
     client.ok("NOOP").await;
     client.send("a APPEND INBOX {99999999999+}\r\n").await;
-    assert_eq!(client.rest().await, ["* BYE a literal is too long"]);
+    assert_eq!(client.rest().await, ["* BYE literal too long"]);
 }
 
 #[tokio::test]
@@ -371,7 +371,7 @@ async fn connections_and_silent_clients_are_bounded() {
     let (mut one, _two) = (server.connect().await, server.connect().await);
     let mut three = Client::silent(TcpStream::connect(server.address).await.unwrap());
     assert!(three.line().await.starts_with("* BYE [UNAVAILABLE] too many"));
-    assert!(one.rest().await[0].starts_with("* BYE too slow"));
+    assert!(one.rest().await[0].starts_with("* BYE disconnected for inactivity"));
     assert!(server.events.all().contains(&Event::Refused(Limit::ConnectionsPerAddress)));
 }
 

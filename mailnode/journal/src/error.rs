@@ -7,7 +7,7 @@ use std::{io, path::PathBuf};
 pub enum OpenError {
     /// Another process, or another `Journal` of this one, has the directory.
     #[error(
-        "journal {} is in use by another process; stop that one first, or give this node a directory of its own",
+        "journal {} is in use by another process; stop that process first, or give this node its own directory",
         dir.display()
     )]
     Locked {
@@ -16,8 +16,8 @@ pub enum OpenError {
     },
     /// Bytes that had been safe on disk are not what was written. Nothing was changed on disk.
     #[error(
-        "journal segment {segment} is damaged at offset {offset}: {reason}; when other replicas are well, remove the \
-         node's whole data directory so that it is filled from them"
+        "journal segment {segment} is damaged at offset {offset}: {reason}; if the other replicas are healthy, \
+         remove the node's whole data directory so that it is rebuilt from them"
     )]
     Damaged {
         /// File name of the segment.
@@ -29,8 +29,8 @@ pub enum OpenError {
     },
     /// A segment between two others is not there.
     #[error(
-        "journal segment {segment} is missing in {}; put the file back, or, when other replicas are well, remove the \
-         node's whole data directory so that it is filled from them",
+        "journal segment {segment} is missing in {}; put the file back or, if the other replicas are healthy, \
+         remove the node's whole data directory so that it is rebuilt from them",
         dir.display()
     )]
     Missing {
@@ -54,8 +54,8 @@ pub enum OpenError {
     },
     /// A file has the name of a journal's file and is none.
     #[error(
-        "{file} is not a file of a Quorumail journal; check that the data directory is this node's, nothing in it was \
-         changed"
+        "{file} is not a Quorumail journal file; check that the data directory belongs to this node (nothing in it \
+         was changed)"
     )]
     Foreign {
         /// Its name.
@@ -63,8 +63,8 @@ pub enum OpenError {
     },
     /// The disk failed when the journal was last used, and it has not been verified since.
     #[error(
-        "the disk under journal {} failed ({reason}); open it with verification, or replace the disk and let the node be \
-         filled from other replicas",
+        "the disk under journal {} failed ({reason}); open it with verification, or replace the disk and let the \
+         node be rebuilt from other replicas",
         dir.display()
     )]
     Failed {
@@ -75,8 +75,8 @@ pub enum OpenError {
     },
     /// The disk failed when the journal was last used, and verification found damage. Nothing was changed on disk.
     #[error(
-        "journal {} does not stand verification after its disk failed: {damages}; replace the disk, or remove the node's \
-         whole data directory so that it is filled from other replicas",
+        "journal {} failed verification after a disk failure: {damages}; replace the disk, or remove the node's \
+         whole data directory so that it is rebuilt from other replicas",
         dir.display()
     )]
     Unproven {
@@ -117,7 +117,7 @@ pub enum ReadError {
         offset: u64,
     },
     /// The range reaches beyond the end of the payload.
-    #[error("range {offset}+{len} lies outside a payload of {payload} bytes")]
+    #[error("range {offset}+{len} is outside a payload of {payload} bytes")]
     OutOfRange {
         /// Begin of the range.
         offset: u32,

@@ -58,7 +58,7 @@ pub(crate) fn write_marker(disk: &dyn Disk, reason: &str) {
         disk.sync_dir()
     };
     if let Err(error) = write() {
-        tracing::error!(%error, "the marker of the failure could not be written either");
+        tracing::error!(%error, "the failure marker could not be written either");
     }
 }
 
@@ -69,11 +69,11 @@ pub(crate) fn check(disk: &dyn Disk, options: &Options) -> Result<(), OpenError>
     if !options.verify_after_failure {
         return Err(OpenError::Failed { dir: disk.path(""), reason });
     }
-    tracing::warn!(reason, "the disk failed when the journal was last used; all of it is read back");
+    tracing::warn!(reason, "the disk failed when the journal was last used; verifying the whole journal");
     prove(disk)?;
     disk.remove(MARKER).map_err(at("remove"))?;
     disk.sync_dir().map_err(at("sync directory of"))?;
-    tracing::info!("the journal was read back without damage and the disk takes writes again");
+    tracing::info!("the journal was verified without errors and the disk accepts writes again");
     Ok(())
 }
 
@@ -132,7 +132,7 @@ fn probe(disk: &dyn Disk) -> io::Result<()> {
     let mut found = vec![0; PROBE_BYTES];
     file.read_at(&mut found, 0)?;
     if found != pattern {
-        return Err(io::Error::other("it reads differently"));
+        return Err(io::Error::other("the data read back differs"));
     }
     disk.remove(PROBE)?;
     disk.sync_dir()

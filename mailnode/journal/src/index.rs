@@ -120,7 +120,7 @@ pub(crate) fn write(disk: &dyn Disk, segment: &SegmentHeader, end: u64, entries:
         .create(&name, 0)
         .and_then(|file| file.write_at(&mut [IoSlice::new(&header), IoSlice::new(&entries.bytes)], 0));
     if let Err(error) = written {
-        tracing::warn!(%error, name, "a side index could not be written; it will be made anew when it is needed");
+        tracing::warn!(%error, name, "a side index could not be written; it will be rebuilt when needed");
         // What is left of it would not be believed anyway.
         let _ = disk.remove(&name);
     }

@@ -155,10 +155,10 @@ impl Journal {
                 match catch_unwind(AssertUnwindSafe(|| pump.run_until_closed())) {
                     Ok(Ok(())) => {}
                     Ok(Err(failure)) => die(&failure.to_string()),
-                    Err(_) => die("the writing thread panicked"),
+                    Err(_) => die("the writer thread panicked"),
                 }
             })
-            .map_err(io_error("start the writing thread of journal", dir))?;
+            .map_err(io_error("start the writer thread of journal", dir))?;
         let id = thread.thread().id();
         shared.thread = Some(Thread { handle: Mutex::new(Some(thread)), id });
         Ok(Journal { shared: Arc::new(shared) })
@@ -530,7 +530,7 @@ impl Drop for Shared {
 
 /// Says why and ends the process at once, without running anything that could promise more.
 fn die(reason: &str) -> ! {
-    eprintln!("quorumail journal: {reason}; stopping at once so that nothing unsafe is acknowledged");
+    eprintln!("quorumail journal: {reason}; stopping immediately so that nothing unsafe is acknowledged");
     process::abort()
 }
 

@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 pub enum KeepError {
     /// The disk is full. Try again when there is room.
-    #[error("the disk has no room to keep records")]
+    #[error("not enough disk space to keep records")]
     Full,
     /// The disk failed. A journal with a thread of its own ends the process on it; for one that is driven by hand, the
     /// pump fails with the next step, and the node must stop.

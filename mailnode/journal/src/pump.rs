@@ -83,7 +83,7 @@ impl Pump {
         let mut rest = &records[..];
         while let Some(first) = rest.first() {
             if first.position.segment != self.tail.header.number {
-                self.run("begin the successor of journal segment", Self::next_segment)?;
+                self.run("create the successor of journal segment", Self::next_segment)?;
             }
             let same =
                 rest.iter().take_while(|queued| queued.position.segment == first.position.segment).count();

@@ -84,7 +84,8 @@ pub(crate) fn recover(
     }
 
     // All is well: from here on it is written.
-    let pool = tidy(&*disk, &files, &found, options.segment_bytes).map_err(at("tidy journal directory"))?;
+    let pool =
+        tidy(&*disk, &files, &found, options.segment_bytes).map_err(at("clean up journal directory"))?;
     let salts = Salts(options.salt_seed);
     let catalog = Catalog::new(Arc::clone(&disk), options.segment_bytes, salts, floor, known, pool);
     for scanned in unsealed {
@@ -138,7 +139,7 @@ fn find(disk: &dyn Disk, files: &[String], floor: Option<u64>) -> Result<BTreeMa
         let header = match open(disk, number) {
             Ok((_, header)) => Some(header),
             Err(error @ (OpenError::Damaged { .. } | OpenError::Foreign { .. })) if !is_needed => {
-                tracing::error!(%error, "a segment that is not needed for the start is left as it is");
+                tracing::error!(%error, "skipping a segment that is not needed for startup");
                 None
             }
             Err(error) => return Err(error),
@@ -166,13 +167,13 @@ fn open(disk: &dyn Disk, number: u64) -> Result<(Box<dyn DiskFile>, SegmentHeade
     let mut bytes = [0; SEGMENT_HEADER];
     if let Err(error) = file.read_at(&mut bytes, 0) {
         return Err(match error.kind() {
-            io::ErrorKind::UnexpectedEof => damaged(number, 0, "its header is cut off"),
+            io::ErrorKind::UnexpectedEof => damaged(number, 0, "its header is truncated"),
             _ => at("read header of segment")(error),
         });
     }
     let header = SegmentHeader::decode(&bytes).map_err(|bad| refuse(name.clone(), bad))?;
     if header.number != number || header.class != segment::class(number) {
-        return Err(damaged(number, 0, "its header names another segment"));
+        return Err(damaged(number, 0, "its header belongs to another segment"));
     }
     Ok((file, header))
 }
@@ -181,7 +182,7 @@ fn refuse(file: String, bad: BadSegmentHeader) -> OpenError {
     match bad {
         BadSegmentHeader::Foreign => OpenError::Foreign { file },
         BadSegmentHeader::Damaged => {
-            OpenError::Damaged { segment: file, offset: 0, reason: "its header's checksum does not fit" }
+            OpenError::Damaged { segment: file, offset: 0, reason: "its header checksum does not match" }
         }
         BadSegmentHeader::Version(found) => OpenError::Version { segment: file, found, expected: VERSION },
     }
@@ -212,12 +213,16 @@ fn visit_sealed(
 fn rebuilt(disk: &dyn Disk, scanned: Scanned, end: Option<u64>) -> Result<Index, OpenError> {
     let number = scanned.header.number;
     if !scanned.sealed {
-        return Err(damaged(number, scanned.end, scanned.invalid.unwrap_or("it has no seal")));
+        return Err(damaged(number, scanned.end, scanned.invalid.unwrap_or("it is not sealed")));
     }
     if end.is_some_and(|end| end != scanned.end) {
-        return Err(damaged(number, scanned.end, "it ends elsewhere than its successor remembers"));
+        return Err(damaged(
+            number,
+            scanned.end,
+            "its length differs from the length recorded in its successor",
+        ));
     }
-    tracing::info!(segment = segment::name(number), "the side index of a segment was made anew");
+    tracing::info!(segment = segment::name(number), "rebuilt the side index of a segment");
     index::write(disk, &scanned.header, scanned.end, &scanned.entries);
     Ok(Index::of(number, scanned.end, scanned.entries))
 }
@@ -254,7 +259,7 @@ fn find_unsealed(
                 if scanned.sealed {
                     rebuilt(disk, scanned, None)?;
                 } else if let Err(error) = check_end(&scanned) {
-                    tracing::error!(%error, "a segment that is not needed for the start is left as it is");
+                    tracing::error!(%error, "skipping a segment that is not needed for startup");
                 } else {
                     unsealed.push(scanned);
                 }
@@ -271,13 +276,13 @@ fn find_unsealed(
 /// Reads a whole segment from the device and checks every record.
 pub(crate) fn verify(disk: &dyn Disk, number: u64, may_be_open: bool) -> Result<(), OpenError> {
     let scan = Scan::open(disk, number)?;
-    scan.file.forget_cached().map_err(io_error("read anew", disk.path(&segment::name(number))))?;
+    scan.file.forget_cached().map_err(io_error("re-read", disk.path(&segment::name(number))))?;
     let scanned = scan.run(&mut |_, _, _| {})?;
     if scanned.sealed {
         return Ok(());
     }
     if !may_be_open {
-        return Err(damaged(number, scanned.end, scanned.invalid.unwrap_or("it has no seal")));
+        return Err(damaged(number, scanned.end, scanned.invalid.unwrap_or("it is not sealed")));
     }
     check_end(&scanned)
 }
@@ -286,7 +291,7 @@ pub(crate) fn verify(disk: &dyn Disk, number: u64, may_be_open: bool) -> Result<
 fn check_end(scanned: &Scanned) -> Result<(), OpenError> {
     match scanned.behind {
         Behind::Safe => {
-            let reason = scanned.invalid.unwrap_or("a record is not what was written");
+            let reason = scanned.invalid.unwrap_or("a record is corrupt");
             Err(damaged(scanned.header.number, scanned.end, reason))
         }
         Behind::Nothing | Behind::Unsynced => Ok(()),
@@ -300,8 +305,8 @@ fn settle(disk: &dyn Disk, scanned: Scanned, segment_bytes: u64) -> Result<Tail,
     let at = |action| io_error(action, disk.path(&name));
     if matches!(behind, Behind::Unsynced) {
         // Records behind a lost one could be met again when what is written next happens to end where one begins.
-        tracing::warn!(segment = name, offset = end, "cutting the torn tail of the journal");
-        file.set_len(end).map_err(at("cut the torn tail of"))?;
+        tracing::warn!(segment = name, offset = end, "truncating the torn tail of the journal");
+        file.set_len(end).map_err(at("truncate the torn tail of"))?;
         match file.set_len(segment_bytes.max(end)) {
             // The space is taken as it is written.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
@@ -465,20 +470,20 @@ impl Scan {
         let left = self.len - offset;
         let mut bytes = [0; RECORD_HEADER];
         if left < RECORD_HEADER as u64 {
-            return Ok(Err("a record's header is cut off"));
+            return Ok(Err("a record header is truncated"));
         }
         self.read(&mut bytes, offset)?;
         let Some(header) = RecordHeader::decode(&bytes, &self.header, offset) else {
-            return Ok(Err("a record's header does not fit its checksum"));
+            return Ok(Err("a record header does not match its checksum"));
         };
         if left - (RECORD_HEADER as u64) < u64::from(header.len) {
-            return Ok(Err("a record is cut off"));
+            return Ok(Err("a record is truncated"));
         }
         // The length is vouched for by the header's checksum and fits in the file.
         payload.resize(header.len as usize, 0);
         self.read(payload, offset + RECORD_HEADER as u64)?;
         if crc32c::crc32c(payload) != header.payload_crc {
-            return Ok(Err("a record's payload does not fit its checksum"));
+            return Ok(Err("a record payload does not match its checksum"));
         }
         Ok(Ok(header))
     }

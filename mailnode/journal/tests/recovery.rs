@@ -246,7 +246,7 @@ fn an_earlier_segment_cut_between_two_records_is_refused() {
     fs::remove_file(options.dir.join("0000000000000001.seg.idx")).unwrap();
     let error = open(&options).unwrap_err();
     let told =
-        format!("journal segment 0000000000000001.seg is damaged at offset {boundary}: it has no seal; ");
+        format!("journal segment 0000000000000001.seg is damaged at offset {boundary}: it is not sealed; ");
     assert!(error.to_string().starts_with(&told), "{error}");
 }
 
@@ -320,7 +320,7 @@ fn a_foreign_file_is_named_and_not_touched() {
     let options = options(&dir);
     fs::write(segment_path(&options, 1), vec![b'x'; 4096]).unwrap();
     let error = open(&options).unwrap_err();
-    assert!(error.to_string().contains("is not a file of a Quorumail journal"), "{error}");
+    assert!(error.to_string().contains("is not a Quorumail journal file"), "{error}");
     assert_eq!(fs::read(segment_path(&options, 1)).unwrap(), vec![b'x'; 4096]);
 }
 

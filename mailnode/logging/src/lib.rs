@@ -16,10 +16,8 @@ const COUNTED: [(Level, &str); 2] = [(Level::WARN, "warn"), (Level::ERROR, "erro
 
 /// Of this process, whoever asks.
 static RECORDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let opts = Opts::new(
-        "quorumail_log_records_total",
-        "Lines of the log that tell of something that is not as it should be, by level (warn, error).",
-    );
+    let opts =
+        Opts::new("quorumail_log_records_total", "Warnings and errors logged, by level (warn, error).");
     let records = IntCounterVec::new(opts, &["level"]).expect("the name is valid");
     for (_, name) in COUNTED {
         // Zero is a figure as well.

@@ -13,13 +13,13 @@ pub const MAX_DOMAIN: usize = 255;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// There is no `@`, or nothing before it.
-    #[error("an address has the form local-part@domain")]
+    #[error("an address must have the form local-part@domain")]
     Form,
     /// RFC 5321 4.5.3.1.1.
     #[error("the local part is longer than {MAX_LOCAL_PART} octets")]
     LocalPartTooLong,
     /// A character that needs quoting, a control character or white space.
-    #[error("the local part has a character that is not allowed")]
+    #[error("the local part contains an invalid character")]
     LocalPartCharacter,
     /// RFC 5321 4.1.2 and RFC 1035 2.3.1.
     #[error("the domain is not a valid host name")]

@@ -137,19 +137,19 @@ impl Report<'_> {
         line(out, "");
         if self.was_forwarded() {
             line(out, "A message that your mailbox forwards could not be delivered to the recipients");
-            line(out, "below. It will not be tried again. The message follows at the end.");
+            line(out, "below. No further attempts will be made. The message is attached.");
         } else {
-            line(out, "Your message could not be delivered to the recipients below. It will not be");
-            line(out, "tried again. The header of your message follows at the end.");
+            line(out, "Your message could not be delivered to the recipients below. No further");
+            line(out, "attempts will be made. The headers of your message are attached.");
         }
         for recipient in self.recipients {
             line(out, "");
             line(out, &format!("<{}>:", recipient.address));
             if recipient.status.class == 4 {
-                line(out, "    It was tried again and again without success. The last failure was:");
+                line(out, "    Delivery failed after repeated attempts. The last error was:");
             }
             if let Some(host) = &recipient.remote_mta {
-                line(out, &format!("    The host {} answered:", plain(host)));
+                line(out, &format!("    The host {} said:", plain(host)));
             }
             folded(out, "    ", &plain(&recipient.diagnostic), "    ");
         }

@@ -158,9 +158,11 @@ pub async fn deliver(target: &Target, outgoing: Outgoing<'_>, body: &[u8], optio
     let work = attempt(target, outgoing, body, options);
     match timeout(options.timeouts.total, work).await {
         Ok(delivery) => delivery,
-        Err(_) => {
-            Delivery::all(outgoing, Trouble::ours("4.4.2", "it took too long in all").into_outcome(), false)
-        }
+        Err(_) => Delivery::all(
+            outgoing,
+            Trouble::ours("4.4.2", "overall delivery timeout exceeded").into_outcome(),
+            false,
+        ),
     }
 }
 
@@ -170,7 +172,7 @@ async fn attempt(target: &Target, outgoing: Outgoing<'_>, body: &[u8], options: 
         Err(Trouble::Tls(reason))
             if options.tls_mode == TlsMode::Opportunistic && options.credentials.is_none() =>
         {
-            tracing::info!(host = target.host, %reason, "TLS failed, trying without");
+            tracing::info!(host = target.host, %reason, "TLS failed, retrying without TLS");
             try_once(target, outgoing, body, options, TlsMode::None).await
         }
         other => other,
@@ -197,7 +199,7 @@ async fn try_once(
     let stream = match timeout(timeouts.connect, TcpStream::connect(target.address)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(Trouble::ours("4.4.1", format!("cannot connect: {error}"))),
-        Err(_) => return Err(Trouble::ours("4.4.1", "cannot connect: no answer")),
+        Err(_) => return Err(Trouble::ours("4.4.1", "cannot connect: connection timed out")),
     };
     // Commands are small and waited for. A socket that cannot be told so still works.
     let _ = stream.set_nodelay(true);
@@ -207,11 +209,11 @@ async fn try_once(
     peer.hello(&options.helo).await?;
     if tls_mode == TlsMode::None || !peer.offers("STARTTLS") {
         if tls_mode == TlsMode::Required {
-            return Err(Trouble::ours("4.7.10", "TLS is required here and the server does not offer it"));
+            return Err(Trouble::ours("4.7.10", "TLS is required, but was not offered by the server"));
         }
         if let Some(credentials) = &options.credentials {
             if !to_loopback {
-                return Err(Trouble::ours("4.7.10", "the password is not sent without TLS"));
+                return Err(Trouble::ours("4.7.10", "refusing to send the password without TLS"));
             }
             peer.log_in(credentials).await?;
         }
@@ -223,7 +225,7 @@ async fn try_once(
     let stream = match secured {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(Trouble::Tls(error.to_string())),
-        Err(_) => return Err(Trouble::Tls("no answer".into())),
+        Err(_) => return Err(Trouble::Tls("timed out".into())),
     };
     let mut peer = Peer::new(stream, timeouts);
     // RFC 3207 4.2: what was offered in plain text counts for nothing.

@@ -45,10 +45,7 @@ impl Tls {
         let named = std::env::var_os("SSL_CERT_FILE");
         let mut candidates = named.iter().map(Path::new).chain(SYSTEM_ROOTS.iter().map(Path::new));
         let Some(file) = candidates.find(|file| file.exists()) else {
-            return Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                "no file with trusted certificates is known",
-            ));
+            return Err(io::Error::new(io::ErrorKind::NotFound, "no trusted CA certificate file was found"));
         };
         let failed =
             |error| io::Error::other(format!("failed to read certificates from {}: {error}", file.display()));
@@ -71,7 +68,7 @@ pub(super) fn server_name(target: &Target) -> Result<ServerName<'static>, Troubl
         return Ok(address.into());
     }
     ServerName::try_from(target.host.clone())
-        .map_err(|_| Trouble::Tls("the host's name is no DNS name".into()))
+        .map_err(|_| Trouble::Tls("the host name is not a valid DNS name".into()))
 }
 
 /// Takes any certificate, but still has the handshake signed with its key: see [`TlsMode::Opportunistic`].

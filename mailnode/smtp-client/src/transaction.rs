@@ -101,7 +101,7 @@ impl<'t, S: AsyncRead + AsyncWrite + Unpin> Peer<'t, S> {
         }
         if !self.stream.buffer().is_empty() {
             // Replies sent ahead in plain text would be taken for ones under TLS.
-            return Err(Trouble::Tls("the server sent more than its reply to STARTTLS".into()));
+            return Err(Trouble::Tls("the server sent unexpected data after its STARTTLS reply".into()));
         }
         Ok(self.stream.into_inner())
     }
@@ -122,7 +122,7 @@ impl<'t, S: AsyncRead + AsyncWrite + Unpin> Peer<'t, S> {
         }
         // A wrong password is a fault of ours that a person can mend: the mail waits for that.
         let said = reply.answer();
-        Err(Trouble::ours("4.7.8", format!("the relay refused the log-in: {} {}", reply.code, said.text)))
+        Err(Trouble::ours("4.7.8", format!("relay authentication failed: {} {}", reply.code, said.text)))
     }
 
     /// Sends one message and ends the connection.
@@ -149,12 +149,15 @@ impl<'t, S: AsyncRead + AsyncWrite + Unpin> Peer<'t, S> {
     ) -> Result<Outcome, Trouble> {
         if outgoing.eight_bit && !self.offers("8BITMIME") {
             // RFC 6152 3: not to be sent as it is, and not converted here.
-            return Err(Trouble::ours("5.6.3", "the message has 8-bit text and the server does not take it"));
+            return Err(Trouble::ours(
+                "5.6.3",
+                "the message contains 8-bit data and the server does not support 8BITMIME",
+            ));
         }
         let foreign = |address: &Address| !address.local().is_ascii();
         if outgoing.reverse_path.is_some_and(foreign) || outgoing.recipients.iter().any(foreign) {
             // RFC 6531 is not spoken here.
-            return Err(Trouble::ours("5.6.7", "an address has characters that need SMTPUTF8"));
+            return Err(Trouble::ours("5.6.7", "an address contains characters that require SMTPUTF8"));
         }
         self.envelope(outgoing, body.len(), outcomes).await?;
         if outcomes.iter().all(Option::is_some) {
@@ -246,7 +249,7 @@ impl<'t, S: AsyncRead + AsyncWrite + Unpin> Peer<'t, S> {
         match timeout(time, write).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(Trouble::lost(&error)),
-            Err(_) => Err(Trouble::ours("4.4.2", "the server does not read")),
+            Err(_) => Err(Trouble::ours("4.4.2", "timed out sending to the server")),
         }
     }
 
@@ -257,16 +260,16 @@ impl<'t, S: AsyncRead + AsyncWrite + Unpin> Peer<'t, S> {
         loop {
             let line = match timeout_at(deadline, self.line()).await {
                 Ok(line) => line?,
-                Err(_) => return Err(Trouble::ours("4.4.2", "the server does not answer")),
+                Err(_) => return Err(Trouble::ours("4.4.2", "timed out waiting for the server's reply")),
             };
             let (code, last, text) =
-                parse_line(&line).ok_or(Trouble::ours("4.5.0", "the server's answer is no SMTP reply"))?;
+                parse_line(&line).ok_or(Trouble::ours("4.5.0", "malformed SMTP reply from the server"))?;
             lines.push(text);
             if last {
                 return Ok(Reply { code, lines });
             }
             if lines.len() >= MAX_LINES {
-                return Err(Trouble::ours("4.5.0", "the server's answer has too many lines"));
+                return Err(Trouble::ours("4.5.0", "the server's reply has too many lines"));
             }
         }
     }
@@ -283,7 +286,7 @@ impl<'t, S: AsyncRead + AsyncWrite + Unpin> Peer<'t, S> {
                 return Ok(line);
             }
             if line.len() > MAX_LINE {
-                return Err(Trouble::ours("4.5.0", "the server's answer has a line that is too long"));
+                return Err(Trouble::ours("4.5.0", "the server's reply has a line that is too long"));
             }
         }
     }

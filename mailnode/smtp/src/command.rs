@@ -53,7 +53,7 @@ pub(crate) fn parse(line: &[u8], hostname: &str) -> Result<Command, Fault> {
     }
     // SMTPUTF8 (RFC 6531) is not offered, so a command has no business with octets above 127.
     let Some(line) = std::str::from_utf8(line).ok().filter(|l| l.is_ascii() && !l.contains('\r')) else {
-        return Err(syntax(500, "5.5.2", "A command is a line of ASCII that ends with CRLF"));
+        return Err(syntax(500, "5.5.2", "Commands must be ASCII and end with CRLF"));
     };
     let line = line.trim_end_matches([' ', '\t']);
     let (verb, argument) = line.split_once(' ').unwrap_or((line, ""));
@@ -79,7 +79,7 @@ pub(crate) fn parse(line: &[u8], hostname: &str) -> Result<Command, Fault> {
         "VRFY" => Ok(Command::Vrfy),
         "EXPN" => Ok(Command::Expn),
         "AUTH" => auth(argument),
-        _ => Err((ProtocolError::UnknownCommand, Reply::new(500, "5.5.1", "Command not known"))),
+        _ => Err((ProtocolError::UnknownCommand, Reply::new(500, "5.5.1", "Command not recognized"))),
     }
 }
 
@@ -87,7 +87,7 @@ fn hello(name: &str) -> Result<String, Fault> {
     // RFC 5321 4.1.4: a name that is wrong is no reason to refuse mail, but one that is no name at all is.
     let ok = |b: u8| b.is_ascii_alphanumeric() || b"-._:[]".contains(&b);
     if name.is_empty() || name.len() > MAX_HELO || !name.bytes().all(ok) {
-        return Err(syntax(501, "5.5.4", "Say your host name or address literal"));
+        return Err(syntax(501, "5.5.4", "Host name or address literal required"));
     }
     Ok(name.to_owned())
 }
@@ -114,22 +114,22 @@ fn path<'a>(argument: &'a str, keyword: &str) -> Option<(&'a str, &'a str)> {
 
 fn mail(argument: &str) -> Result<Command, Fault> {
     let (mailbox, parameters) =
-        path(argument, "FROM:").ok_or_else(|| syntax(501, "5.5.4", "The form is MAIL FROM:<address>"))?;
+        path(argument, "FROM:").ok_or_else(|| syntax(501, "5.5.4", "Syntax: MAIL FROM:<address>"))?;
     let reverse_path = if mailbox.is_empty() {
         None
     } else {
-        Some(mailbox.parse().map_err(|_| syntax(553, "5.1.7", "The sender's address cannot be read"))?)
+        Some(mailbox.parse().map_err(|_| syntax(553, "5.1.7", "Bad sender address syntax"))?)
     };
     let mut size = 0;
     for parameter in parameters.split_ascii_whitespace() {
         let (key, value) = parameter.split_once('=').unwrap_or((parameter, ""));
         match key.to_ascii_uppercase().as_str() {
-            "SIZE" => size = number(value).ok_or_else(|| syntax(501, "5.5.4", "SIZE= takes a number"))?,
+            "SIZE" => size = number(value).ok_or_else(|| syntax(501, "5.5.4", "SIZE= must be a number"))?,
             "BODY" if ["7BIT", "8BITMIME"].iter().any(|b| value.eq_ignore_ascii_case(b)) => {}
-            "BODY" => return Err(syntax(501, "5.5.4", "BODY= is 7BIT or 8BITMIME")),
+            "BODY" => return Err(syntax(501, "5.5.4", "BODY= must be 7BIT or 8BITMIME")),
             // RFC 4954 5: who submitted the message elsewhere. Believed of nobody.
             "AUTH" if !value.is_empty() => {}
-            _ => return Err(syntax(555, "5.5.4", "A parameter of MAIL is not supported")),
+            _ => return Err(syntax(555, "5.5.4", "Unsupported MAIL parameter")),
         }
     }
     Ok(Command::Mail { reverse_path, size })
@@ -144,11 +144,11 @@ fn number(digits: &str) -> Option<u64> {
 
 fn rcpt(argument: &str, hostname: &str) -> Result<Command, Fault> {
     let (mailbox, parameters) =
-        path(argument, "TO:").ok_or_else(|| syntax(501, "5.5.4", "The form is RCPT TO:<address>"))?;
+        path(argument, "TO:").ok_or_else(|| syntax(501, "5.5.4", "Syntax: RCPT TO:<address>"))?;
     if !parameters.is_empty() {
-        return Err(syntax(555, "5.5.4", "A parameter of RCPT is not supported"));
+        return Err(syntax(555, "5.5.4", "Unsupported RCPT parameter"));
     }
-    let unreadable = || syntax(553, "5.1.3", "The recipient's address cannot be read");
+    let unreadable = || syntax(553, "5.1.3", "Bad recipient address syntax");
     // RFC 5321 4.5.1: <Postmaster> without a domain must be taken.
     if mailbox.eq_ignore_ascii_case("postmaster") {
         return format!("{mailbox}@{hostname}").parse().map(Command::Rcpt).map_err(|_| unreadable());
@@ -159,11 +159,11 @@ fn rcpt(argument: &str, hostname: &str) -> Result<Command, Fault> {
 fn auth(argument: &str) -> Result<Command, Fault> {
     let mut words = argument.split_ascii_whitespace();
     let mechanism =
-        words.next().ok_or_else(|| syntax(501, "5.5.4", "AUTH takes a mechanism"))?.to_ascii_uppercase();
+        words.next().ok_or_else(|| syntax(501, "5.5.4", "Syntax: AUTH mechanism"))?.to_ascii_uppercase();
     let initial = words.next().map(str::to_owned);
     match words.next() {
         None => Ok(Command::Auth { mechanism, initial }),
-        Some(_) => Err(syntax(501, "5.5.4", "AUTH takes a mechanism and one response")),
+        Some(_) => Err(syntax(501, "5.5.4", "Syntax: AUTH mechanism [initial-response]")),
     }
 }
 

@@ -25,7 +25,7 @@ const LINGER: Duration = Duration::from_secs(2);
 const LINGER_OCTETS: usize = 1024 * 1024;
 
 /// What a client is told when the server stops.
-const STOPPING: &str = "The server is stopping; try again";
+const STOPPING: &str = "Server shutting down; try again later";
 
 /// What a session needs.
 pub(crate) struct Context {
@@ -182,7 +182,7 @@ impl Clock {
         }
         if self.waiting == Waiting::Command && now >= self.session {
             context.observer.observe(context.config.service, Event::Limited(Limit::Session));
-            machine.stop("4.7.0", "The session lasts too long", Closed::Ended);
+            machine.stop("4.7.0", "Session time limit exceeded", Closed::Ended);
             return Read::Stopped;
         }
         if context.shutdown.is_cancelled() {
@@ -207,7 +207,7 @@ impl Clock {
                 Ok(Ok(got)) if got > 0 => Read::Octets(got),
                 Ok(_) => Read::Lost,
                 Err(_) => {
-                    machine.stop("4.4.2", "Too slow; closing", Closed::TimedOut);
+                    machine.stop("4.4.2", "Timeout exceeded; closing connection", Closed::TimedOut);
                     Read::Stopped
                 }
             },
@@ -223,7 +223,7 @@ async fn ask(context: &Context, machine: &Machine, call: Call) -> Answer {
     let bound = context.config.limits.backend;
     let late = || {
         context.observer.observe(service, Event::Limited(Limit::Backend));
-        Reject { code: 451, enhanced: "4.3.0", text: "That took too long; try again".into() }
+        Reject { code: 451, enhanced: "4.3.0", text: "Processing timed out; try again later".into() }
     };
     match call {
         Call::Authenticate { user, password } => {

@@ -203,7 +203,7 @@ impl Machine {
     /// of lines elsewhere.
     fn bare_line_feed(&mut self) {
         self.events.push(Event::Protocol(ProtocolError::BareLineEnd));
-        self.say(521, "5.5.2", "A line ends with CRLF; closing");
+        self.say(521, "5.5.2", "Lines must end with CRLF; closing connection");
         self.close(Closed::Ended);
     }
 
@@ -223,7 +223,7 @@ impl Machine {
         let endless = *drained > MAX_DRAINED_LINE;
         self.input.drain(..used);
         if endless {
-            self.say(500, "5.5.2", "Line far too long; closing");
+            self.say(500, "5.5.2", "Line too long; closing connection");
             self.close(Closed::Ended);
         } else if end.is_none() {
             return Step::Read;
@@ -244,7 +244,7 @@ impl Machine {
         }
         self.counters.commands += 1;
         if self.counters.commands > self.config.limits.commands {
-            self.too_many(Limit::Commands, "Too many commands without a message");
+            self.too_many(Limit::Commands, "Too many non-mail commands");
             return Step::Again;
         }
         match command::parse(line, &self.config.hostname) {
@@ -267,11 +267,11 @@ impl Machine {
             }
             Command::Noop => self.say(250, "2.0.0", "OK"),
             // RFC 5321 3.5.3: whether an address exists is told at RCPT only.
-            Command::Vrfy => self.say(252, "2.5.0", "Not verified here; try RCPT"),
+            Command::Vrfy => self.say(252, "2.5.0", "Cannot VRFY user; try RCPT"),
             Command::Expn => {
                 return self.refuse((
                     ProtocolError::UnknownCommand,
-                    Reply::new(502, "5.5.1", "Lists are not shown"),
+                    Reply::new(502, "5.5.1", "EXPN is not supported"),
                 ));
             }
             Command::Help => self.say(214, "2.0.0", "See RFC 5321"),
@@ -319,9 +319,9 @@ impl Machine {
 
     fn start_tls(&mut self) -> Step {
         if !self.may_start_tls() {
-            return self.out_of_sequence("STARTTLS is not possible here");
+            return self.out_of_sequence("STARTTLS not available");
         }
-        self.say(220, "2.0.0", "Go ahead");
+        self.say(220, "2.0.0", "Ready to start TLS");
         // RFC 3207 4: whatever came in plain text after the command was put there by somebody in between, or by a
         // client that cannot have meant it.
         self.input.clear();
@@ -331,14 +331,15 @@ impl Machine {
 
     fn mail(&mut self, reverse_path: Option<Address>, size: u64) -> Step {
         if self.hello.is_none() {
-            return self.out_of_sequence("Say EHLO first");
+            return self.out_of_sequence("Send EHLO first");
         }
         if self.draft.is_some() {
-            return self.out_of_sequence("A message was begun already");
+            return self.out_of_sequence("Nested MAIL command");
         }
         if self.config.service == Service::Submission && self.identity.is_none() {
             // RFC 6409 4.3.
-            return self.refuse((ProtocolError::Sequence, Reply::new(530, "5.7.0", "Authenticate first")));
+            return self
+                .refuse((ProtocolError::Sequence, Reply::new(530, "5.7.0", "Authentication required")));
         }
         if self.counters.messages >= self.config.limits.messages {
             self.too_many(Limit::Messages, "Too many messages in one session");
@@ -347,7 +348,7 @@ impl Machine {
         if size > self.config.max_message_size as u64 {
             self.limited(Limit::MessageSize);
             // RFC 1870 6.1.
-            self.say(552, "5.3.4", "The message is larger than is allowed here");
+            self.say(552, "5.3.4", "Message size exceeds fixed limit");
             return Step::Again;
         }
         self.phase = Phase::Calling(Pending::Sender(reverse_path.clone()));
@@ -356,16 +357,16 @@ impl Machine {
 
     fn rcpt(&mut self, recipient: Address) -> Step {
         let Some(draft) = &self.draft else {
-            return self.out_of_sequence("MAIL comes before RCPT");
+            return self.out_of_sequence("Need MAIL before RCPT");
         };
         if draft.recipients.contains(&recipient) {
-            self.say(250, "2.1.5", "Recipient known");
+            self.say(250, "2.1.5", "Duplicate recipient OK");
             return Step::Again;
         }
         if draft.recipients.len() >= self.config.limits.recipients {
             self.limited(Limit::Recipients);
             // RFC 5321 4.5.3.1.10.
-            self.say(452, "4.5.3", "Too many recipients; send to the others again");
+            self.say(452, "4.5.3", "Too many recipients; send the rest in another transaction");
             return Step::Again;
         }
         self.phase = Phase::Calling(Pending::Recipient(recipient.clone()));
@@ -374,13 +375,13 @@ impl Machine {
 
     fn data(&mut self) -> Step {
         match &self.draft {
-            None => self.out_of_sequence("MAIL comes before DATA"),
+            None => self.out_of_sequence("Need MAIL before DATA"),
             Some(draft) if draft.recipients.is_empty() => {
                 // RFC 5321 3.3.
                 self.refuse((ProtocolError::Sequence, Reply::new(554, "5.5.1", "No valid recipients")))
             }
             Some(_) => {
-                self.say(354, "", "End with a line of one dot");
+                self.say(354, "", "End data with <CR><LF>.<CR><LF>");
                 self.phase = Phase::Data(Box::new(Scanner::new(
                     self.config.max_message_size,
                     self.config.limits.text_line,
@@ -446,23 +447,23 @@ impl Machine {
     fn refuse_data(&mut self, fault: Fault) {
         match fault {
             Fault::BareLineEnd => {
-                let reply = Reply::new(550, "5.6.0", "The message has a line end other than CRLF");
+                let reply = Reply::new(550, "5.6.0", "Message contains a bare CR or LF");
                 self.refuse((ProtocolError::BareLineEnd, reply));
             }
             Fault::Nul => {
-                self.refuse((ProtocolError::Nul, Reply::new(550, "5.6.0", "The message has a NUL octet")));
+                self.refuse((ProtocolError::Nul, Reply::new(550, "5.6.0", "Message contains a NUL octet")));
             }
             Fault::LineTooLong => {
                 self.limited(Limit::TextLine);
-                self.say(552, "5.3.4", "The message has a line that is longer than is allowed here");
+                self.say(552, "5.3.4", "Message contains a line that is too long");
             }
             Fault::TooLarge => {
                 self.limited(Limit::MessageSize);
-                self.say(552, "5.3.4", "The message is larger than is allowed here");
+                self.say(552, "5.3.4", "Message size exceeds fixed limit");
             }
             Fault::Memory => {
                 self.limited(Limit::Memory);
-                self.say(452, "4.3.1", "Too much mail at once; try again later");
+                self.say(452, "4.3.1", "Server busy; try again later");
             }
         }
     }
@@ -512,7 +513,7 @@ impl Machine {
         self.reply(&Reply::from(reject));
         self.counters.refusals += 1;
         if self.counters.refusals >= self.config.limits.refusals {
-            self.too_many(Limit::Refusals, "Too many refused addresses");
+            self.too_many(Limit::Refusals, "Too many rejected addresses");
         }
     }
 

@@ -35,7 +35,7 @@ pub async fn serve(
             Some(ended) = sessions.join_next(), if !sessions.is_empty() => {
                 if let Err(error) = ended {
                     // One session less; the others go on.
-                    tracing::error!(%error, "a session broke off");
+                    tracing::error!(%error, "a session was aborted");
                     observer.observe(config.service, Event::Closed(Closed::Ended));
                 }
                 continue;
@@ -77,14 +77,14 @@ pub async fn serve(
     let bound = config.limits.shutdown + Duration::from_secs(2);
     let all_ended = async { while sessions.join_next().await.is_some() {} };
     if tokio::time::timeout(bound, all_ended).await.is_err() {
-        tracing::warn!("sessions did not end in time and are cut off");
+        tracing::warn!("sessions did not finish in time; closing them");
         sessions.shutdown().await;
     }
 }
 
 /// Says 421 without waiting: a connection too many must not cost a task.
 fn turn_away(stream: TcpStream, address: SocketAddr, config: &Config) {
-    tracing::debug!(%address, "connection turned away");
+    tracing::debug!(%address, "connection rejected");
     if config.implicit_tls {
         return;
     }

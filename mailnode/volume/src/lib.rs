@@ -52,10 +52,10 @@ pub enum VolumeError {
         source: std::io::Error,
     },
     /// Somebody else serves it.
-    #[error("another server uses the directory {}; end that one first", .0.display())]
+    #[error("another server is using the directory {}; stop it first", .0.display())]
     InUse(PathBuf),
     /// No name of a bucket.
-    #[error("`{0}` is no name of a bucket; use lower-case letters, digits and hyphens")]
+    #[error("`{0}` is not a valid bucket name; use lower-case letters, digits and hyphens")]
     Bucket(String),
     /// A file with credentials, certificate or key.
     #[error("{} cannot be used: {problem}", path.display())]

@@ -74,7 +74,8 @@ fn refuse(code: S3ErrorCode, message: impl Into<std::borrow::Cow<'static, str>>)
 
 fn name(key: &str) -> S3Result<Name> {
     Name::parse(key).ok_or_else(|| {
-        let text = "names of objects have letters, digits and -_.=+@,:~()! in segments of at most 255 bytes between slashes, 1024 in all, and no segment is . or ..";
+        let text = "object names may contain letters, digits and -_.=+@,:~()! in segments of at most 255 bytes \
+                    between slashes, 1024 in total, and no segment may be . or ..";
         refuse(S3ErrorCode::InvalidArgument, text)
     })
 }
@@ -84,10 +85,9 @@ fn is_new(if_none_match: Option<&IfNoneMatch>, if_match: Option<&IfMatch>) -> S3
     match (if_none_match, if_match) {
         (None, None) => Ok(false),
         (Some(ETagCondition::Any), None) => Ok(true),
-        _ => Err(refuse(
-            S3ErrorCode::NotImplemented,
-            "of conditions for writing only If-None-Match: * is known",
-        )),
+        _ => {
+            Err(refuse(S3ErrorCode::NotImplemented, "the only supported write condition is If-None-Match: *"))
+        }
     }
 }
 
@@ -97,13 +97,13 @@ async fn blocking<T: Send + 'static>(
 ) -> S3Result<T> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => Ok(result?),
-        Err(_) => Err(refuse(S3ErrorCode::InternalError, "the request broke off; see the log of the server")),
+        Err(_) => Err(refuse(S3ErrorCode::InternalError, "the request failed; see the server log")),
     }
 }
 
 async fn turn(turns: &Semaphore) -> S3Result<SemaphorePermit<'_>> {
     let Ok(Ok(permit)) = timeout(TURN, turns.acquire()).await else {
-        return Err(refuse(S3ErrorCode::SlowDown, "too much is asked at the same time; try again"));
+        return Err(refuse(S3ErrorCode::SlowDown, "too many concurrent requests; try again"));
     };
     Ok(permit)
 }
@@ -115,7 +115,9 @@ async fn receive(mut draft: Draft, body: Option<StreamingBlob>, length: Option<i
     let (mut gathered, mut pending, mut total) = (Vec::new(), 0, 0u64);
     loop {
         let next = timeout(IDLE, body.next());
-        let next = next.await.map_err(|_| refuse(S3ErrorCode::RequestTimeout, "the body does not go on"))?;
+        let next = next
+            .await
+            .map_err(|_| refuse(S3ErrorCode::RequestTimeout, "timed out reading the request body"))?;
         let is_last = next.is_none();
         if let Some(bytes) = next {
             // Too short as well, and one that is not what was signed.
@@ -141,7 +143,7 @@ async fn receive(mut draft: Draft, body: Option<StreamingBlob>, length: Option<i
             return if is_whole {
                 Ok(draft)
             } else {
-                Err(incomplete("the body has another length".to_owned()))
+                Err(incomplete("the body does not match the declared length".to_owned()))
             };
         }
     }
@@ -170,7 +172,7 @@ fn check(facts: &Facts, if_match: Option<&IfMatch>, if_none_match: Option<&IfNon
         ETagCondition::ETag(etag) => etag.value() == facts.etag,
     };
     if if_match.is_some_and(|condition| !is_it(condition)) {
-        return Err(refuse(S3ErrorCode::PreconditionFailed, "the object is another one by now"));
+        return Err(refuse(S3ErrorCode::PreconditionFailed, "the object has changed"));
     }
     if if_none_match.is_some_and(is_it) {
         return Err(S3Error::new(S3ErrorCode::NotModified));
@@ -199,7 +201,7 @@ impl Bucket {
             return Err(refuse(S3ErrorCode::AuthorizationHeaderMalformed, text));
         }
         if bucket != self.name {
-            return Err(refuse(S3ErrorCode::NoSuchBucket, format!("there is only the bucket {}", self.name)));
+            return Err(refuse(S3ErrorCode::NoSuchBucket, format!("the only bucket is {}", self.name)));
         }
         Ok(())
     }
@@ -286,7 +288,7 @@ impl S3 for Bucket {
         self.admit(&request, &request.input.bucket)?;
         let Delete { objects, quiet } = request.input.delete;
         if objects.len() > MAX_DELETES {
-            return Err(refuse(S3ErrorCode::MalformedXML, "at most 1000 objects are deleted at once"));
+            return Err(refuse(S3ErrorCode::MalformedXML, "at most 1000 objects can be deleted per request"));
         }
         let (mut deleted, mut errors) = (Vec::new(), Vec::new());
         let _turn = turn(&self.writes).await?;
@@ -320,7 +322,10 @@ impl S3 for Bucket {
         self.admit(&request, &request.input.bucket)?;
         let input = request.input;
         if input.delimiter.as_ref().is_some_and(|delimiter| !delimiter.is_empty()) {
-            return Err(refuse(S3ErrorCode::NotImplemented, "listings have no delimiter; list all names"));
+            return Err(refuse(
+                S3ErrorCode::NotImplemented,
+                "listing with a delimiter is not supported; list all names",
+            ));
         }
         let limit = input.max_keys.and_then(|keys| usize::try_from(keys).ok());
         let limit = limit.unwrap_or(MAX_KEYS).clamp(1, MAX_KEYS);
@@ -381,7 +386,7 @@ impl S3 for Bucket {
         let input = request.input;
         let number = u32::try_from(input.part_number).ok().filter(|number| (1..=MAX_PARTS).contains(number));
         let number = number
-            .ok_or_else(|| refuse(S3ErrorCode::InvalidArgument, "numbers of parts are from 1 to 10000"))?;
+            .ok_or_else(|| refuse(S3ErrorCode::InvalidArgument, "part numbers must be from 1 to 10000"))?;
         let (name, id) = (name(&input.key)?, input.upload_id);
         let _turn = turn(&self.writes).await?;
         let (store, of, to) = (self.store.clone(), name.clone(), id.clone());
@@ -412,7 +417,7 @@ impl S3 for Bucket {
         let parts = parts
             .ok_or_else(|| refuse(S3ErrorCode::MalformedXML, "each part needs its number and its ETag"))?;
         if !parts.is_sorted_by(|a, b| a.number < b.number) {
-            return Err(refuse(S3ErrorCode::InvalidPartOrder, "parts are listed by ascending number"));
+            return Err(refuse(S3ErrorCode::InvalidPartOrder, "parts must be listed in ascending order"));
         }
         let _turn = turn(&self.writes).await?;
         let store = self.store.clone();

@@ -66,7 +66,7 @@ fn read_pair(directory: &Path) -> Result<Pair, VolumeError> {
         let path = directory.join(file);
         let text = String::from_utf8(read(&path)?).ok().map(|text| text.trim().to_owned());
         let text = text.filter(|text| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()));
-        let problem = "it holds no key; write one of letters, digits and signs to it".to_owned();
+        let problem = "it contains no key; write a key of letters, digits and punctuation to it".to_owned();
         text.ok_or(VolumeError::File { path, problem })
     };
     Ok(Pair { access_key: text(ACCESS_KEY_FILE)?, secret_key: text(SECRET_KEY_FILE)? })
@@ -77,7 +77,7 @@ impl s3s::auth::S3Auth for Credentials {
     async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
         let pair = self.pair.read();
         if pair.access_key != access_key {
-            return Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, "nobody has this access key"));
+            return Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, "unknown access key"));
         }
         Ok(SecretKey::from(pair.secret_key.as_str()))
     }
@@ -115,14 +115,14 @@ fn read_certificate(directory: &Path) -> Result<CertifiedKey, VolumeError> {
     };
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(&cert_path)?).collect();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let chain = chain.ok_or_else(|| problem(&cert_path, "it holds no certificate"))?;
+    let chain = chain.ok_or_else(|| problem(&cert_path, "it contains no certificate"))?;
     let key = PrivateKeyDer::from_pem_slice(&read(&key_path)?);
-    let key = key.map_err(|_| problem(&key_path, "it holds no private key"))?;
+    let key = key.map_err(|_| problem(&key_path, "it contains no private key"))?;
     let key = rustls::crypto::ring::sign::any_supported_type(&key);
-    let key = key.map_err(|_| problem(&key_path, "it holds a key of a sort that is not known"))?;
+    let key = key.map_err(|_| problem(&key_path, "it contains an unsupported key type"))?;
     let certified = CertifiedKey::new(chain, key);
     // A Secret may be changed between the two files.
-    certified.keys_match().map_err(|_| problem(&key_path, "it does not belong to the certificate"))?;
+    certified.keys_match().map_err(|_| problem(&key_path, "it does not match the certificate"))?;
     Ok(certified)
 }
 
@@ -175,7 +175,7 @@ mod tests {
             certificate.current.read().cert == [made.cert.der().clone()]
         };
         write(&second, &first);
-        assert!(certificate.read_again().unwrap_err().to_string().contains("does not belong"));
+        assert!(certificate.read_again().unwrap_err().to_string().contains("does not match the certificate"));
         assert!(serves(&first));
         write(&second, &second);
         certificate.read_again().unwrap();

@@ -150,8 +150,8 @@ impl Server {
                     None => connection(stream, service, store, watcher).await,
                     Some(acceptor) => match timeout(HANDSHAKE, acceptor.accept(stream)).await {
                         Ok(Ok(stream)) => connection(stream, service, store, watcher).await,
-                        Ok(Err(error)) => tracing::debug!(%error, "a client gave up on TLS"),
-                        Err(_) => tracing::debug!("a client took too long to agree on TLS"),
+                        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake with a client failed"),
+                        Err(_) => tracing::debug!("TLS handshake with a client timed out"),
                     },
                 }
             });
@@ -159,9 +159,7 @@ impl Server {
         drop(listener);
         care.abort();
         if timeout(END_WITHIN, graceful.shutdown()).await.is_err() {
-            tracing::warn!(
-                "requests that took too long at the end were broken off; their clients send them again"
-            );
+            tracing::warn!("aborted requests that did not finish before shutdown; their clients will retry");
         }
     }
 }
@@ -185,18 +183,18 @@ async fn care(store: Arc<Store>, credentials: Arc<Credentials>, certificate: Opt
         let (store, credentials, certificate) = (store.clone(), credentials.clone(), certificate.clone());
         let work = move || {
             if sweeps && let Err(error) = store.sweep(GIVEN_UP) {
-                tracing::warn!(%error, "failed to look for uploads that were given up");
+                tracing::warn!(%error, "failed to scan for abandoned uploads");
             }
             for result in
                 [credentials.read_again(), certificate.map_or(Ok(()), |certificate| certificate.read_again())]
             {
                 if let Err(error) = result {
-                    tracing::warn!(%error, "going on with what was read before");
+                    tracing::warn!(%error, "continuing with the previously loaded values");
                 }
             }
         };
         if let Err(error) = tokio::task::spawn_blocking(work).await {
-            tracing::error!(%error, "looking after the volume broke off; trying again");
+            tracing::error!(%error, "volume maintenance failed; retrying");
         }
     }
 }
@@ -223,7 +221,7 @@ async fn connection(
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(MAX_HEAD);
     if let Err(error) = watcher.watch(http.serve_connection(TokioIo::new(stream), answer)).await {
-        tracing::debug!(%error, "a connection broke off");
+        tracing::debug!(%error, "a connection was aborted");
     }
 }
 
@@ -255,12 +253,12 @@ async fn answer(request: Request<Incoming>, service: S3Service, store: Arc<Store
     if !header(AUTHORIZATION).is_some_and(|value| value.starts_with("AWS4-HMAC-SHA256 ")) {
         return refused(
             S3ErrorCode::AccessDenied,
-            "the request must be signed, with version 4 and in its header",
+            "the request must be signed with Signature Version 4 in the Authorization header",
         );
     }
     if header(CONTENT_TYPE).is_some_and(|value| value.to_ascii_lowercase().starts_with("multipart/form-data"))
     {
-        return refused(S3ErrorCode::AccessDenied, "forms are not taken");
+        return refused(S3ErrorCode::AccessDenied, "form uploads are not supported");
     }
     // What was sent is what is stored.
     let signed = request.headers().get("x-amz-content-sha256").and_then(|value| value.to_str().ok());

@@ -34,17 +34,17 @@ pub(crate) const GIVEN_UP: Duration = Duration::from_secs(24 * 3600);
 pub(crate) enum StoreError {
     #[error("there is no such object")]
     NotFound,
-    #[error("there is an object of this name")]
+    #[error("an object with this name already exists")]
     Exists,
-    #[error("there is no such upload: it was completed, given up, or not gone on with for a day")]
+    #[error("there is no such upload: it was completed, aborted, or inactive for a day")]
     NoUpload,
-    #[error("part {0} of the upload is missing or is not the one that is meant")]
+    #[error("part {0} of the upload is missing or does not match")]
     BadPart(u32),
-    #[error("there are too many uploads that are not complete; complete or abort some")]
+    #[error("there are too many incomplete uploads; complete or abort some")]
     TooManyUploads,
     #[error("{0}")]
     NoPlace(&'static str),
-    #[error("the volume is full; make its claim larger, or keep fewer backups")]
+    #[error("the volume is full; expand its PersistentVolumeClaim, or keep fewer backups")]
     Full,
     #[error("failed to {action}: {source}")]
     Failed { action: &'static str, source: io::Error },
@@ -99,7 +99,7 @@ impl Drop for Draft {
             && let Err(error) = fs::remove_file(&self.path)
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!(%error, "what is left of an upload could not be removed; it goes after a day");
+            tracing::warn!(%error, "failed to remove the remains of an upload; they are removed after a day");
         }
     }
 }
@@ -108,7 +108,7 @@ impl Draft {
     pub(crate) fn begin(folder: &Path) -> Result<Self, StoreError> {
         let path = folder.join(format!("{DRAFT}{}", uuid::Uuid::new_v4().simple()));
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o640).open(&path);
-        let file = file.map_err(failed("begin an object"))?;
+        let file = file.map_err(failed("create an object"))?;
         Ok(Self { file, path, placed: false })
     }
 
@@ -130,9 +130,9 @@ pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
 fn make_folder(folder: &Path) -> Result<(), StoreError> {
     fs::create_dir_all(folder).map_err(|error| match error.kind() {
         ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
-            StoreError::NoPlace("a part of this name is an object itself; choose another")
+            StoreError::NoPlace("a prefix of this name is itself an object; choose another name")
         }
-        _ => failed("make a folder")(error),
+        _ => failed("create a directory")(error),
     })
 }
 
@@ -150,7 +150,7 @@ impl Store {
             Err(TryLockError::WouldBlock) => return Err(VolumeError::InUse(directory.to_owned())),
             Err(TryLockError::Error(error)) if error.kind() == ErrorKind::Unsupported => {
                 tracing::warn!(
-                    "the file system has no locks; make sure that nobody else serves this directory"
+                    "the file system does not support locks; make sure that no other server uses this directory"
                 );
             }
             Err(TryLockError::Error(error)) => return Err(unusable(error)),
@@ -201,7 +201,7 @@ impl Store {
         let path = name.path(&self.bucket);
         // An empty folder may have stayed when the machine was lost.
         if path.is_dir() && fs::remove_dir(&path).is_err() {
-            return Err(StoreError::NoPlace("there are objects below this name; choose another"));
+            return Err(StoreError::NoPlace("other objects have this name as a prefix; choose another name"));
         }
         if new && path.exists() {
             return Err(StoreError::Exists);
@@ -286,10 +286,10 @@ impl Store {
             let removed = if is_folder { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
             match removed {
                 Ok(()) => {
-                    tracing::info!(name = %entry.file_name().display(), "removed an upload that was given up")
+                    tracing::info!(name = %entry.file_name().display(), "removed an abandoned upload")
                 }
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!(%error, "an upload that was given up could not be removed"),
+                Err(error) => tracing::warn!(%error, "failed to remove an abandoned upload"),
             }
         }
         Ok(())

@@ -17,7 +17,7 @@ pub(crate) const MAX_PARTS: u32 = 10_000;
 const MAX_UPLOADS: usize = 1_000;
 /// In the folder of an upload: the name of the object.
 const NAME_FILE: &str = "name";
-const ACTION: &str = "upload in parts";
+const ACTION: &str = "process a multipart upload";
 
 /// A part that an upload is completed with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl Store {
         let facts = self.publish(draft, name, new)?;
         // The object is there: what is left of the upload goes after a day at the latest.
         if let Err(error) = fs::remove_dir_all(&folder) {
-            tracing::warn!(%error, "the parts of an upload that is complete could not be removed");
+            tracing::warn!(%error, "failed to remove the parts of a completed upload");
         }
         Ok(facts)
     }

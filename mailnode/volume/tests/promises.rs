@@ -500,7 +500,7 @@ async fn a_full_volume_is_told_leaves_nothing_half_written_and_takes_more_once_i
         }
         assert!(stored.len() < 9);
     };
-    assert!(error.contains("507") && error.contains("make its claim larger"), "{error}");
+    assert!(error.contains("507") && error.contains("expand its PersistentVolumeClaim"), "{error}");
     let mut upload = client.put_multipart(&Name::from("big")).await.unwrap();
     let parts: Vec<_> = (0..5).map(|number| upload.put_part(noise(number, 5 << 20).into())).collect();
     // Each to its end: what one has written that is broken off goes a moment later.
@@ -567,7 +567,7 @@ fn what_is_missing_is_told_before_anything_is_served() {
     let nowhere = Options { directory: place.data().join("no"), ..place.options() };
     assert!(problem(nowhere).contains("mount a volume there"));
     for bucket in ["", "..", ".uploading", "a/b"] {
-        assert!(problem(Options { bucket: bucket.into(), ..place.options() }).contains("name of a bucket"));
+        assert!(problem(Options { bucket: bucket.into(), ..place.options() }).contains("valid bucket name"));
     }
     let tls = Options { tls: Some(place.data()), ..place.options() };
     assert!(problem(tls).contains(CERT_FILE));

@@ -90,7 +90,7 @@ fn uid(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     match name.as_str() {
         "EXPUNGE" => Ok(Command::Expunge(Some(lexer.sequence_set()?))),
         "FETCH" | "STORE" | "SEARCH" | "COPY" | "MOVE" => on_messages(&name, lexer, true),
-        _ => Err(ParseError("this command has no UID form")),
+        _ => Err(ParseError("this command cannot be used with UID")),
     }
 }
 
@@ -117,7 +117,7 @@ fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> 
                 "+FLAGS.SILENT" => (FlagChange::Add, true),
                 "-FLAGS" => (FlagChange::Remove, false),
                 "-FLAGS.SILENT" => (FlagChange::Remove, true),
-                _ => return Err(ParseError("STORE takes FLAGS, +FLAGS or -FLAGS")),
+                _ => return Err(ParseError("STORE requires FLAGS, +FLAGS or -FLAGS")),
             };
             lexer.space()?;
             let flags = flags(lexer)?;
@@ -160,7 +160,7 @@ fn initial_response(text: &Bytes) -> Parsed<Vec<u8>> {
     if text.as_ref() == b"=" {
         return Ok(Vec::new());
     }
-    STANDARD.decode(text).map_err(|_| ParseError("the initial response is not base 64"))
+    STANDARD.decode(text).map_err(|_| ParseError("invalid base64 in initial response"))
 }
 
 fn enable(lexer: &mut Lexer<'_>) -> Parsed<Command> {
@@ -185,7 +185,7 @@ fn id(lexer: &mut Lexer<'_>) -> Parsed<Command> {
 }
 
 fn nil(lexer: &mut Lexer<'_>) -> Parsed<()> {
-    if lexer.word()? == "NIL" { Ok(()) } else { Err(ParseError("a string or NIL is missing")) }
+    if lexer.word()? == "NIL" { Ok(()) } else { Err(ParseError("expected a string or NIL")) }
 }
 
 fn select(lexer: &mut Lexer<'_>, read_only: bool) -> Parsed<Command> {
@@ -195,7 +195,7 @@ fn select(lexer: &mut Lexer<'_>, read_only: bool) -> Parsed<Command> {
         for parameter in lexer.list(Lexer::word)? {
             // QRESYNC is not offered, so that it cannot be asked for (RFC 7162 3.2.5).
             if parameter != "CONDSTORE" {
-                return Err(ParseError("unknown parameter of SELECT"));
+                return Err(ParseError("unknown SELECT parameter"));
             }
             condstore = true;
         }
@@ -208,16 +208,16 @@ fn create(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     let folder = lexer.folder()?;
     let mut special_use = Vec::new();
     if lexer.eat(b' ') {
-        lexer.expect(b'(', "a list in parentheses is missing")?;
+        lexer.expect(b'(', "expected a parenthesized list")?;
         if lexer.word()? != "USE" {
-            return Err(ParseError("unknown parameter of CREATE"));
+            return Err(ParseError("unknown CREATE parameter"));
         }
         lexer.space()?;
         special_use = lexer.list(|l| {
-            l.expect(b'\\', "a special use starts with \\")?;
-            special_use_of(&l.word()?).ok_or(ParseError("unknown special use"))
+            l.expect(b'\\', "a special-use attribute must start with \\")?;
+            special_use_of(&l.word()?).ok_or(ParseError("unknown special-use attribute"))
         })?;
-        lexer.expect(b')', "a list does not end")?;
+        lexer.expect(b')', "unterminated list")?;
     }
     Ok(Command::Create { folder, special_use })
 }
@@ -245,12 +245,12 @@ fn list(lexer: &mut Lexer<'_>) -> Parsed<Command> {
                 "RECURSIVEMATCH" => list.recursive = true,
                 // There are no remote folders.
                 "REMOTE" => {}
-                _ => return Err(ParseError("unknown selection option of LIST")),
+                _ => return Err(ParseError("unknown LIST selection option")),
             }
         }
         // RFC 5258 3: RECURSIVEMATCH must not be the only one.
         if list.recursive && !list.select_subscribed && !list.select_special_use {
-            return Err(ParseError("RECURSIVEMATCH needs another selection option"));
+            return Err(ParseError("RECURSIVEMATCH requires another selection option"));
         }
         list.return_subscribed = list.select_subscribed;
         lexer.space()?;
@@ -266,13 +266,13 @@ fn list(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     if lexer.eat(b' ') {
         list.extended = true;
         if lexer.word()? != "RETURN" {
-            return Err(ParseError("RETURN is missing"));
+            return Err(ParseError("expected RETURN"));
         }
         lexer.space()?;
         lexer.list(|l| return_option(l, &mut list))?;
     }
     if list.patterns.is_empty() {
-        return Err(ParseError("a pattern is missing"));
+        return Err(ParseError("missing pattern"));
     }
     Ok(Command::List(list))
 }
@@ -286,7 +286,7 @@ fn return_option(lexer: &mut Lexer<'_>, list: &mut List) -> Parsed<()> {
             lexer.space()?;
             list.status = status_items(lexer)?;
         }
-        _ => return Err(ParseError("unknown return option of LIST")),
+        _ => return Err(ParseError("unknown LIST return option")),
     }
     Ok(())
 }
@@ -302,10 +302,10 @@ fn status_items(lexer: &mut Lexer<'_>) -> Parsed<Vec<StatusItem>> {
             "SIZE" => StatusItem::Size,
             "HIGHESTMODSEQ" => StatusItem::HighestModSeq,
             "APPENDLIMIT" => StatusItem::AppendLimit,
-            _ => return Err(ParseError("unknown item of STATUS")),
+            _ => return Err(ParseError("unknown STATUS item")),
         })
     })?;
-    if items.is_empty() { Err(ParseError("STATUS needs an item")) } else { Ok(items) }
+    if items.is_empty() { Err(ParseError("STATUS requires at least one item")) } else { Ok(items) }
 }
 
 fn append(lexer: &mut Lexer<'_>) -> Parsed<Command> {
@@ -319,11 +319,11 @@ fn append(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     let mut date = None;
     if lexer.peek() == Some(b'"') {
         let text = lexer.text()?;
-        date = Some(date::parse_internal_date(&text).ok_or(ParseError("the date is not valid"))?);
+        date = Some(date::parse_internal_date(&text).ok_or(ParseError("invalid date"))?);
         lexer.space()?;
     }
     if lexer.peek() != Some(b'{') {
-        return Err(ParseError("the message has to be a literal"));
+        return Err(ParseError("the message must be a literal"));
     }
     let body = lexer.literal()?;
     // RFC 9051 6.3.12 wants a message; RFC 3502 4 gives the empty literal the meaning "cancelled".

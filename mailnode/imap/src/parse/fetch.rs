@@ -17,7 +17,7 @@ pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parse
     if lexer.peek() == Some(b'(') {
         lexer.list(|l| item(l, &mut items, false))?;
         if items.is_empty() {
-            return Err(ParseError("FETCH needs an item"));
+            return Err(ParseError("FETCH requires at least one item"));
         }
     } else {
         item(lexer, &mut items, true)?;
@@ -56,7 +56,7 @@ fn item(lexer: &mut Lexer<'_>, items: &mut Vec<FetchItem>, macros: bool) -> Pars
         "FAST" if macros => &[Flags, InternalDate, Size],
         "ALL" if macros => &[Flags, InternalDate, Size, Envelope],
         "FULL" if macros => &[Flags, InternalDate, Size, Envelope, Body],
-        _ => return Err(ParseError("unknown item of FETCH")),
+        _ => return Err(ParseError("unknown FETCH item")),
     };
     for item in found {
         if !items.contains(item) {
@@ -72,13 +72,13 @@ fn rfc822(label: &str, peek: bool, text: SectionText) -> FetchItem {
 
 /// `[section]<offset.length>`.
 fn section(lexer: &mut Lexer<'_>, peek: bool) -> Parsed<FetchItem> {
-    lexer.expect(b'[', "a section is missing")?;
+    lexer.expect(b'[', "missing section")?;
     let mut label = "BODY[".to_owned();
     let mut path = Vec::new();
     while lexer.peek().is_some_and(|b| b.is_ascii_digit()) {
         let number = lexer.number()?;
         if number == 0 || path.len() >= mime::MAX_DEPTH {
-            return Err(ParseError("a part number is not valid"));
+            return Err(ParseError("invalid part number"));
         }
         if !path.is_empty() {
             label.push('.');
@@ -104,24 +104,24 @@ fn section(lexer: &mut Lexer<'_>, peek: bool) -> Parsed<FetchItem> {
             lexer.space()?;
             let names = lexer.list(Lexer::field_name)?;
             if names.is_empty() {
-                return Err(ParseError("HEADER.FIELDS needs a field name"));
+                return Err(ParseError("HEADER.FIELDS requires a field name"));
             }
             write!(label, " ({})", names.join(" ")).expect("writing to a string does not fail");
             let names = names.iter().map(|name| name.to_ascii_uppercase()).collect();
             SectionText::Fields { names, not: word.ends_with("NOT") }
         }
-        _ => return Err(ParseError("unknown section of BODY")),
+        _ => return Err(ParseError("unknown BODY section")),
     };
-    lexer.expect(b']', "a section does not end")?;
+    lexer.expect(b']', "unterminated section")?;
     label.push(']');
     let mut partial = None;
     if lexer.eat(b'<') {
         let offset = lexer.number()?;
-        lexer.expect(b'.', "a partial range is <offset.length>")?;
+        lexer.expect(b'.', "a partial range must have the form <offset.length>")?;
         let length = lexer.number()?;
-        lexer.expect(b'>', "a partial range is <offset.length>")?;
+        lexer.expect(b'>', "a partial range must have the form <offset.length>")?;
         if length == 0 {
-            return Err(ParseError("a partial range is not empty"));
+            return Err(ParseError("a partial range must not be empty"));
         }
         write!(label, "<{offset}>").expect("writing to a string does not fail");
         partial = Some((offset, length));

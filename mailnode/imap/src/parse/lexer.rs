@@ -49,15 +49,11 @@ impl<'a> Lexer<'a> {
 
     /// Exactly one space, as the grammar has it.
     pub(super) fn space(&mut self) -> Parsed<()> {
-        self.expect(b' ', "an argument is missing")
+        self.expect(b' ', "missing argument")
     }
 
     pub(super) fn end(&self) -> Parsed<()> {
-        if self.at >= self.frame.len() {
-            Ok(())
-        } else {
-            Err(ParseError("there is more than the command takes"))
-        }
+        if self.at >= self.frame.len() { Ok(()) } else { Err(ParseError("too many arguments")) }
     }
 
     fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &'a [u8] {
@@ -74,7 +70,7 @@ impl<'a> Lexer<'a> {
     pub(super) fn tag(&mut self) -> Parsed<String> {
         let tag = self.ascii(|b| astring_char(b) && b != b'+');
         if tag.is_empty() || tag.len() > MAX_TAG || !matches!(self.peek(), Some(b' ')) {
-            return Err(ParseError("a command starts with a tag"));
+            return Err(ParseError("missing command tag"));
         }
         self.at += 1;
         Ok(tag.to_owned())
@@ -87,7 +83,7 @@ impl<'a> Lexer<'a> {
 
     pub(super) fn atom(&mut self) -> Parsed<&'a str> {
         let atom = self.ascii(atom_char);
-        if atom.is_empty() { Err(ParseError("a word is missing")) } else { Ok(atom) }
+        if atom.is_empty() { Err(ParseError("expected an atom")) } else { Ok(atom) }
     }
 
     /// Letters, digits, `.` and `-` in capitals: the name of a FETCH or SEARCH item, which `[` and `(` may follow.
@@ -96,17 +92,17 @@ impl<'a> Lexer<'a> {
     }
 
     pub(super) fn number(&mut self) -> Parsed<u32> {
-        u32::try_from(self.number64()?).map_err(|_| ParseError("a number is too large"))
+        u32::try_from(self.number64()?).map_err(|_| ParseError("number too large"))
     }
 
     /// RFC 7162 7 (mod-sequence-value): up to 2^63 - 1.
     pub(super) fn number64(&mut self) -> Parsed<u64> {
         let digits = self.ascii(|b| b.is_ascii_digit());
         if digits.is_empty() {
-            return Err(ParseError("a number is missing"));
+            return Err(ParseError("expected a number"));
         }
-        let number: u64 = digits.parse().map_err(|_| ParseError("a number is too large"))?;
-        if i64::try_from(number).is_err() { Err(ParseError("a number is too large")) } else { Ok(number) }
+        let number: u64 = digits.parse().map_err(|_| ParseError("number too large"))?;
+        if i64::try_from(number).is_err() { Err(ParseError("number too large")) } else { Ok(number) }
     }
 
     /// A quoted string or a literal.
@@ -114,7 +110,7 @@ impl<'a> Lexer<'a> {
         match self.peek() {
             Some(b'"') => self.quoted().map(Bytes::from),
             Some(b'{') => self.literal(),
-            _ => Err(ParseError("a string is missing")),
+            _ => Err(ParseError("expected a string")),
         }
     }
 
@@ -122,7 +118,7 @@ impl<'a> Lexer<'a> {
         self.at += 1;
         let mut out = Vec::new();
         loop {
-            let byte = self.peek().ok_or(ParseError("a quoted string does not end"))?;
+            let byte = self.peek().ok_or(ParseError("unterminated quoted string"))?;
             self.at += 1;
             match byte {
                 b'"' => return Ok(out),
@@ -131,9 +127,9 @@ impl<'a> Lexer<'a> {
                         self.at += 1;
                         out.push(escaped);
                     }
-                    _ => return Err(ParseError("only \" and \\ follow a \\")),
+                    _ => return Err(ParseError("only \" and \\ may follow a \\")),
                 },
-                b'\r' | b'\n' => return Err(ParseError("a quoted string does not end")),
+                b'\r' | b'\n' => return Err(ParseError("unterminated quoted string")),
                 byte => out.push(byte),
             }
         }
@@ -141,7 +137,7 @@ impl<'a> Lexer<'a> {
 
     /// The framer has seen to it that a literal announced at the end of a line is all there; elsewhere it is none.
     pub(super) fn literal(&mut self) -> Parsed<Bytes> {
-        const WRONG: ParseError = ParseError("a literal is announced wrongly");
+        const WRONG: ParseError = ParseError("invalid literal syntax");
         let rest = self.rest();
         let line_end = rest.iter().position(|&b| b == b'\r').ok_or(WRONG)?;
         let found = codec::literal(&rest[..line_end]).ok_or(WRONG)?;
@@ -163,7 +159,7 @@ impl<'a> Lexer<'a> {
             _ => {
                 let start = self.at;
                 if self.take_while(astring_char).is_empty() {
-                    return Err(ParseError("an argument is missing"));
+                    return Err(ParseError("missing argument"));
                 }
                 Ok(self.frame.slice(start..self.at))
             }
@@ -173,7 +169,7 @@ impl<'a> Lexer<'a> {
     /// An astring that has to be UTF-8.
     pub(super) fn text(&mut self) -> Parsed<String> {
         let text = self.astring()?;
-        String::from_utf8(text.into()).map_err(|_| ParseError("a string is not UTF-8"))
+        String::from_utf8(text.into()).map_err(|_| ParseError("string is not valid UTF-8"))
     }
 
     /// A folder name. Raw UTF-8 is taken as well as modified UTF-7: there are clients that send it.
@@ -191,7 +187,7 @@ impl<'a> Lexer<'a> {
     pub(super) fn field_name(&mut self) -> Parsed<String> {
         let name = self.text()?;
         let fits = !name.is_empty() && name.bytes().all(|b| atom_char(b) && b != b':');
-        if fits { Ok(name) } else { Err(ParseError("a header field name is not valid")) }
+        if fits { Ok(name) } else { Err(ParseError("invalid header field name")) }
     }
 
     /// FLAGS with its sign and suffix.
@@ -211,12 +207,12 @@ impl<'a> Lexer<'a> {
             _ => {
                 let start = self.at;
                 if self.take_while(|b| astring_char(b) || matches!(b, b'%' | b'*')).is_empty() {
-                    return Err(ParseError("a pattern is missing"));
+                    return Err(ParseError("missing pattern"));
                 }
                 self.frame.slice(start..self.at)
             }
         };
-        folder_name(String::from_utf8(raw.into()).map_err(|_| ParseError("a pattern is not UTF-8"))?)
+        folder_name(String::from_utf8(raw.into()).map_err(|_| ParseError("pattern is not valid UTF-8"))?)
     }
 
     pub(super) fn sequence_set(&mut self) -> Parsed<SequenceSet> {
@@ -252,16 +248,12 @@ impl<'a> Lexer<'a> {
                 .ok_or(ParseError("this system flag cannot be set"));
         }
         let keyword = self.atom()?;
-        if keyword.len() > MAX_KEYWORD {
-            Err(ParseError("a keyword is too long"))
-        } else {
-            Ok(keyword.to_owned())
-        }
+        if keyword.len() > MAX_KEYWORD { Err(ParseError("keyword too long")) } else { Ok(keyword.to_owned()) }
     }
 
     /// `(` and items with a space between them and `)`; may be empty.
     pub(super) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Parsed<T>) -> Parsed<Vec<T>> {
-        self.expect(b'(', "a list in parentheses is missing")?;
+        self.expect(b'(', "expected a parenthesized list")?;
         let mut out = Vec::new();
         if self.eat(b')') {
             return Ok(out);
@@ -271,19 +263,19 @@ impl<'a> Lexer<'a> {
             if self.eat(b')') {
                 return Ok(out);
             }
-            self.expect(b' ', "a list does not end")?;
+            self.expect(b' ', "unterminated list")?;
         }
     }
 }
 
 fn folder_name(wire: String) -> Parsed<String> {
     let name = if wire.is_ascii() {
-        mutf7::decode(&wire).ok_or(ParseError("a folder name is not modified UTF-7"))?
+        mutf7::decode(&wire).ok_or(ParseError("folder name is not valid modified UTF-7"))?
     } else {
         wire
     };
     if name.chars().any(char::is_control) {
-        return Err(ParseError("a folder name has control characters"));
+        return Err(ParseError("folder name contains control characters"));
     }
     Ok(if name.eq_ignore_ascii_case("INBOX") { "INBOX".to_owned() } else { name })
 }

@@ -42,7 +42,7 @@ pub(super) fn search(lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Search> {
         }
     }
     if keys.is_empty() {
-        return Err(ParseError("SEARCH needs a key"));
+        return Err(ParseError("SEARCH requires a search key"));
     }
     Ok(Search { uid, results, charset_known, key: SearchKey::And(keys) })
 }
@@ -55,7 +55,7 @@ fn search_return(lexer: &mut Lexer<'_>) -> Parsed<SearchReturn> {
             "MAX" => wanted.max = true,
             "ALL" => wanted.all = true,
             "COUNT" => wanted.count = true,
-            _ => return Err(ParseError("unknown return option of SEARCH")),
+            _ => return Err(ParseError("unknown SEARCH return option")),
         }
         Ok(())
     })?;
@@ -71,11 +71,7 @@ fn key(lexer: &mut Lexer<'_>, depth: usize) -> Parsed<SearchKey> {
     match lexer.peek() {
         Some(b'(') => {
             let keys = lexer.list(|l| key(l, depth + 1))?;
-            if keys.is_empty() {
-                Err(ParseError("a search key is missing"))
-            } else {
-                Ok(SearchKey::And(keys))
-            }
+            if keys.is_empty() { Err(ParseError("missing search key")) } else { Ok(SearchKey::And(keys)) }
         }
         Some(b'0'..=b'9' | b'*') => lexer.sequence_set().map(SearchKey::Sequence),
         _ => {
@@ -137,7 +133,7 @@ fn named(lexer: &mut Lexer<'_>, word: &str, depth: usize) -> Parsed<SearchKey> {
         "BODY" => SearchKey::Body(needle(lexer)?),
         "TEXT" => SearchKey::Text(needle(lexer)?),
         "MODSEQ" => SearchKey::ModSeq(mod_seq(lexer)?),
-        "" => return Err(ParseError("a search key is missing")),
+        "" => return Err(ParseError("missing search key")),
         _ => return Err(ParseError("unknown search key")),
     })
 }
@@ -160,7 +156,7 @@ fn size(lexer: &mut Lexer<'_>) -> Parsed<u64> {
 
 fn day(lexer: &mut Lexer<'_>) -> Parsed<Day> {
     lexer.space()?;
-    date::parse_day(&lexer.text()?).ok_or(ParseError("the date is not valid"))
+    date::parse_day(&lexer.text()?).ok_or(ParseError("invalid date"))
 }
 
 fn needle(lexer: &mut Lexer<'_>) -> Parsed<String> {
@@ -175,7 +171,7 @@ fn mod_seq(lexer: &mut Lexer<'_>) -> Parsed<u64> {
         lexer.string()?;
         lexer.space()?;
         if !matches!(lexer.word()?.as_str(), "PRIV" | "SHARED" | "ALL") {
-            return Err(ParseError("the entry type of MODSEQ is priv, shared or all"));
+            return Err(ParseError("MODSEQ entry type must be priv, shared or all"));
         }
         lexer.space()?;
     }

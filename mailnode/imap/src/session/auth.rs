@@ -40,12 +40,12 @@ impl Session {
 
     pub(super) fn may_start_tls(&self) -> Done {
         if self.mailbox.is_some() {
-            return Err(Reply::bad("STARTTLS comes before log-in").into());
+            return Err(Reply::bad("STARTTLS is not allowed after login").into());
         }
         if !self.tls_offered() {
-            return Err(Reply::bad("STARTTLS is not offered").into());
+            return Err(Reply::bad("STARTTLS is not available").into());
         }
-        Ok(Reply::ok("begin TLS"))
+        Ok(Reply::ok("begin TLS negotiation now"))
     }
 
     pub(super) async fn start_tls(&mut self) -> Result<(), Closed> {
@@ -65,7 +65,7 @@ impl Session {
             return Err(Reply::bad("already logged in").into());
         }
         if !self.may_log_in() {
-            return Err(Reply::no("[PRIVACYREQUIRED]", "log in under TLS").into());
+            return Err(Reply::no("[PRIVACYREQUIRED]", "TLS is required for login").into());
         }
         let (shared, remote) = (self.shared.clone(), self.remote);
         let limit = shared.config.limits.backend;
@@ -85,37 +85,37 @@ impl Session {
         self.shared.observer.observe(Event::AuthFailed(failure));
         // RFC 5530 3: UNAVAILABLE keeps a mail program from asking for a new password.
         let reply = match failure {
-            LoginFailure::Denied => Reply::no("[AUTHENTICATIONFAILED]", "user name or password is wrong"),
-            LoginFailure::Throttled => Reply::no("[UNAVAILABLE]", "too many failed log-ins, try again later"),
+            LoginFailure::Denied => Reply::no("[AUTHENTICATIONFAILED]", "authentication failed"),
+            LoginFailure::Throttled => Reply::no("[UNAVAILABLE]", "too many failed logins, try again later"),
             LoginFailure::Unavailable => {
-                Reply::no("[UNAVAILABLE]", "log-in is not possible now, try again later")
+                Reply::no("[UNAVAILABLE]", "temporary authentication failure, try again later")
             }
         };
         tokio::time::sleep(self.shared.config.limits.auth_delay).await;
         self.auth_failures += 1;
         if self.auth_failures >= self.shared.config.limits.auth_failures {
             self.shared.observer.observe(Event::Limited(Limit::AuthFailures));
-            return Err(self.bye("too many failed log-ins").into());
+            return Err(self.bye("too many failed logins").into());
         }
         Err(reply.into())
     }
 
     pub(super) async fn authenticate(&mut self, mechanism: &str, initial: Option<Vec<u8>>) -> Done {
         if mechanism != "PLAIN" {
-            return Err(Reply::no("[CANNOT]", "the only mechanism is PLAIN").into());
+            return Err(Reply::no("[CANNOT]", "unsupported authentication mechanism, use PLAIN").into());
         }
         if self.mailbox.is_some() {
             return Err(Reply::bad("already logged in").into());
         }
         if !self.may_log_in() {
-            return Err(Reply::no("[PRIVACYREQUIRED]", "log in under TLS").into());
+            return Err(Reply::no("[PRIVACYREQUIRED]", "TLS is required for login").into());
         }
         let response = match initial {
             Some(response) => response,
             None => self.challenge().await?,
         };
         let Some((user, password)) = plain(&response) else {
-            return Err(Reply::bad("this is no response of the mechanism PLAIN").into());
+            return Err(Reply::bad("invalid PLAIN response").into());
         };
         self.login(user, password).await
     }
@@ -130,9 +130,9 @@ impl Session {
         };
         // RFC 9051 6.2.2.
         if line.as_ref() == b"*" {
-            return Err(Reply::bad("authentication was cancelled").into());
+            return Err(Reply::bad("authentication cancelled").into());
         }
-        STANDARD.decode(&line).map_err(|_| Reply::bad("the response is not base 64").into())
+        STANDARD.decode(&line).map_err(|_| Reply::bad("invalid base64 in response").into())
     }
 }
 

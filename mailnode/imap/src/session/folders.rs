@@ -20,13 +20,13 @@ fn new_name(name: &str) -> Result<&str, Reply> {
     let name = name.strip_suffix('/').unwrap_or(name);
     let refuse = |why| Err(Reply::no("[CANNOT]", why));
     if name.is_empty() || name.len() > MAX_FOLDER_NAME || name.split('/').count() > MAX_LEVELS {
-        return refuse("a folder name is empty or too long");
+        return refuse("folder name is empty or too long");
     }
     if name.split('/').any(|level| level.is_empty() || level.trim() != level) {
-        return refuse("a level of a folder name is empty or has spaces around it");
+        return refuse("a folder name component is empty or has leading or trailing spaces");
     }
     if name.contains(['*', '%', '\\']) {
-        return refuse("a folder name must not hold * or % or \\");
+        return refuse("folder name must not contain * or % or \\");
     }
     Ok(name)
 }
@@ -40,7 +40,7 @@ impl Session {
     ) -> Done {
         let folder = new_name(folder)?;
         if special_use.len() > 1 {
-            return Err(Reply::no("[USEATTR]", "a folder has one special use").into());
+            return Err(Reply::no("[USEATTR]", "a folder can have only one special-use attribute").into());
         }
         self.ask(mailbox.create(folder, special_use.first().copied())).await?;
         Ok(Reply::ok("created"))

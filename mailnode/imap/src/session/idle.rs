@@ -23,7 +23,7 @@ impl Session {
             if let Some(line) = self.connection.framer.next_line() {
                 return match line {
                     Ok(line) if line.eq_ignore_ascii_case(b"DONE") => Ok(Reply::ok("done")),
-                    Ok(_) => Err(Reply::bad("IDLE ends with DONE").into()),
+                    Ok(_) => Err(Reply::bad("expected DONE to end IDLE").into()),
                     Err(why) => Err(self.bye(why).into()),
                 };
             }

@@ -88,12 +88,13 @@ impl Session {
         if lacking.unreadable > 0 {
             // RFC 5530 3: UNAVAILABLE is temporary, and it is tried to get them back.
             let few = lacking.unreadable;
-            let text =
-                format!("{few} of the messages cannot be read just now, all others were answered; try again");
+            let text = format!(
+                "{few} of the messages are temporarily unreadable, all others were returned; try again"
+            );
             return Err(Reply::no("[UNAVAILABLE]", &text).into());
         }
         if lacking.gone && !fetch.uid {
-            return Err(Reply::no("[EXPUNGEISSUED]", "some of the messages are gone").into());
+            return Err(Reply::no("[EXPUNGEISSUED]", "some of the requested messages no longer exist").into());
         }
         Ok(Reply::ok("fetched"))
     }
@@ -213,10 +214,13 @@ impl Session {
             }
         }
         if !left.is_empty() {
-            return Ok(Reply { code: format!("[MODIFIED {left}]"), ..Reply::ok("some were left alone") });
+            return Ok(Reply {
+                code: format!("[MODIFIED {left}]"),
+                ..Reply::ok("conditional STORE failed for some messages")
+            });
         }
         if missing && !store.uid {
-            return Err(Reply::no("[EXPUNGEISSUED]", "some of the messages are gone").into());
+            return Err(Reply::no("[EXPUNGEISSUED]", "some of the requested messages no longer exist").into());
         }
         Ok(Reply::ok("stored"))
     }
@@ -333,7 +337,7 @@ impl Session {
 
     pub(super) async fn search(&mut self, mailbox: Arc<dyn Mailbox>, tag: &str, search: Search) -> Done {
         if !search.charset_known {
-            return Err(Reply::no("[BADCHARSET (US-ASCII UTF-8)]", "this charset is not known").into());
+            return Err(Reply::no("[BADCHARSET (US-ASCII UTF-8)]", "unknown charset").into());
         }
         let asks_mod_seq = search::asks_mod_seq(&search.key);
         if asks_mod_seq {

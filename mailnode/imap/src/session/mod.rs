@@ -153,7 +153,9 @@ impl Session {
         };
         match closed {
             Closed::Shutdown => self.connection.out.line("* BYE [UNAVAILABLE] the server is shutting down"),
-            Closed::TimedOut => self.connection.out.line("* BYE too slow, or idle for too long"),
+            Closed::TimedOut => {
+                self.connection.out.line("* BYE disconnected for inactivity or slow transfer")
+            }
             Closed::Logout | Closed::Ended | Closed::Lost | Closed::Handshake => {}
         }
         self.connection.close().await;
@@ -171,7 +173,7 @@ impl Session {
     async fn step(&mut self) -> Result<(), Closed> {
         let until = self.until();
         match self.connection.next_input(until).await? {
-            Input::Continue => self.connection.out.line("+ go on"),
+            Input::Continue => self.connection.out.line("+ ready for literal data"),
             Input::Refused(refusal) => self.refused(&refusal)?,
             Input::Fatal(why) => {
                 self.shared.observer.observe(Event::Limited(Limit::CommandLength));
@@ -257,7 +259,7 @@ impl Session {
                 Ok(Reply::ok("done"))
             }
             Command::Logout => {
-                self.connection.out.line("* BYE until next time");
+                self.connection.out.line("* BYE logging out");
                 Ok(Reply::ok("logged out"))
             }
             Command::Id => {
@@ -318,7 +320,7 @@ impl Session {
             Command::Store(store) => self.store(mailbox, store).await,
             Command::Copy { uid, set, folder, remove } => self.copy(mailbox, uid, set, &folder, remove).await,
             // All others were served before.
-            command => Err(Reply::bad(&format!("{} cannot be used now", command.name())).into()),
+            command => Err(Reply::bad(&format!("{} is not allowed in this state", command.name())).into()),
         }
     }
 
@@ -367,7 +369,7 @@ impl Session {
             && let Some(view) = &self.view
         {
             let highest = view.folder.highest_mod_seq;
-            put!(&mut self.connection.out, "* OK [HIGHESTMODSEQ {highest}] now with MODSEQ\r\n");
+            put!(&mut self.connection.out, "* OK [HIGHESTMODSEQ {highest}] CONDSTORE enabled\r\n");
         }
     }
 

@@ -33,12 +33,12 @@ impl Session {
             }
             permanent.push_str(" \\*");
         }
-        put!(out, "* OK [PERMANENTFLAGS ({permanent})] flags that are kept\r\n");
+        put!(out, "* OK [PERMANENTFLAGS ({permanent})] flags permitted\r\n");
         view.write_exists(out);
         out.line("* 0 RECENT");
         // No UNSEEN: RFC 3501 6.3.1 lets it be left out, RFC 9051 has none, and to find it costs a walk through the folder.
-        put!(out, "* OK [UIDVALIDITY {}] valid\r\n", view.folder.uid_validity);
-        put!(out, "* OK [UIDNEXT {}] next\r\n", view.folder.uid_next);
+        put!(out, "* OK [UIDVALIDITY {}] UIDs valid\r\n", view.folder.uid_validity);
+        put!(out, "* OK [UIDNEXT {}] predicted next UID\r\n", view.folder.uid_next);
         put!(out, "* OK [HIGHESTMODSEQ {}] highest\r\n", view.folder.highest_mod_seq);
         self.view = Some(view);
         let code = if read_only { "[READ-ONLY]" } else { "[READ-WRITE]" };

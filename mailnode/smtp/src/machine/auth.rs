@@ -22,7 +22,7 @@ pub(super) enum Exchange {
 impl Machine {
     pub(super) fn auth(&mut self, mechanism: &str, initial: Option<String>) -> Step {
         if self.config.service != crate::Service::Submission {
-            return self.out_of_sequence("There is no authentication on this port");
+            return self.out_of_sequence("Authentication not enabled on this port");
         }
         if !self.may_authenticate() {
             // RFC 4954 6: 538.
@@ -30,17 +30,18 @@ impl Machine {
             return self.refuse((ProtocolError::Sequence, reply));
         }
         if self.hello.as_ref().is_none_or(|hello| !hello.esmtp) {
-            return self.out_of_sequence("Say EHLO first");
+            return self.out_of_sequence("Send EHLO first");
         }
         if self.identity.is_some() || self.draft.is_some() {
             // RFC 4954 4: once a session, and not within a message.
-            return self.out_of_sequence("Not now");
+            return self.out_of_sequence("AUTH not allowed in this state");
         }
         let (exchange, challenge) = match mechanism {
             "PLAIN" => (Exchange::Plain, ""),
             "LOGIN" => (Exchange::LoginUser, ASK_USER),
             _ => {
-                let reply = Reply::new(504, "5.5.4", "Mechanisms are PLAIN and LOGIN");
+                let reply =
+                    Reply::new(504, "5.5.4", "Unsupported authentication mechanism; use PLAIN or LOGIN");
                 return self.refuse((ProtocolError::Syntax, reply));
             }
         };
@@ -67,8 +68,10 @@ impl Machine {
         }
         let decoded = STANDARD.decode(line).ok().and_then(|octets| String::from_utf8(octets).ok());
         let Some(decoded) = decoded else {
-            return self
-                .refuse((ProtocolError::Syntax, Reply::new(501, "5.5.2", "That is no base64 of UTF-8")));
+            return self.refuse((
+                ProtocolError::Syntax,
+                Reply::new(501, "5.5.2", "Response is not valid base64-encoded UTF-8"),
+            ));
         };
         match exchange {
             Exchange::Plain => {
@@ -85,7 +88,7 @@ impl Machine {
                         Step::Again
                     }
                     _ => {
-                        let reply = Reply::new(501, "5.5.2", "That is no response of PLAIN");
+                        let reply = Reply::new(501, "5.5.2", "Invalid PLAIN response");
                         self.refuse((ProtocolError::Syntax, reply))
                     }
                 }
@@ -115,15 +118,15 @@ impl Machine {
         };
         self.events.push(Event::AuthFailed(failure));
         match failure {
-            AuthFailure::Denied => self.say(535, "5.7.8", "User name or password is wrong"),
-            AuthFailure::Throttled => self.say(454, "4.7.0", "Too many failures; try again later"),
-            AuthFailure::Unavailable => {
-                self.say(454, "4.7.0", "Authentication is not possible at the moment")
+            AuthFailure::Denied => self.say(535, "5.7.8", "Authentication credentials invalid"),
+            AuthFailure::Throttled => {
+                self.say(454, "4.7.0", "Too many authentication failures; try again later")
             }
+            AuthFailure::Unavailable => self.say(454, "4.7.0", "Temporary authentication failure"),
         }
         self.counters.auth_failures += 1;
         if self.counters.auth_failures >= self.config.limits.auth_failures {
-            self.too_many(Limit::AuthFailures, "Too many failed authentications");
+            self.too_many(Limit::AuthFailures, "Too many failed authentication attempts");
         }
     }
 }
