@@ -1,7 +1,7 @@
 //! Ids derived from what must happen only once.
 
 use quorumail_message::Address;
-use quorumail_store::{CommandId, QueueId, QueueRecipient};
+use quorumail_model::{CommandId, QueueId, QueueRecipient};
 
 fn derive(purpose: &str, queue_id: QueueId, parts: impl IntoIterator<Item = (String, u32)>) -> u128 {
     let mut hasher = blake3::Hasher::new_derive_key("quorumail delivery v1 command ids");
@@ -33,7 +33,7 @@ pub(crate) fn report(queue_id: QueueId, failed: &[QueueRecipient]) -> (QueueId, 
 
 #[cfg(test)]
 mod tests {
-    use quorumail_store::{QueueClass, Timestamp};
+    use quorumail_model::{QueueClass, Timestamp};
 
     use super::*;
 

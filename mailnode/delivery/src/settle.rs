@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumail_message::{Address, EnhancedStatus, FailedRecipient};
-use quorumail_store::{QueueClass, QueueEntry, QueueRecipient, Timestamp};
+use quorumail_model::{QueueClass, QueueEntry, QueueRecipient, Timestamp};
 
 use crate::{Event, Receiver, Retry, backoff::retry_delay};
 
@@ -169,7 +169,7 @@ fn bounded(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorumail_store::QueueId;
+    use quorumail_model::QueueId;
 
     use super::*;
 

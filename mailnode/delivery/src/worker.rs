@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorumail_store::{PartitionId, QueueId};
+use quorumail_model::{PartitionId, QueueId};
 use tokio::{
     sync::{futures::Notified, watch},
     task::{AbortHandle, JoinSet},

@@ -10,7 +10,7 @@ pub mod repair;
 pub mod retire;
 pub mod scrub;
 
-pub use machine::Machine;
+pub use machine::{LEVELS, Machine};
 pub use repair::{Mended, Mender};
 pub use retire::{Left, leave_behind};
 pub use scrub::{Looked, Rot, look};

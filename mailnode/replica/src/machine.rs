@@ -3,8 +3,13 @@
 use std::io;
 
 use bytes::Bytes;
-use quorumail_consensus::{Committed, GroupId, MachineError, SnapshotReader, SnapshotWriter, StateMachine};
-use quorumail_store::{BodyId, LogCommand, Store, StoreError};
+use quorumail_consensus::{
+    Committed, GroupId, Levels, MachineError, SnapshotReader, SnapshotWriter, StateMachine,
+};
+use quorumail_store::{BodyId, KNOWN_LEVELS, LogCommand, Store, StoreError};
+
+/// The format levels that [`Machine`] supports. Pass them to consensus as [`Config::levels`](quorumail_consensus::Config).
+pub const LEVELS: Levels = Levels { min: *KNOWN_LEVELS.start(), max: *KNOWN_LEVELS.end() };
 
 /// Notes, durably, that a format level is in use on this node's disk.
 pub type NoteLevel = Box<dyn Fn(u32) -> io::Result<()> + Send + Sync>;

@@ -12,8 +12,9 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MailboxId,
-    MailboxRecord, PartitionId, Refusal, StoreError, StsMode, Timestamp,
+    Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MAX_DKIM_KEYS,
+    MAX_FORWARDED_TO, MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Refusal,
+    StoreError, StsMode, Timestamp,
     directory::{DeletedList, DirectoryChange, address_keys},
     error::Stop,
     keys,
@@ -26,18 +27,10 @@ use crate::{
 pub(crate) const MAX_PARTITIONS: u32 = 4096;
 /// Most aliases of one mailbox or domain.
 pub(crate) const MAX_ALIASES: usize = 1000;
-/// Most keys that one domain signs with: two algorithms, each while it is rotated, twice over.
-pub const MAX_DKIM_KEYS: usize = 8;
 /// Longest private key, in bytes: RSA with 4096 bits takes 2.4 KiB.
 const MAX_KEY_BYTES: usize = 4096;
 /// Longest selector, in bytes.
 const MAX_SELECTOR: usize = 128;
-/// Most addresses that one mailbox sends its mail on to.
-pub const MAX_FORWARDED_TO: usize = 20;
-/// Most members of one mailing list.
-pub const MAX_LIST_MEMBERS: usize = 10_000;
-/// Longest sum of the addresses of one list's members, in bytes: the record is one command and one value.
-pub const MAX_LIST_BYTES: usize = 512 * 1024;
 
 /// Without `service` the keys and the MTA-STS mode that are there stay.
 pub(crate) fn put_domain(

@@ -4,6 +4,8 @@
 //! replicas that applied the same log hold the same state. Group 0 holds the directory; every other group holds the
 //! mailboxes and queue entries of one partition. Message bodies stay in the journal: the index keeps where they lie.
 //! It knows neither Raft nor a socket.
+//!
+//! Identifiers, records, commands and queries are defined in [`quorumail_model`] and re-exported here.
 
 mod accounts;
 mod answers;
@@ -14,7 +16,6 @@ mod backup;
 mod bodies;
 mod body_table;
 mod chunks;
-mod command;
 mod compaction;
 mod digests;
 mod directory;
@@ -23,7 +24,6 @@ mod export;
 mod flags;
 mod folder_name;
 mod folders;
-mod ids;
 mod index;
 mod keys;
 mod lists;
@@ -31,8 +31,6 @@ mod live;
 #[cfg(feature = "simulation")]
 mod memory;
 mod messages;
-mod model;
-mod query;
 mod queue;
 mod records;
 mod recovery;
@@ -42,52 +40,29 @@ mod scrub;
 mod snapshot;
 mod store;
 mod txn;
-mod uids;
 mod vault;
 mod write_back;
 
 // Named by the types of this crate; imported once for all modules.
 use quorumail_message::{Address, Domain};
 
-pub use accounts::{MAX_DKIM_KEYS, MAX_FORWARDED_TO, MAX_LIST_BYTES, MAX_LIST_MEMBERS};
 pub use apply::REMEMBERED_COMMANDS;
 pub use backup::{BackupReader, PairKind, StateLoader, StatePair, StoredBody};
 pub use bodies::{Bodies, BodyRef, CommandIndex, JournalBodies, KEPT_BODIES};
-pub use command::{
-    Applied, COMMAND_FORMAT, Command, CommandError, FolderSource, OUTCOME_FORMAT, Op, Outcome, Refusal,
-    RestorePlace, RestoredAs, UploadedMessage, decode_outcome, encode_outcome,
-};
 pub use compaction::{
     BodyRecord, Compacted, CompactionPolicy, Compactor, Segment, Segments, Space, WRITE_BUDGET,
 };
 pub use digests::Digests;
 pub use directory::{DeletedList, DeletedMailbox, Directory, ListPart, Resolution};
-pub use error::StoreError;
 pub use export::{Export, ExportVisit, ExportedBody, ExportedMessage};
 pub use folders::INBOX_NUMBER;
-pub use ids::{
-    BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, PartitionId, QueueId, Timestamp, Uid,
-    UidValidity, UploadId,
-};
-pub use lists::{
-    BOUNCE_MEMORY_MILLIS, ListPost, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_HELD_POSTS, MAX_SUBSCRIBERS,
-    PostState, SUSPENDING_BOUNCES, Subscriber, SubscriberChange,
-};
 pub use live::RECORD_OVERHEAD;
 #[cfg(feature = "simulation")]
 pub use memory::MemoryIndex;
-pub use model::{
-    DeletedMessage, DkimAlgorithm, DkimKey, DomainRecord, Flag, Flags, FolderInfo, Forwarding, ListMember,
-    ListRecord, ListRole, ListSecret, MailboxRecord, MessageMeta, Permissions, Posting, QueueClass,
-    QueueEntry, QueueRecipient, Quota, SpecialUse, StoreFlags, StsMode, Subscription, Usage,
-};
-pub use query::{
-    FolderChanges, FoundMessage, MessageError, Octets, QUERY_FORMAT, Query, REPLY_FORMAT, Reply, Selection,
-};
+pub use quorumail_model::*;
 pub use repair::{LostBody, Repair};
-pub use restore::{MAX_RESTORED, MAX_SOURCE_UID};
+pub use restore::MAX_SOURCE_UID;
 pub use scrub::{Findings, Scrubbed};
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotReader, SnapshotWriter};
 pub use store::{Change, LogCommand, STATE_FORMAT, Store};
-pub use uids::FolderUids;
-pub use vault::{MAX_KEPT_MESSAGES, MAX_UNDELETED};
+pub use vault::MAX_KEPT_MESSAGES;

@@ -13,7 +13,9 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Applied, Flag, ListId, QueueEntry, QueueId, Refusal, Store, StoreError, Timestamp,
+    Address, Applied, Flag, ListId, ListPost, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_HELD_POSTS,
+    MAX_SUBSCRIBERS, PostState, QueueEntry, QueueId, Refusal, Store, StoreError, Subscriber,
+    SubscriberChange, Timestamp,
     body_table::{self, Arrived, Body},
     error::Stop,
     flags::FlagSet,
@@ -25,92 +27,8 @@ use crate::{
     txn::{Txn, View},
 };
 
-/// Posts of one list that wait for a moderator; a further one is refused.
-pub const MAX_HELD_POSTS: u32 = 200;
-/// Posts of one list that are being expanded; a further one is refused.
-pub const MAX_EXPANDING_POSTS: u32 = 1000;
-/// Addresses of one list of which something is remembered besides its record.
-pub const MAX_SUBSCRIBERS: u32 = 10_000;
-/// Members that one step of an expansion serves at most.
-pub const MAX_EXPANDED: usize = 1000;
-/// An address is served no more from so many bounces on.
-pub const SUSPENDING_BOUNCES: u32 = 5;
-/// Bounces further apart than this, in milliseconds, are counted from one again.
-pub const BOUNCE_MEMORY_MILLIS: i64 = 14 * 24 * 60 * 60 * 1000;
 /// Keys that one step of [`Op::ForgetList`](crate::Op::ForgetList) takes away.
 const FORGET_AT_ONCE: usize = 1000;
-
-/// A message to a list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListPost {
-    /// Unique over the cluster; queue entries made of it get others.
-    pub id: QueueId,
-    /// Which list.
-    pub list: ListId,
-    /// What happens with it.
-    pub state: PostState,
-    /// Who wrote it, for people; may be empty.
-    pub author: String,
-    /// For people; at most 200 characters.
-    pub subject: String,
-    /// When it was accepted.
-    pub arrived: Timestamp,
-    /// In bytes.
-    pub size: u32,
-    /// Whether the body needs 8BITMIME (RFC 6152).
-    pub eight_bit: bool,
-}
-
-/// What happens with a post.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum PostState {
-    /// It waits for a moderator, for this reason.
-    Held(String),
-    /// It goes to the members; those up to this [`Address::key`] have it in the queue.
-    Expanding(Option<String>),
-}
-
-/// What is remembered of an address.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscriber {
-    /// As it was written first.
-    pub address: Address,
-    /// It became a member by mail.
-    pub joined: Option<Timestamp>,
-    /// It left; not a member, whatever the list's record says.
-    pub left: Option<Timestamp>,
-    /// It asked to become a member, and a moderator has to say yes.
-    pub asked: Option<Timestamp>,
-    /// Bounces counted, and when the last one came.
-    pub bounces: u32,
-    /// When the last one came.
-    pub bounced: Option<Timestamp>,
-    /// It gets nothing because its mail comes back.
-    pub suspended: Option<Timestamp>,
-}
-
-/// What happened to an address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SubscriberChange {
-    /// It becomes a member; `listed`: the list's record has it already, so only that it left is forgotten.
-    Join {
-        /// Whether the record names it.
-        listed: bool,
-    },
-    /// It is a member no more; `listed` as in `Join`.
-    Leave {
-        /// Whether the record names it.
-        listed: bool,
-    },
-    /// It asks to become one.
-    Ask,
-    /// What it asked is refused.
-    Refuse,
-    /// Its mail came back for good.
-    Bounce,
-    /// It is served again, and its bounces are forgotten.
-    Resume,
-}
 
 /// Counts of a list here.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -318,46 +236,6 @@ pub(crate) fn decide(
     put(txn, &Posted { body, post: ListPost { state: PostState::Expanding(None), ..post } });
     txn.effects.changes.push(Change::Queue { group });
     Ok(Applied::Done)
-}
-
-impl Subscriber {
-    /// Of whom nothing is remembered.
-    pub fn new(address: Address) -> Self {
-        Self { address, joined: None, left: None, asked: None, bounces: 0, bounced: None, suspended: None }
-    }
-
-    fn is_empty(&self) -> bool {
-        *self == Self::new(self.address.clone())
-    }
-
-    fn change(&mut self, change: SubscriberChange, at: Timestamp) {
-        match change {
-            SubscriberChange::Join { listed } => {
-                if !listed && self.joined.is_none() {
-                    self.joined = Some(at);
-                }
-                (self.left, self.asked) = (None, None);
-                self.change(SubscriberChange::Resume, at);
-            }
-            SubscriberChange::Leave { listed } => {
-                self.left = listed.then_some(self.left.unwrap_or(at));
-                (self.joined, self.asked) = (None, None);
-                self.change(SubscriberChange::Resume, at);
-            }
-            SubscriberChange::Ask => self.asked = Some(self.asked.unwrap_or(at)),
-            SubscriberChange::Refuse => self.asked = None,
-            SubscriberChange::Bounce => {
-                let recent =
-                    self.bounced.is_some_and(|last| at.0.saturating_sub(last.0) <= BOUNCE_MEMORY_MILLIS);
-                self.bounces = if recent { self.bounces.saturating_add(1) } else { 1 };
-                self.bounced = Some(at);
-                if self.bounces >= SUSPENDING_BOUNCES && self.suspended.is_none() {
-                    self.suspended = Some(at);
-                }
-            }
-            SubscriberChange::Resume => (self.bounces, self.bounced, self.suspended) = (0, None, None),
-        }
-    }
 }
 
 /// Changes what is remembered of an address.

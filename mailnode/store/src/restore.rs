@@ -10,8 +10,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Applied, Flags, FolderId, FolderSource, QueueId, Quota, Refusal, RestorePlace, RestoredAs, SpecialUse,
-    StoreError, Timestamp, Uid, UidValidity, UploadedMessage,
+    Applied, Flags, FolderId, FolderSource, MAX_RESTORED, QueueId, Quota, Refusal, RestorePlace, RestoredAs,
+    SpecialUse, StoreError, Timestamp, Uid, UidValidity, UploadedMessage,
     body_table::{self, Arrived},
     chunks,
     error::Stop,
@@ -27,8 +27,6 @@ use crate::{
 
 /// UIDNEXT of a source at most: bounds the keys that one command writes (two for each 4,096 UIDs).
 pub const MAX_SOURCE_UID: u32 = 1 << 26;
-/// Most messages that one command takes in.
-pub const MAX_RESTORED: usize = 1000;
 /// Highest MODSEQ of a source: what remains to 2^63 (RFC 7162 3.1) is never used up.
 const MAX_SOURCE_MOD_SEQ: u64 = 1 << 62;
 /// Seconds that a UIDVALIDITY may be ahead of the clock. One that is made without a pause is ahead of it; one at the end
@@ -46,23 +44,21 @@ pub(crate) struct RestoreState {
     pub(crate) imported: u32,
 }
 
-impl FolderSource {
-    fn check(&self, at: Timestamp) -> Result<(), Refusal> {
-        let clock = u32::try_from(at.0.div_euclid(1000)).unwrap_or(1);
-        let invalid = |text: String| Err(Refusal::Invalid(text));
-        if self.uid_next.0 == 0 || self.uid_next.0 > MAX_SOURCE_UID {
-            return invalid(format!(
-                "a folder is restored with UIDs up to {MAX_SOURCE_UID}; import it, so that its messages get new ones"
-            ));
-        }
-        if self.uid_validity.0 == 0 || self.uid_validity.0 > clock.saturating_add(UID_VALIDITY_AHEAD) {
-            return invalid(format!("UIDVALIDITY {} lies in the future", self.uid_validity));
-        }
-        if self.highest_mod_seq.0 > MAX_SOURCE_MOD_SEQ {
-            return invalid(format!("MODSEQ {} is too high", self.highest_mod_seq));
-        }
-        Ok(())
+fn check_source(source: &FolderSource, at: Timestamp) -> Result<(), Refusal> {
+    let clock = u32::try_from(at.0.div_euclid(1000)).unwrap_or(1);
+    let invalid = |text: String| Err(Refusal::Invalid(text));
+    if source.uid_next.0 == 0 || source.uid_next.0 > MAX_SOURCE_UID {
+        return invalid(format!(
+            "a folder is restored with UIDs up to {MAX_SOURCE_UID}; import it, so that its messages get new ones"
+        ));
     }
+    if source.uid_validity.0 == 0 || source.uid_validity.0 > clock.saturating_add(UID_VALIDITY_AHEAD) {
+        return invalid(format!("UIDVALIDITY {} lies in the future", source.uid_validity));
+    }
+    if source.highest_mod_seq.0 > MAX_SOURCE_MOD_SEQ {
+        return invalid(format!("MODSEQ {} is too high", source.highest_mod_seq));
+    }
+    Ok(())
 }
 
 /// Notes that a queue entry or a post to a list is brought back; refused when it was before.
@@ -88,7 +84,7 @@ impl Mailbox<'_, '_> {
     ) -> Result<Applied, Stop> {
         let name = folder_name::normalize(name)?;
         if let Some(source) = &source {
-            source.check(self.at())?;
+            check_source(source, self.at())?;
         }
         let found = self.find(&name)?;
         let made = found.is_none();

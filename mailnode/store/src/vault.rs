@@ -10,8 +10,8 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Applied, DeletedMessage, Flag, MailboxId, Quota, Refusal, Store, StoreError, StoreFlags, Timestamp, Uid,
-    Usage,
+    Applied, DeletedMessage, Flag, MAX_UNDELETED, MailboxId, Quota, Refusal, Store, StoreError, StoreFlags,
+    Timestamp, Uid, Usage,
     body_table::{self, Body},
     error::Stop,
     flags::FlagSet,
@@ -28,8 +28,6 @@ use crate::{
 pub const MAX_KEPT_MESSAGES: u64 = 100_000;
 /// Most bytes of deleted messages that are kept of one mailbox.
 const MAX_KEPT_BYTES: u64 = 16 << 30;
-/// Most messages that one command brings back.
-pub const MAX_UNDELETED: usize = 1000;
 /// Kept messages that one command drops at most. More than one command can delete, so that the bounds are reached again.
 const DROPPED_AT_ONCE: usize = 2 * MAX_EXPUNGED;
 /// Kept messages that one answer lists at most.

@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use quorumail_delivery::{Event, Retry};
-use quorumail_store::QueueClass;
+use quorumail_model::QueueClass;
 
 use crate::world::{Mailbox, Scene, address, now, quick, until};
 

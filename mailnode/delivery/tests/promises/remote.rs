@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use quorumail_delivery::{Event, Limits, Relay, Retry, Tls};
-use quorumail_store::{QueueClass, Timestamp};
+use quorumail_model::{QueueClass, Timestamp};
 
 use crate::world::{Remote, Scene, address, now, quick, several_rounds, until};
 

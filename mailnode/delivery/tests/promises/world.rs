@@ -20,7 +20,7 @@ use quorumail_delivery::{
     Worker,
 };
 use quorumail_message::{Address, Domain};
-use quorumail_store::{CommandId, PartitionId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp};
+use quorumail_model::{CommandId, PartitionId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp};
 use tokio::{
     sync::{Notify, Semaphore, watch},
     task::JoinHandle,

@@ -61,28 +61,28 @@ pub enum Query {
     Folders(MailboxId),
     /// [`Reply::Folder`].
     Folder {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full name; `INBOX` in any case.
         name: String,
     },
     /// A folder by number. [`Reply::Folder`].
     FolderNumber {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Which folder.
         folder: FolderId,
     },
     /// What SELECT needs, whatever the folder's size. [`Reply::Selected`].
     Select {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full name; `INBOX` in any case.
         name: String,
     },
     /// What changed in a folder, in pages. [`Reply::Changes`].
     Changes {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Which folder.
         folder: FolderId,
@@ -99,7 +99,7 @@ pub enum Query {
     /// Messages in the order asked, as many as fit in `max_bytes` but at least one; one that is gone is `None`.
     /// [`Reply::Messages`].
     Messages {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Which folder.
         folder: FolderId,
@@ -107,7 +107,7 @@ pub enum Query {
         uids: Vec<Uid>,
         /// Whether their octets are wanted.
         octets: Octets,
-        /// Kinds of [digests](crate::Digests) that are wanted.
+        /// Kinds of digests that are wanted.
         digests: Vec<u8>,
         /// Bound on the octets in the answer.
         max_bytes: u32,
@@ -130,12 +130,12 @@ pub enum Query {
     },
     /// [`Reply::QueueEntry`].
     QueueEntry(QueueId),
-    /// Number of recipients by class, and the arrival of the oldest entry of each, without those that [wait for room in a full
-    /// mailbox](crate::Store::over_quota). [`Reply::QueueCounts`].
+    /// Number of recipients by class, and the arrival of the oldest entry of each, without those that wait for room in a full
+    /// mailbox. [`Reply::QueueCounts`].
     QueueCounts,
     /// Deleted messages that are kept, in the order of their deletion. [`Reply::Deleted`].
     Deleted {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Those with higher numbers than this; 0 for all.
         after: u64,
@@ -147,7 +147,7 @@ pub enum Query {
     /// Which sources a folder remembers: [`RestorePlace::Next`](crate::RestorePlace::Next) would add nothing for them.
     /// [`Reply::Imported`].
     Imported {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full name; `INBOX` in any case.
         folder: String,
@@ -169,7 +169,7 @@ pub enum Query {
     Subscriber {
         /// Which list.
         list: ListId,
-        /// Whose.
+        /// Address of the subscriber.
         address: Address,
     },
 }

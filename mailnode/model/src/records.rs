@@ -1,4 +1,4 @@
-//! What the state machine holds.
+//! Records of the replicated state: domains, mailboxes, mailing lists, folders, messages and queue entries.
 
 use std::collections::BTreeSet;
 

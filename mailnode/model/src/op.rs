@@ -1,43 +1,15 @@
-//! Commands: what is replicated, and what applying it answers.
+//! Operations: the changes that a [`Command`](crate::Command) can ask for.
 
-use bytes::Bytes;
 use quorumail_message::{Address, Domain};
 use serde::{Deserialize, Serialize};
 
+#[cfg(doc)]
+use crate::{Applied, Refusal};
 use crate::{
-    CommandId, DkimKey, DomainRecord, Flags, FolderId, Forwarding, Founding, ListId, ListPost, ListRecord,
-    MailboxId, MailboxRecord, MessageError, ModSeq, PartitionId, QueueEntry, QueueId, QueueRecipient, Quota,
-    SpecialUse, StoreFlags, StsMode, SubscriberChange, Timestamp, Uid, UidValidity, UploadId, query,
+    DkimKey, DomainRecord, Flags, FolderId, Forwarding, Founding, ListId, ListPost, ListRecord, MailboxId,
+    MailboxRecord, ModSeq, QueueEntry, QueueId, QueueRecipient, Quota, SpecialUse, StoreFlags, StsMode,
+    SubscriberChange, Timestamp, Uid, UidValidity, UploadId,
 };
-
-/// The newest version of the encoding; the first byte of every command is the one that brought its kind. Whatever changes what
-/// the bytes of a command mean, a new kind in [`Op`] as well, needs another one, of a higher format level: a replica that
-/// knows the format but not the kind would refuse what others apply.
-pub const COMMAND_FORMAT: u8 = 8;
-/// That of all kinds but those that [`Op::is_newest`] names, so that a cluster which has its directory never sees the newest before
-/// all its nodes know it: a cluster is founded, and told to expect accounts, before it has anything else, and the others are proposed
-/// only at the format levels of `FORWARDING_LEVEL`, `RESTORING_LEVEL` and `RETIRING_LEVEL`, in the crate for consensus.
-const COMMON_FORMAT: u8 = 7;
-/// The oldest version that is still read: backups and their archives hold commands for years. Versions 3 to 8 have more
-/// kinds.
-const OLDEST_COMMAND: u8 = 2;
-/// From this version on, commands that delete mail keep it for a time. What an older archive holds is applied as it was
-/// when it was written.
-const KEEPS_DELETED: u8 = 4;
-
-/// A command as it is proposed. Encoded as: format byte, length of the head (u32, little endian), head (postcard),
-/// body bytes. The body comes last, so that a replica can keep it where the log record lies.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Command {
-    /// Applied once, however often it is proposed within the window that the store remembers.
-    pub id: CommandId,
-    /// The proposer's clock.
-    pub at: Timestamp,
-    /// What to do.
-    pub op: Op,
-    /// The message, for the operations that carry one; empty otherwise.
-    pub body: Bytes,
-}
 
 /// What to do. Directory operations go to group 0, all others to the partition they name or live in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +45,7 @@ pub enum Op {
     PurgeMailbox(MailboxId),
     /// Adds the body to a folder (INBOX for mail that arrives; APPEND otherwise). Makes the mailbox when it is new.
     Append {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         folder: String,
@@ -86,7 +58,7 @@ pub enum Op {
     },
     /// Makes a folder and the missing levels above it.
     CreateFolder {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         folder: String,
@@ -95,14 +67,14 @@ pub enum Op {
     },
     /// Deletes a folder with all its messages. INBOX is refused.
     DeleteFolder {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         folder: String,
     },
     /// Renames a folder and all below it; renaming INBOX moves its messages (RFC 9051 6.3.6).
     RenameFolder {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         from: String,
@@ -111,7 +83,7 @@ pub enum Op {
     },
     /// Sets whether LSUB shows a folder. A name that does not exist may be unsubscribed.
     Subscribe {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         folder: String,
@@ -120,7 +92,7 @@ pub enum Op {
     },
     /// RFC 9051 6.4.6.
     StoreFlags {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Which folder.
         folder: FolderId,
@@ -135,7 +107,7 @@ pub enum Op {
     },
     /// RFC 9051 6.4.7 and RFC 6851 (all or nothing).
     Copy {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// From.
         folder: FolderId,
@@ -150,7 +122,7 @@ pub enum Op {
     },
     /// Expunges the messages with `\Deleted`, the first 1,000 of them; with `uids`, only those among them (RFC 4315 2.1).
     Expunge {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Which folder.
         folder: FolderId,
@@ -198,7 +170,7 @@ pub enum Op {
     /// for the source's messages; one that is ready for them, or is the source itself, is left as it is; any other
     /// is refused with [`Refusal::Conflict`].
     RestoreFolder {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         folder: String,
@@ -212,7 +184,7 @@ pub enum Op {
     /// Adds the body to a folder as a message that was elsewhere before; once, however often it is repeated and however
     /// long after, in any order with others.
     RestoreMessage {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full name of a folder that is there.
         folder: String,
@@ -230,7 +202,7 @@ pub enum Op {
     /// Brings deleted messages that are still kept back into their folders, which are made where they are missing. They get
     /// new UIDs. Numbers that are not kept, or not any more, are passed over: so it may be repeated.
     Undelete {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Which, by [`DeletedMessage::number`](crate::DeletedMessage::number); at most
         /// [`MAX_UNDELETED`](crate::MAX_UNDELETED).
@@ -242,7 +214,7 @@ pub enum Op {
     },
     /// Drops what was deleted before this instant for good. [`Applied::More`] when not all is gone yet.
     DropDeleted {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Deleted messages from this instant on are kept.
         before: Timestamp,
@@ -302,7 +274,7 @@ pub enum Op {
     ChangeSubscriber {
         /// Which list.
         list: ListId,
-        /// Whose.
+        /// Address of the subscriber.
         address: Address,
         /// What happened.
         change: SubscriberChange,
@@ -352,7 +324,7 @@ pub enum Op {
     /// As [`Op::RestoreMessage`] with [`RestorePlace::Next`] for each of these, in their order. Refused as a whole with
     /// [`Refusal::Incomplete`] when one has no body; what is refused of a single one is told in [`Applied::RestoredMessages`].
     RestoreMessages {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full name of a folder that is there.
         folder: String,
@@ -367,7 +339,7 @@ pub enum Op {
     /// and nothing was restored or imported into it: what it holds gets UIDs behind those of the source. [`Applied::More`] when not
     /// all of it has yet.
     ReclaimFolder {
-        /// Whose.
+        /// Target mailbox.
         mailbox: MailboxId,
         /// Full folder name.
         folder: String,
@@ -448,160 +420,9 @@ pub enum RestorePlace {
     },
 }
 
-/// What became of a message that was to be put back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestoredAs {
-    /// It was added.
-    New,
-    /// It was there already and is as it was.
-    There,
-    /// It was there once, and has been moved or expunged since.
-    Gone,
-}
-
-/// What applying a command answers. Deterministic, and remembered for repeated commands.
-pub type Outcome = Result<Applied, Refusal>;
-
-/// The newest version of an outcome's encoding, its first byte; the rest is postcard.
-pub const OUTCOME_FORMAT: u8 = 4;
-/// That of all outcomes but [`Applied::RestoredMessages`], which only the newest commands have.
-const COMMON_OUTCOME: u8 = 3;
-/// As [`OLDEST_COMMAND`]. Versions 2 to 4 have more kinds.
-const OLDEST_OUTCOME: u8 = 1;
-
-/// The bytes that applying a command answers.
-pub fn encode_outcome(outcome: &Outcome) -> Bytes {
-    let is_newest = matches!(outcome, Ok(Applied::RestoredMessages(_)));
-    query::encode(if is_newest { OUTCOME_FORMAT } else { COMMON_OUTCOME }, outcome)
-}
-
-/// Reads the encoded outcome of a command, as applying it answers.
-///
-/// # Errors
-/// For other bytes.
-pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, MessageError> {
-    query::decode("outcome", OLDEST_OUTCOME..=OUTCOME_FORMAT, bytes)
-}
-
-/// The answer of a command that took effect (or had already).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Applied {
-    /// Nothing more to say.
-    Done,
-    /// Of [`Op::PutMailbox`], [`Op::PutForwardingMailbox`], [`Op::DeleteMailbox`], [`Op::PutList`] and [`Op::PutArchivedList`].
-    Mailbox {
-        /// Its id.
-        id: MailboxId,
-        /// Where it lives.
-        partition: PartitionId,
-    },
-    /// Of [`Op::Append`].
-    Appended {
-        /// Which folder.
-        folder: FolderId,
-        /// Its UIDVALIDITY.
-        uid_validity: UidValidity,
-        /// The new message's UID.
-        uid: Uid,
-    },
-    /// Of [`Op::CreateFolder`].
-    Folder(FolderId),
-    /// Of [`Op::StoreFlags`]: what was changed, and what was left alone because of `unchanged_since`.
-    Stored {
-        /// The MODSEQ that this command gave, and no other did; none when every message had the flags already.
-        mod_seq: Option<ModSeq>,
-        /// UID, MODSEQ and flags as they are now, ascending by UID; with its old MODSEQ, a message that had the flags
-        /// already.
-        changed: Vec<(Uid, ModSeq, Flags)>,
-        /// RFC 7162 3.1.3 MODIFIED.
-        modified: Vec<Uid>,
-    },
-    /// Of [`Op::Copy`]: the target's UIDVALIDITY and pairs of source and target UID, ascending by source.
-    Copied {
-        /// Of the target.
-        uid_validity: UidValidity,
-        /// Source, target.
-        uids: Vec<(Uid, Uid)>,
-    },
-    /// Of [`Op::Expunge`]: the UIDs that went, ascending. Without UIDs in the command: proposed again, it takes out more
-    /// until none are left.
-    Expunged(Vec<Uid>),
-    /// Of [`Op::DeleteFolder`], [`Op::PurgeMailbox`] and [`Op::DropDeleted`]: not all is gone yet; of [`Op::ReclaimFolder`]: the
-    /// folder is not ready yet. To be proposed again, as another command. Of [`Op::RenameFolder`] for INBOX: the first messages
-    /// have moved, the others are left to be moved by [`Op::Copy`].
-    More,
-    /// Of [`Op::RestoreFolder`] and [`Op::ReclaimFolder`].
-    RestoredFolder {
-        /// Which folder.
-        folder: FolderId,
-        /// Its UIDVALIDITY.
-        uid_validity: UidValidity,
-        /// Whether it was missing.
-        made: bool,
-    },
-    /// Of [`Op::RestoreMessage`].
-    Restored {
-        /// Which folder.
-        folder: FolderId,
-        /// Its UIDVALIDITY.
-        uid_validity: UidValidity,
-        /// The UID that the message got, now or before.
-        uid: Uid,
-        /// What became of it.
-        was: RestoredAs,
-    },
-    /// Of [`Op::Undelete`].
-    Undeleted {
-        /// How many of the messages were still kept, and came back.
-        messages: u64,
-    },
-    /// Of [`Op::RestoreMessages`]: for each message, in their order, the UID that it got, now or before, and what became of it;
-    /// or why it alone was refused.
-    RestoredMessages(Vec<Result<(Uid, RestoredAs), Refusal>>),
-}
-
-/// Why a command was refused; nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    /// A folder, mailbox, domain or entry is not there.
-    #[error("{0} does not exist")]
-    NotFound(String),
-    /// RFC 5530 ALREADYEXISTS.
-    #[error("{0} already exists")]
-    AlreadyExists(String),
-    /// A name belongs to somebody else.
-    #[error("{0}")]
-    Conflict(String),
-    /// The mailbox is full.
-    #[error("the mailbox is over its quota")]
-    OverQuota,
-    /// Chunks of the upload are missing; it may be tried again with a new one. Not remembered.
-    #[error("the upload is incomplete")]
-    Incomplete,
-    /// The command makes no sense (a bad folder name, INBOX deleted ...).
-    #[error("{0}")]
-    Invalid(String),
-}
-
-/// Why bytes are no command.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CommandError {
-    /// Written by a later version.
-    #[error("command format {0} is not known to this version, which knows format {COMMAND_FORMAT}")]
-    Format(u8),
-    /// Cut off or damaged.
-    #[error("a command cannot be decoded")]
-    Malformed,
-}
-
-#[derive(Serialize)]
-struct HeadRef<'a>(CommandId, Timestamp, &'a Op);
-#[derive(Deserialize)]
-struct Head(CommandId, Timestamp, Op);
-
 impl Op {
-    /// Whether only [`COMMAND_FORMAT`] has its kind.
-    fn is_newest(&self) -> bool {
+    /// Whether only [`COMMAND_FORMAT`](crate::COMMAND_FORMAT) has its kind.
+    pub(crate) fn is_newest(&self) -> bool {
         match self {
             Self::WithUpload { op, .. } => op.is_newest(),
             Self::Found(_)
@@ -616,47 +437,12 @@ impl Op {
         }
     }
 
-    /// The uploads that it takes.
-    pub(crate) fn uploads(&self) -> Vec<UploadId> {
+    /// The uploads that this operation consumes.
+    pub fn uploads(&self) -> Vec<UploadId> {
         match self {
             Self::WithUpload { upload, .. } => vec![*upload],
             Self::RestoreMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             _ => Vec::new(),
         }
-    }
-}
-
-impl Command {
-    /// The bytes to propose.
-    pub fn encode(&self) -> Bytes {
-        let head = postcard::to_stdvec(&HeadRef(self.id, self.at, &self.op))
-            .expect("a command head always encodes: it holds no type that postcard refuses");
-        let mut out = Vec::with_capacity(5 + head.len() + self.body.len());
-        out.push(if self.op.is_newest() { COMMAND_FORMAT } else { COMMON_FORMAT });
-        out.extend_from_slice(
-            &(u32::try_from(head.len()).expect("a command head is far below 4 GiB")).to_le_bytes(),
-        );
-        out.extend_from_slice(&head);
-        out.extend_from_slice(&self.body);
-        out.into()
-    }
-
-    /// Whether the encoded command keeps the mail that it deletes.
-    pub(crate) fn keeps_deleted(bytes: &Bytes) -> bool {
-        bytes.first().is_some_and(|format| *format >= KEEPS_DELETED)
-    }
-
-    /// Reads what [`Command::encode`] wrote. The body is a slice of `bytes`: it starts at `bytes.len() - body.len()`.
-    pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
-        let format = *bytes.first().ok_or(CommandError::Malformed)?;
-        if !(OLDEST_COMMAND..=COMMAND_FORMAT).contains(&format) {
-            return Err(CommandError::Format(format));
-        }
-        let len = bytes.get(1..5).ok_or(CommandError::Malformed)?;
-        let len = u32::from_le_bytes(len.try_into().map_err(|_| CommandError::Malformed)?) as usize;
-        let end = 5usize.checked_add(len).ok_or(CommandError::Malformed)?;
-        let head = bytes.get(5..end).ok_or(CommandError::Malformed)?;
-        let Head(id, at, op) = postcard::from_bytes(head).map_err(|_| CommandError::Malformed)?;
-        Ok(Self { id, at, op, body: bytes.slice(end..) })
     }
 }

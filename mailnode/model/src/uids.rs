@@ -18,12 +18,12 @@ const BITS: u8 = 2;
 const DAMAGED: StoreError = StoreError::Damaged("the holes of a folder cannot be decoded");
 
 /// The block that a UID belongs to.
-pub(crate) fn block(uid: Uid) -> u32 {
+pub fn block(uid: Uid) -> u32 {
     uid.0 / BLOCK
 }
 
 /// The UIDs from `from` to before `to`, cut at blocks: block, first and last of each.
-pub(crate) fn blocks(from: Uid, to: Uid) -> impl Iterator<Item = (u32, Uid, Uid)> {
+pub fn blocks(from: Uid, to: Uid) -> impl Iterator<Item = (u32, Uid, Uid)> {
     let last = to.0.saturating_sub(1);
     (block(from)..=last / BLOCK).filter_map(move |number| {
         let (first, last) = (from.0.max(number * BLOCK), last.min(number * BLOCK + (BLOCK - 1)));
@@ -33,7 +33,7 @@ pub(crate) fn blocks(from: Uid, to: Uid) -> impl Iterator<Item = (u32, Uid, Uid)
 
 /// The expunged UIDs of a block, by their place in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Holes([u64; WORDS]);
+pub struct Holes([u64; WORDS]);
 
 impl Default for Holes {
     fn default() -> Self {
@@ -42,13 +42,14 @@ impl Default for Holes {
 }
 
 impl Holes {
-    pub(crate) fn insert(&mut self, uid: Uid) {
+    /// Marks a UID of this block as a hole.
+    pub fn insert(&mut self, uid: Uid) {
         let place = uid.0 % BLOCK;
         self.0[(place / 64) as usize] |= 1 << (place % 64);
     }
 
     /// All from `first` to `last`, which are of one block.
-    pub(crate) fn of_range(first: Uid, last: Uid) -> Self {
+    pub fn of_range(first: Uid, last: Uid) -> Self {
         assert!(block(first) == block(last) && first <= last, "a range lies in one block");
         let mut holes = Self::default();
         let (first, last) = (first.0 % BLOCK, last.0 % BLOCK);
@@ -62,29 +63,31 @@ impl Holes {
     }
 
     /// Adds those of another set of the same block.
-    pub(crate) fn join(&mut self, other: &Self) {
+    pub fn join(&mut self, other: &Self) {
         for (word, more) in self.0.iter_mut().zip(other.0) {
             *word |= more;
         }
     }
 
-    pub(crate) fn remove(&mut self, uid: Uid) {
+    /// Marks a UID of this block as in use.
+    pub fn remove(&mut self, uid: Uid) {
         let place = uid.0 % BLOCK;
         self.0[(place / 64) as usize] &= !(1 << (place % 64));
     }
 
-    pub(crate) fn contains(&self, uid: Uid) -> bool {
+    /// Whether a UID of this block is a hole.
+    pub fn contains(&self, uid: Uid) -> bool {
         let place = uid.0 % BLOCK;
         self.0[(place / 64) as usize] & (1 << (place % 64)) != 0
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether the block has no holes.
+    pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 
-    /// How many.
-    #[cfg(feature = "simulation")]
-    pub(crate) fn len(&self) -> u32 {
+    /// Number of holes.
+    pub fn len(&self) -> u32 {
         self.0.iter().map(|word| word.count_ones()).sum()
     }
 
@@ -108,7 +111,7 @@ impl Holes {
     }
 
     /// The same bytes for the same set: replicas compare them.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![RUNS];
         let mut end = 0;
         for (first, last) in self.runs() {
@@ -124,7 +127,8 @@ impl Holes {
         out
     }
 
-    pub(crate) fn decode(value: &[u8]) -> Result<Self, StoreError> {
+    /// Reads what [`Holes::encode`] wrote.
+    pub fn decode(value: &[u8]) -> Result<Self, StoreError> {
         let mut holes = Self::default();
         match value.split_first() {
             Some((&BITS, bits)) if bits.len() == WORDS * 8 => {
@@ -183,7 +187,7 @@ pub struct FolderUids {
 
 impl FolderUids {
     /// `holes`: of all blocks from that of `from` on, as the index holds them.
-    pub(crate) fn new(from: Uid, next: Uid, holes: Vec<(u32, Bytes)>) -> Self {
+    pub fn new(from: Uid, next: Uid, holes: Vec<(u32, Bytes)>) -> Self {
         Self { from, next, holes }
     }
 

@@ -1,0 +1,42 @@
+//! The mail data model: identifiers, records, commands, queries, their encodings, and the format levels.
+//!
+//! This crate does no I/O. `quorumail-store` applies the commands and answers the queries; a crate that only builds or
+//! reads them depends on this one instead. `docs/reference/formats.md` describes the encodings and how to change them.
+
+mod command;
+mod error;
+mod ids;
+mod levels;
+mod limits;
+mod lists;
+mod op;
+mod outcome;
+mod query;
+mod records;
+pub mod uids;
+
+use quorumail_message::Address;
+
+pub use command::{COMMAND_FORMAT, Command, CommandError};
+pub use error::StoreError;
+pub use ids::{
+    BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, PartitionId, QueueId, Timestamp, Uid,
+    UidValidity, UploadId,
+};
+pub use levels::{FORWARDING_LEVEL, KNOWN_LEVELS, RESTORING_LEVEL, RETIRING_LEVEL};
+pub use limits::{
+    BOUNCE_MEMORY_MILLIS, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO, MAX_HELD_POSTS,
+    MAX_LIST_BYTES, MAX_LIST_MEMBERS, MAX_RESTORED, MAX_SUBSCRIBERS, MAX_UNDELETED, SUSPENDING_BOUNCES,
+};
+pub use lists::{ListPost, PostState, Subscriber, SubscriberChange};
+pub use op::{FolderSource, Op, RestorePlace, UploadedMessage};
+pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
+pub use query::{
+    FolderChanges, FoundMessage, MessageError, Octets, QUERY_FORMAT, Query, REPLY_FORMAT, Reply, Selection,
+};
+pub use records::{
+    DeletedMessage, DkimAlgorithm, DkimKey, DomainRecord, Flag, Flags, FolderInfo, Forwarding, ListMember,
+    ListRecord, ListRole, ListSecret, MailboxRecord, MessageMeta, Permissions, Posting, QueueClass,
+    QueueEntry, QueueRecipient, Quota, SpecialUse, StoreFlags, StsMode, Subscription, Usage,
+};
+pub use uids::FolderUids;
