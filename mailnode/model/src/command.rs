@@ -1,27 +1,16 @@
-//! Commands: the entries of a replicated log, and their encoding.
+//! Commands: the entries of a replicated log, and the frame that both of their encodings share.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
-use crate::{CommandId, Op, Timestamp};
+use crate::{COMMAND_FORMAT, CommandId, Op, TAGGED_LEVEL, Timestamp, legacy, tagged};
 
-/// The newest version of the encoding; the first byte of every command is the one that brought its kind. Whatever changes what
-/// the bytes of a command mean, a new kind in [`Op`] as well, needs another one, of a higher format level: a replica that
-/// knows the format but not the kind would refuse what others apply.
-pub const COMMAND_FORMAT: u8 = 8;
-/// That of all kinds but those that [`Op::is_newest`] names, so that a cluster which has its directory never sees the newest before
-/// all its nodes know it: a cluster is founded, and told to expect accounts, before it has anything else, and the others are proposed
-/// only at the format levels of `FORWARDING_LEVEL`, `RESTORING_LEVEL` and `RETIRING_LEVEL`.
-const COMMON_FORMAT: u8 = 7;
-/// The oldest version that is still read: backups and their archives hold commands for years. Versions 3 to 8 have more
-/// kinds.
-const OLDEST_COMMAND: u8 = 2;
-/// From this version on, commands that delete mail keep it for a time. What an older archive holds is applied as it was
-/// when it was written.
-const KEEPS_DELETED: u8 = 4;
+/// The first byte of a command with tagged fields. It stays the same when fields or operations are added.
+pub const TAGGED_COMMAND_FORMAT: u8 = 16;
+/// Bytes before the head: the format and the length of the head.
+const PREFIX_BYTES: usize = 5;
 
-/// A command as it is proposed. Encoded as: format byte, length of the head (u32, little endian), head (postcard),
-/// body bytes. The body comes last, so that a replica can keep it where the log record lies.
+/// A command as it is proposed. Encoded as: format byte, length of the head (u32, little endian), head, body. The head is
+/// [`tagged`] or [`legacy`]. The body comes last, so that a replica can leave it in the log record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
     /// Applied once, however often it is proposed within the window that the store remembers.
@@ -34,53 +23,69 @@ pub struct Command {
     pub body: Bytes,
 }
 
-/// Why bytes are no command.
+/// Why a command, or a record that a command carried, cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// Written by a later version.
-    #[error("command format {0} is not known to this version, which knows format {COMMAND_FORMAT}")]
+    #[error(
+        "command format {0} is not supported by this version, which reads up to format {COMMAND_FORMAT} and format \
+         {TAGGED_COMMAND_FORMAT}"
+    )]
     Format(u8),
-    /// Cut off or damaged.
+    /// Truncated or corrupt.
     #[error("a command cannot be decoded")]
     Malformed,
+    /// An operation or an enum value that a later version introduced. Unlike an unknown field, it cannot be ignored.
+    #[error("variant {number} of {of} is not supported by this version; upgrade Quorumail")]
+    UnknownVariant {
+        /// Name of the enum.
+        of: &'static str,
+        /// Number of the variant.
+        number: u64,
+    },
 }
 
-#[derive(Serialize)]
-struct HeadRef<'a>(CommandId, Timestamp, &'a Op);
-#[derive(Deserialize)]
-struct Head(CommandId, Timestamp, Op);
-
 impl Command {
-    /// The bytes to propose.
+    /// The bytes to propose in the positional encoding, which every level accepts. Prefer [`Command::encode_at`].
     pub fn encode(&self) -> Bytes {
-        let head = postcard::to_stdvec(&HeadRef(self.id, self.at, &self.op))
-            .expect("a command head always encodes: it holds no type that postcard refuses");
-        let mut out = Vec::with_capacity(5 + head.len() + self.body.len());
-        out.push(if self.op.is_newest() { COMMAND_FORMAT } else { COMMON_FORMAT });
-        out.extend_from_slice(
-            &(u32::try_from(head.len()).expect("a command head is far below 4 GiB")).to_le_bytes(),
-        );
-        out.extend_from_slice(&head);
-        out.extend_from_slice(&self.body);
-        out.into()
+        self.frame(legacy::command_format(&self.op), &legacy::encode_head(self))
     }
 
-    /// Whether the encoded command keeps the mail that it deletes.
-    pub fn keeps_deleted(bytes: &Bytes) -> bool {
-        bytes.first().is_some_and(|format| *format >= KEEPS_DELETED)
-    }
-
-    /// Reads what [`Command::encode`] wrote. The body is a slice of `bytes`: it starts at `bytes.len() - body.len()`.
-    pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
-        let format = *bytes.first().ok_or(CommandError::Malformed)?;
-        if !(OLDEST_COMMAND..=COMMAND_FORMAT).contains(&format) {
-            return Err(CommandError::Format(format));
+    /// The bytes to propose to a cluster that is at this format level.
+    pub fn encode_at(&self, level: u32) -> Bytes {
+        if level < TAGGED_LEVEL {
+            return self.encode();
         }
-        let len = bytes.get(1..5).ok_or(CommandError::Malformed)?;
-        let len = u32::from_le_bytes(len.try_into().map_err(|_| CommandError::Malformed)?) as usize;
-        let end = 5usize.checked_add(len).ok_or(CommandError::Malformed)?;
-        let head = bytes.get(5..end).ok_or(CommandError::Malformed)?;
-        let Head(id, at, op) = postcard::from_bytes(head).map_err(|_| CommandError::Malformed)?;
-        Ok(Self { id, at, op, body: bytes.slice(end..) })
+        self.frame(TAGGED_COMMAND_FORMAT, &tagged::encode_head(self))
     }
+
+    fn frame(&self, format: u8, head: &[u8]) -> Bytes {
+        let head_len = u32::try_from(head.len()).expect("a command head is far below 4 GiB");
+        [&[format][..], &head_len.to_le_bytes(), head, &self.body].concat().into()
+    }
+
+    /// Whether the encoded command keeps the mail that it deletes for a grace period.
+    pub fn keeps_deleted(bytes: &Bytes) -> bool {
+        bytes.first().is_some_and(|format| *format >= legacy::KEEPS_DELETED)
+    }
+
+    /// Reads a command in either encoding. The body is a slice of `bytes`: it starts at `bytes.len() - body.len()`.
+    ///
+    /// Unknown fields are skipped. [`tagged::RecordSource`] gives the directory records with those fields.
+    pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
+        let decode_head = match *bytes.first().ok_or(CommandError::Malformed)? {
+            TAGGED_COMMAND_FORMAT => tagged::decode_head,
+            format if legacy::COMMAND_FORMATS.contains(&format) => legacy::decode_head,
+            format => return Err(CommandError::Format(format)),
+        };
+        let head = head(bytes)?;
+        decode_head(head, bytes.slice(PREFIX_BYTES + head.len()..))
+    }
+}
+
+/// The head of an encoded command.
+pub(crate) fn head(command: &[u8]) -> Result<&[u8], CommandError> {
+    let ([_format, len @ ..], rest) =
+        command.split_first_chunk::<PREFIX_BYTES>().ok_or(CommandError::Malformed)?;
+    rest.get(..u32::from_le_bytes(*len) as usize).ok_or(CommandError::Malformed)
 }

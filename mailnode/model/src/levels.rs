@@ -11,5 +11,7 @@ pub const FORWARDING_LEVEL: u32 = 2;
 pub const RESTORING_LEVEL: u32 = 2;
 /// From this level on, deleted mailing lists are kept for a grace period.
 pub const RETIRING_LEVEL: u32 = 2;
+/// From this level on, commands and directory records have [tagged fields](crate::tagged).
+pub const TAGGED_LEVEL: u32 = 3;
 /// The levels that this version reads and writes.
-pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=2;
+pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=TAGGED_LEVEL;

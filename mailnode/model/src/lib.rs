@@ -4,8 +4,10 @@
 //! reads them depends on this one instead. `docs/reference/formats.md` describes the encodings and how to change them.
 
 mod command;
+mod entries;
 mod error;
 mod ids;
+pub mod legacy;
 mod levels;
 mod limits;
 mod lists;
@@ -13,22 +15,25 @@ mod op;
 mod outcome;
 mod query;
 mod records;
+pub mod tagged;
 pub mod uids;
 
 use quorumail_message::Address;
 
-pub use command::{COMMAND_FORMAT, Command, CommandError};
+pub use command::{Command, CommandError, TAGGED_COMMAND_FORMAT};
+pub use entries::{StoredEntry, StoredKeys, StoredMailbox, StoredRetiredList};
 pub use error::StoreError;
 pub use ids::{
     BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, PartitionId, QueueId, Timestamp, Uid,
     UidValidity, UploadId,
 };
-pub use levels::{FORWARDING_LEVEL, KNOWN_LEVELS, RESTORING_LEVEL, RETIRING_LEVEL};
+pub use legacy::COMMAND_FORMAT;
+pub use levels::{FORWARDING_LEVEL, KNOWN_LEVELS, RESTORING_LEVEL, RETIRING_LEVEL, TAGGED_LEVEL};
 pub use limits::{
     BOUNCE_MEMORY_MILLIS, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO, MAX_HELD_POSTS,
     MAX_LIST_BYTES, MAX_LIST_MEMBERS, MAX_RESTORED, MAX_SUBSCRIBERS, MAX_UNDELETED, SUSPENDING_BOUNCES,
 };
-pub use lists::{ListPost, PostState, Subscriber, SubscriberChange};
+pub use lists::{ListPart, ListPost, PostState, Subscriber, SubscriberChange};
 pub use op::{FolderSource, Op, RestorePlace, UploadedMessage};
 pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
 pub use query::{

@@ -421,22 +421,6 @@ pub enum RestorePlace {
 }
 
 impl Op {
-    /// Whether only [`COMMAND_FORMAT`](crate::COMMAND_FORMAT) has its kind.
-    pub(crate) fn is_newest(&self) -> bool {
-        match self {
-            Self::WithUpload { op, .. } => op.is_newest(),
-            Self::Found(_)
-            | Self::PutForwardingMailbox { .. }
-            | Self::RestoreMessages { .. }
-            | Self::ReclaimFolder { .. }
-            | Self::BringBack(_)
-            | Self::ExpectAccounts(_)
-            | Self::RetireList { .. }
-            | Self::ForgetRetiredList { .. } => true,
-            _ => false,
-        }
-    }
-
     /// The uploads that this operation consumes.
     pub fn uploads(&self) -> Vec<UploadId> {
         match self {

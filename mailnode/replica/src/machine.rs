@@ -40,13 +40,10 @@ impl StateMachine for Machine {
         batch: Vec<Committed>,
         position: &[u8],
     ) -> Result<Vec<Bytes>, MachineError> {
-        let batch = batch.into_iter().map(|committed| LogCommand {
-            index: committed.index,
-            command: committed.command,
-            record: committed.record,
-            offset: committed.offset,
+        let batch = batch.into_iter().map(|Committed { index, level, command, record, offset }| {
+            (level, LogCommand { index, command, record, offset })
         });
-        self.store.apply(group.0, batch.collect(), position).map_err(failed(group.0))
+        self.store.apply_at_levels(group.0, batch.collect(), position).map_err(failed(group.0))
     }
 
     fn query(&self, group: GroupId, query: Bytes) -> Bytes {

@@ -14,12 +14,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MAX_DKIM_KEYS,
     MAX_FORWARDED_TO, MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Refusal,
-    StoreError, StsMode, Timestamp,
+    StoreError, StoredKeys, StoredMailbox, StoredRetiredList, StsMode, Timestamp,
     directory::{DeletedList, DirectoryChange, address_keys},
+    entries,
     error::Stop,
     keys,
-    records::{self, Counters, MailboxEntry},
+    records::{self, Counters},
     store::Change,
+    tagged::Lossless,
     txn::{Txn, View},
 };
 
@@ -35,11 +37,12 @@ const MAX_SELECTOR: usize = 128;
 /// Without `service` the keys and the MTA-STS mode that are there stay.
 pub(crate) fn put_domain(
     txn: &mut Txn<'_>,
-    record: DomainRecord,
-    service: Option<(Vec<DkimKey>, Option<StsMode>)>,
+    record: Lossless<DomainRecord>,
+    service: Option<(StoredKeys, Option<StsMode>)>,
 ) -> Result<Applied, Stop> {
-    let fits = |key: &DkimKey| key.private.len() <= MAX_KEY_BYTES && key.selector.len() <= MAX_SELECTOR;
-    if let Some((keys, _)) = &service
+    let fits =
+        |key: &Lossless<DkimKey>| key.private.len() <= MAX_KEY_BYTES && key.selector.len() <= MAX_SELECTOR;
+    if let Some((StoredKeys { keys }, _)) = &service
         && (keys.len() > MAX_DKIM_KEYS || !keys.iter().all(fits))
     {
         let text = format!(
@@ -64,7 +67,7 @@ pub(crate) fn put_domain(
         }
     }
     let key = keys::text(keys::DOMAIN, record.domain.as_str());
-    if let Some(old) = read::<DomainRecord>(txn, &key)? {
+    if let Some(old) = entries::get::<Lossless<DomainRecord>>(txn, &key)? {
         for name in domain_names(&old).difference(&names) {
             txn.remove(name_key(name));
         }
@@ -72,19 +75,19 @@ pub(crate) fn put_domain(
     for name in &names {
         write(txn, name_key(name), &record.domain);
     }
-    write(txn, key, &record);
+    entries::put(txn, key, &record);
     if let Some((keys, sts)) = service {
         put_keys(txn, &record.domain, keys);
         put_sts(txn, &record.domain, sts);
     }
-    let change = DirectoryChange::Domain(record.domain.clone(), Some(Arc::new(record)));
+    let change = DirectoryChange::Domain(record.domain.clone(), Some(Arc::new(record.into_inner())));
     tell(txn, change);
     Ok(Applied::Done)
 }
 
 pub(crate) fn delete_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<Applied, Stop> {
     let key = keys::text(keys::DOMAIN, domain.as_str());
-    let record = read::<DomainRecord>(txn, &key)?;
+    let record = entries::get::<Lossless<DomainRecord>>(txn, &key)?;
     let record = record.ok_or_else(|| Refusal::NotFound(format!("domain {domain}")))?;
     let used = count(txn, &use_key(domain))?;
     if used > 0 {
@@ -95,21 +98,25 @@ pub(crate) fn delete_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<Applie
     for name in domain_names(&record) {
         txn.remove(name_key(&name));
     }
-    txn.remove(key);
-    put_keys(txn, domain, Vec::new());
+    entries::remove(txn, key);
+    put_keys(txn, domain, StoredKeys::default());
     put_sts(txn, domain, None);
     tell(txn, DirectoryChange::Domain(domain.clone(), None));
     Ok(Applied::Done)
 }
 
-fn put_keys(txn: &mut Txn<'_>, domain: &Domain, keys: Vec<DkimKey>) {
+fn put_keys(txn: &mut Txn<'_>, domain: &Domain, stored: StoredKeys) {
     let key = keys::text(keys::DKIM_KEYS, domain.as_str());
-    if keys.is_empty() {
-        txn.remove(key);
+    if stored.keys.is_empty() {
+        entries::remove(txn, key);
     } else {
-        write(txn, key, &keys);
+        entries::put(txn, key, &stored);
     }
-    tell(txn, DirectoryChange::Keys(domain.clone(), keys.into()));
+    tell(txn, keys_change(domain.clone(), stored));
+}
+
+fn keys_change(domain: Domain, stored: StoredKeys) -> DirectoryChange {
+    DirectoryChange::Keys(domain, stored.keys.into_iter().map(Lossless::into_inner).collect())
 }
 
 fn put_sts(txn: &mut Txn<'_>, domain: &Domain, mode: Option<StsMode>) {
@@ -129,10 +136,10 @@ fn domain_in(key: &[u8]) -> Result<Domain, StoreError> {
 
 pub(crate) fn put_mailbox(
     txn: &mut Txn<'_>,
-    mut record: MailboxRecord,
+    mut record: Lossless<MailboxRecord>,
     partitions: u32,
     at: Timestamp,
-    forwarding: Option<Forwarding>,
+    forwarding: Option<Lossless<Forwarding>>,
 ) -> Result<Applied, Stop> {
     if partitions == 0 || partitions > MAX_PARTITIONS {
         return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")).into());
@@ -152,34 +159,34 @@ pub(crate) fn put_mailbox(
         Some(id) => Some(mailbox_entry(txn, id)?),
         None => revivable(txn, &record.address, at)?,
     };
-    if let Some(old) = &old {
+    let (id, partition) = if let Some(old) = &old {
         if old.record.address != record.address {
             let text = format!("{} is an alias of mailbox {}", record.address, old.record.address);
             return Err(Refusal::Conflict(text).into());
         }
-        record.id = old.record.id;
-        record.partition = old.record.partition;
+        (old.record.id, old.record.partition)
     } else {
-        record.id = next_mailbox(txn)?;
-        record.partition = emptiest_partition(txn, partitions)?;
-        add(txn, keys::partition(record.partition.0), 1)?;
-    }
+        let (id, partition) = (next_mailbox(txn)?, emptiest_partition(txn, partitions)?);
+        add(txn, keys::partition(partition.0), 1)?;
+        (id, partition)
+    };
+    record.update(|record| (record.id, record.partition) = (id, partition));
     let live = old.filter(|old| old.purge_at.is_none());
-    claim_addresses(txn, &record, live.as_ref().map(|old| &old.record))?;
+    claim_addresses(txn, &record, live.as_ref().map(|old| &*old.record))?;
     txn.remove(keys::text(keys::DELETED, &record.address.key()));
     let applied = Applied::Mailbox { id: record.id, partition: record.partition };
     put_forwarding(txn, record.id, forwarding);
-    put_entry(txn, MailboxEntry { record, purge_at: None });
+    put_entry(txn, StoredMailbox { record, purge_at: None });
     Ok(applied)
 }
 
-fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Forwarding>) {
+fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Lossless<Forwarding>>) {
     let key = keys::mailbox(keys::FORWARDING, mailbox);
     match &forwarding {
-        None => txn.remove(key),
-        Some(forwarding) => write(txn, key, forwarding),
+        None => entries::remove(txn, key),
+        Some(forwarding) => entries::put(txn, key, forwarding),
     }
-    tell(txn, DirectoryChange::Forwarding(mailbox, forwarding.map(Arc::new)));
+    tell(txn, DirectoryChange::Forwarding(mailbox, forwarding.map(Lossless::into_inner).map(Arc::new)));
 }
 
 pub(crate) fn delete_mailbox(
@@ -190,7 +197,7 @@ pub(crate) fn delete_mailbox(
     let key = address.key();
     let missing = || Refusal::NotFound(format!("mailbox {address}"));
     let id = read::<MailboxId>(txn, &address_key(&key))?.ok_or_else(missing)?;
-    let MailboxEntry { record, purge_at: deleted } = mailbox_entry(txn, id)?;
+    let StoredMailbox { record, purge_at: deleted } = mailbox_entry(txn, id)?;
     assert!(deleted.is_none(), "only live mailboxes own addresses");
     if record.address != *address {
         let text = format!("{address} is an alias of mailbox {}; delete that one", record.address);
@@ -202,14 +209,14 @@ pub(crate) fn delete_mailbox(
     write(txn, keys::text(keys::DELETED, &key), &id);
     put_forwarding(txn, id, None);
     let applied = Applied::Mailbox { id, partition: record.partition };
-    put_entry(txn, MailboxEntry { record, purge_at: Some(purge_at) });
+    put_entry(txn, StoredMailbox { record, purge_at: Some(purge_at) });
     Ok(applied)
 }
 
 /// Without `archive` it has one when it had one.
 pub(crate) fn put_list(
     txn: &mut Txn<'_>,
-    mut record: ListRecord,
+    mut record: Lossless<ListRecord>,
     partitions: u32,
     at: Timestamp,
     archive: Option<bool>,
@@ -217,8 +224,10 @@ pub(crate) fn put_list(
     if partitions == 0 || partitions > MAX_PARTITIONS {
         return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")).into());
     }
-    record.members.sort_by_key(|member| member.address.key());
-    record.members.dedup_by_key(|member| member.address.key());
+    record.update(|record| {
+        record.members.sort_by_key(|member| member.address.key());
+        record.members.dedup_by_key(|member| member.address.key());
+    });
     let bytes: usize = record.members.iter().map(|member| member.address.key().len()).sum();
     if record.members.len() > MAX_LIST_MEMBERS || bytes > MAX_LIST_BYTES {
         let text = format!(
@@ -229,7 +238,7 @@ pub(crate) fn put_list(
     check_domain(txn, &record.address)?;
     let address = record.address.key();
     if let Some(id) = read::<MailboxId>(txn, &address_key(&address))? {
-        let owner = mailbox_entry(txn, id)?.record.address;
+        let owner = mailbox_entry(txn, id)?.record.into_inner().address;
         return Err(Refusal::Conflict(format!("{address} belongs to mailbox {owner}")).into());
     }
     let place = list_address_key(&address);
@@ -241,20 +250,23 @@ pub(crate) fn put_list(
         }
     };
     if let Some(old) = old {
-        (record.id, record.partition, record.secret) = (old.id, old.partition, old.secret);
+        record.update(|record| {
+            (record.id, record.partition, record.secret) = (old.id, old.partition, old.secret)
+        });
     } else {
-        record.id = ListId(next_mailbox(txn)?.0);
+        let id = ListId(next_mailbox(txn)?.0);
         // Few, and their posts are short-lived: they need not be counted to be spread.
-        let home = (record.id.0 % u64::from(partitions)) + 1;
-        record.partition = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
+        let home = (id.0 % u64::from(partitions)) + 1;
+        let partition = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
+        record.update(|record| (record.id, record.partition) = (id, partition));
     }
     write(txn, place, &record.id);
     let applied = Applied::Mailbox { id: MailboxId(record.id.0), partition: record.partition };
-    write(txn, keys::list(keys::LIST, record.id), &record);
+    entries::put(txn, keys::list(keys::LIST, record.id), &record);
     if let Some(archive) = archive {
         put_archive(txn, record.id, archive);
     }
-    tell(txn, DirectoryChange::List(record.id, Some(Arc::new(record))));
+    tell(txn, DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
     Ok(applied)
 }
 
@@ -280,18 +292,24 @@ pub(crate) fn delete_list(
     let id = read::<ListId>(txn, &place)?.ok_or_else(missing)?;
     match purge_at {
         Some(purge_at) => {
-            let record = list_record(txn, id)?;
-            write(txn, keys::deleted_list(&key, id), &(&record, purge_at));
-            let deleted = DeletedList { record: Arc::new(record), purge_at };
-            tell(txn, DirectoryChange::DeletedList(id, Some(deleted)));
+            let retired = StoredRetiredList { record: list_record(txn, id)?, purge_at };
+            entries::put(txn, keys::deleted_list(&key, id), &retired);
+            tell(txn, retired_change(retired));
         }
         None => put_archive(txn, id, false),
     }
     txn.remove(place);
-    txn.remove(keys::list(keys::LIST, id));
+    entries::remove(txn, keys::list(keys::LIST, id));
     add(txn, use_key_of(&key), -1)?;
     tell(txn, DirectoryChange::List(id, None));
     Ok(Applied::Done)
+}
+
+fn retired_change(StoredRetiredList { record, purge_at }: StoredRetiredList) -> DirectoryChange {
+    DirectoryChange::DeletedList(
+        record.id,
+        Some(DeletedList { record: Arc::new(record.into_inner()), purge_at }),
+    )
 }
 
 /// Done as well when the list is back, or was deleted again since: whoever forgets it may have been slow.
@@ -302,9 +320,9 @@ pub(crate) fn forget_list(
     at: Timestamp,
 ) -> Result<Applied, Stop> {
     let key = keys::deleted_list(&address.key(), id);
-    let deleted = read::<(ListRecord, Timestamp)>(txn, &key)?;
-    if deleted.is_some_and(|(_, purge_at)| purge_at <= at) {
-        txn.remove(key);
+    let deleted = entries::get::<StoredRetiredList>(txn, &key)?;
+    if deleted.is_some_and(|retired| retired.purge_at <= at) {
+        entries::remove(txn, key);
         put_archive(txn, id, false);
         tell(txn, DirectoryChange::DeletedList(id, None));
     }
@@ -313,18 +331,18 @@ pub(crate) fn forget_list(
 
 /// The list that was deleted at an address and gets it back. Those whose time is over stay until they are forgotten: what they had taken
 /// still goes to their members.
-fn revive_list(txn: &mut Txn<'_>, address: &str, at: Timestamp) -> Result<Option<ListRecord>, Stop> {
-    let (prefix, mut found) = (keys::text(keys::DELETED_LIST, address), None);
-    txn.scan(&prefix, &prefix, &mut |_, value| {
-        let (record, purge_at): (ListRecord, Timestamp) = records::decode(value)?;
+fn revive_list(
+    txn: &mut Txn<'_>,
+    address: &str,
+    at: Timestamp,
+) -> Result<Option<Lossless<ListRecord>>, Stop> {
+    let found = entries::all::<StoredRetiredList>(txn, &keys::text(keys::DELETED_LIST, address))?
+        .into_values()
         // Longer addresses may begin with this one.
-        if at < purge_at && record.address.key() == address {
-            found = Some(record);
-        }
-        Ok(ControlFlow::Continue(()))
-    })?;
+        .rfind(|retired| at < retired.purge_at && retired.record.address.key() == address)
+        .map(|retired| retired.record);
     if let Some(record) = &found {
-        txn.remove(keys::deleted_list(address, record.id));
+        entries::remove(txn, keys::deleted_list(address, record.id));
         tell(txn, DirectoryChange::DeletedList(record.id, None));
     }
     Ok(found)
@@ -333,7 +351,7 @@ fn revive_list(txn: &mut Txn<'_>, address: &str, at: Timestamp) -> Result<Option
 /// Done as well when the mailbox is forgotten already: whoever purges may ask again.
 pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied, Stop> {
     let key = keys::mailbox(keys::MAILBOX, id);
-    let Some(entry) = read::<MailboxEntry>(txn, &key)? else { return Ok(Applied::Done) };
+    let Some(entry) = entries::get::<StoredMailbox>(txn, &key)? else { return Ok(Applied::Done) };
     if entry.purge_at.is_none() {
         return Err(Refusal::Conflict(format!("mailbox {} is in use", entry.record.address)).into());
     }
@@ -341,7 +359,7 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     if read::<MailboxId>(txn, &deleted)? == Some(id) {
         txn.remove(deleted);
     }
-    txn.remove(key);
+    entries::remove(txn, key);
     add(txn, keys::partition(entry.record.partition.0), -1)?;
     tell(txn, DirectoryChange::Mailbox(id, None));
     Ok(Applied::Done)
@@ -350,7 +368,8 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
 /// Whatever is proposed after it finds it: a cluster that holds something and has no founding is one from before.
 pub(crate) fn found(txn: &mut Txn<'_>, founding: Founding) -> Result<Applied, Stop> {
     if txn.get(&[keys::FOUNDING])?.is_none() {
-        let is_new = txn.get(&[keys::COUNTERS])?.is_none() && txn.keys(&[keys::DOMAIN])?.is_empty();
+        let is_new = txn.get(&[keys::COUNTERS])?.is_none()
+            && entries::all::<Lossless<DomainRecord>>(txn, &[keys::DOMAIN])?.is_empty();
         let founding = if is_new { founding } else { Founding(0) };
         write(txn, vec![keys::FOUNDING], &founding);
         tell(txn, DirectoryChange::Founding(founding));
@@ -372,54 +391,39 @@ pub(crate) fn expect(txn: &mut Txn<'_>, until: Option<Timestamp>) -> Result<Appl
 /// All there is, as changes from nothing.
 pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, StoreError> {
     let mut all = Vec::new();
-    view.scan(&[keys::DOMAIN], &[keys::DOMAIN], &mut |_, value| {
-        let record: DomainRecord = records::decode(value)?;
-        all.push(DirectoryChange::Domain(record.domain.clone(), Some(Arc::new(record))));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    view.scan(&[keys::DKIM_KEYS], &[keys::DKIM_KEYS], &mut |key, value| {
-        let keys: Vec<DkimKey> = records::decode(value)?;
-        all.push(DirectoryChange::Keys(domain_in(key)?, keys.into()));
-        Ok(ControlFlow::Continue(()))
-    })?;
+    for record in entries::all::<Lossless<DomainRecord>>(view, &[keys::DOMAIN])?.into_values() {
+        all.push(DirectoryChange::Domain(record.domain.clone(), Some(Arc::new(record.into_inner()))));
+    }
+    for (key, stored) in entries::all(view, &[keys::DKIM_KEYS])? {
+        all.push(keys_change(domain_in(&key)?, stored));
+    }
     view.scan(&[keys::STS_MODE], &[keys::STS_MODE], &mut |key, value| {
         all.push(DirectoryChange::Sts(domain_in(key)?, Some(records::decode(value)?)));
         Ok(ControlFlow::Continue(()))
     })?;
-    view.scan(&[keys::LIST], &[keys::LIST], &mut |_, value| {
-        let record: ListRecord = records::decode(value)?;
-        all.push(DirectoryChange::List(record.id, Some(Arc::new(record))));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    view.scan(&[keys::DELETED_LIST], &[keys::DELETED_LIST], &mut |_, value| {
-        let (record, purge_at): (ListRecord, Timestamp) = records::decode(value)?;
-        let deleted = DeletedList { record: Arc::new(record), purge_at };
-        all.push(DirectoryChange::DeletedList(deleted.record.id, Some(deleted)));
-        Ok(ControlFlow::Continue(()))
-    })?;
+    for record in entries::all::<Lossless<ListRecord>>(view, &[keys::LIST])?.into_values() {
+        all.push(DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
+    }
+    all.extend(entries::all(view, &[keys::DELETED_LIST])?.into_values().map(retired_change));
     view.scan(&[keys::LIST_ARCHIVE], &[keys::LIST_ARCHIVE], &mut |key, _| {
         let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of an archive is too short"))?;
         all.push(DirectoryChange::Archive(ListId(u64::from_be_bytes(*id)), true));
         Ok(ControlFlow::Continue(()))
     })?;
-    view.scan(&[keys::FORWARDING], &[keys::FORWARDING], &mut |key, value| {
+    for (key, forwarding) in entries::all::<Lossless<Forwarding>>(view, &[keys::FORWARDING])? {
         let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of a forwarding is too short"))?;
-        let forwarding: Forwarding = records::decode(value)?;
         let mailbox = MailboxId(u64::from_be_bytes(*id));
-        all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding))));
-        Ok(ControlFlow::Continue(()))
-    })?;
+        all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
+    }
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }
     if let Some(value) = view.get(&[keys::EXPECTED])? {
         all.push(DirectoryChange::Expected(Some(records::decode(&value)?)));
     }
-    view.scan(&[keys::MAILBOX], &[keys::MAILBOX], &mut |_, value| {
-        let entry: MailboxEntry = records::decode(value)?;
+    for entry in entries::all::<StoredMailbox>(view, &[keys::MAILBOX])?.into_values() {
         all.push(DirectoryChange::Mailbox(entry.record.id, Some(entry)));
-        Ok(ControlFlow::Continue(()))
-    })?;
+    }
     Ok(all)
 }
 
@@ -441,7 +445,7 @@ fn check_domain(txn: &Txn<'_>, address: &Address) -> Result<(), Stop> {
 }
 
 /// The deleted mailbox that gets this address back: its mail may not have been purged yet.
-fn revivable(txn: &Txn<'_>, address: &Address, at: Timestamp) -> Result<Option<MailboxEntry>, Stop> {
+fn revivable(txn: &Txn<'_>, address: &Address, at: Timestamp) -> Result<Option<StoredMailbox>, Stop> {
     let Some(id) = read::<MailboxId>(txn, &keys::text(keys::DELETED, &address.key()))? else {
         return Ok(None);
     };
@@ -455,7 +459,7 @@ fn claim_addresses(txn: &mut Txn<'_>, new: &MailboxRecord, old: Option<&MailboxR
     let had = old.map(address_keys).unwrap_or_default();
     for key in sorted(wanted.difference(&had).cloned().collect()) {
         if let Some(owner) = read::<MailboxId>(txn, &address_key(&key))? {
-            let owner = mailbox_entry(txn, owner)?.record.address;
+            let owner = mailbox_entry(txn, owner)?.record.into_inner().address;
             return Err(Refusal::Conflict(format!("{key} belongs to mailbox {owner}")).into());
         }
         if txn.get(&list_address_key(&key))?.is_some() {
@@ -492,9 +496,9 @@ fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Sto
     Ok(PartitionId(best.1))
 }
 
-fn put_entry(txn: &mut Txn<'_>, entry: MailboxEntry) {
+fn put_entry(txn: &mut Txn<'_>, entry: StoredMailbox) {
     let id = entry.record.id;
-    write(txn, keys::mailbox(keys::MAILBOX, id), &entry);
+    entries::put(txn, keys::mailbox(keys::MAILBOX, id), &entry);
     tell(txn, DirectoryChange::Mailbox(id, Some(entry)));
 }
 
@@ -503,13 +507,13 @@ fn tell(txn: &mut Txn<'_>, change: DirectoryChange) {
     txn.effects.changes.push(Change::Directory);
 }
 
-fn mailbox_entry(txn: &Txn<'_>, id: MailboxId) -> Result<MailboxEntry, Stop> {
-    let entry = read::<MailboxEntry>(txn, &keys::mailbox(keys::MAILBOX, id))?;
+fn mailbox_entry(txn: &Txn<'_>, id: MailboxId) -> Result<StoredMailbox, Stop> {
+    let entry = entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?;
     Ok(entry.ok_or(StoreError::Damaged("an address points to no mailbox"))?)
 }
 
-fn list_record(txn: &Txn<'_>, id: ListId) -> Result<ListRecord, Stop> {
-    let record = read::<ListRecord>(txn, &keys::list(keys::LIST, id))?;
+fn list_record(txn: &Txn<'_>, id: ListId) -> Result<Lossless<ListRecord>, Stop> {
+    let record = entries::get(txn, &keys::list(keys::LIST, id))?;
     Ok(record.ok_or(StoreError::Damaged("an address points to no list"))?)
 }
 

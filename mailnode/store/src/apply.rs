@@ -4,14 +4,15 @@ use bytes::Bytes;
 use quorumail_journal::mutation::{self, Mutation};
 
 use crate::{
-    Applied, BodyId, Command, CommandError, CommandId, Op, Outcome, Refusal, StoreError, Timestamp, UploadId,
-    accounts,
+    Applied, BodyId, Command, CommandError, CommandId, Op, Outcome, Refusal, StoreError, StoredKeys,
+    Timestamp, UploadId, accounts,
     body_table::{Arrived, Content},
     chunks, encode_outcome,
     error::Stop,
     folders::{self, Mailbox},
     keys, lists, queue, restore,
     store::LogCommand,
+    tagged::RecordSource,
     txn::{Txn, View},
 };
 
@@ -27,7 +28,9 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
             return Ok(encode_outcome(&Err(Refusal::Invalid(CommandError::Malformed.to_string()))));
         }
         // A later version knows what it means: going on without it would make replicas differ.
-        Err(error @ CommandError::Format(_)) => return Err(error.into()),
+        Err(error @ (CommandError::Format(_) | CommandError::UnknownVariant { .. })) => {
+            return Err(error.into());
+        }
     };
     let (index, id, uploads) = (log.index, command.id, command.op.uploads());
     if let Some(outcome) = remembered(txn, id, index)? {
@@ -40,8 +43,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         .ok_or(StoreError::Damaged("a command lies beyond 4 GiB in its record"))?;
     let arrived = Arrived { id: BodyId(index), len: place.len, content: Content::Record(place) };
     txn.mark();
-    let keeps = Command::keeps_deleted(&log.command);
-    let outcome: Outcome = match execute(txn, group, command.at, keeps, command.op, arrived) {
+    let outcome: Outcome = match execute(txn, group, command.at, &log.command, command.op, arrived) {
         Ok(applied) => Ok(applied),
         Err(Stop::Refused(refusal)) => {
             txn.roll_back();
@@ -106,7 +108,7 @@ fn execute(
     txn: &mut Txn<'_>,
     group: u32,
     at: Timestamp,
-    keeps: bool,
+    encoded: &Bytes,
     op: Op,
     arrived: Arrived,
 ) -> Result<Applied, Stop> {
@@ -130,6 +132,7 @@ fn execute(
     if is_directory != (group == 0) {
         return Err(Refusal::Invalid(format!("group {group} does not take this command")).into());
     }
+    let source = RecordSource(encoded);
     match op {
         Op::WithUpload { upload, chunks, op } => {
             let takes_body = matches!(
@@ -144,7 +147,7 @@ fn execute(
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());
             }
             let arrived = chunks::take(txn, arrived.id, upload, chunks)?;
-            execute(txn, group, at, keeps, *op, arrived)
+            execute(txn, group, at, encoded, *op, arrived)
         }
         Op::BringBack(op) => {
             let id = match &*op {
@@ -153,25 +156,36 @@ fn execute(
                 _ => return Err(Refusal::Invalid("only what waits is brought back".to_owned()).into()),
             };
             restore::bring_back_once(txn, id)?;
-            execute(txn, group, at, keeps, *op, arrived)
+            execute(txn, group, at, encoded, *op, arrived)
         }
         Op::Chunk { upload, number } => chunks::add(txn, upload, number, at, &arrived),
         Op::DropChunks(before) => chunks::drop_before(txn, before),
-        Op::PutDomain(record) => accounts::put_domain(txn, record, None),
-        Op::PutSigningDomain { record, keys, sts } => accounts::put_domain(txn, record, Some((keys, sts))),
-        Op::DeleteDomain(domain) => accounts::delete_domain(txn, &domain),
-        Op::PutMailbox { record, partitions } => accounts::put_mailbox(txn, record, partitions, at, None),
-        Op::PutForwardingMailbox { record, partitions, forwarding } => {
-            accounts::put_mailbox(txn, record, partitions, at, Some(forwarding))
+        Op::PutDomain(record) => accounts::put_domain(txn, source.record(record)?, None),
+        Op::PutSigningDomain { record, keys, sts } => {
+            let keys = StoredKeys { keys: source.keys(keys)? };
+            accounts::put_domain(txn, source.record(record)?, Some((keys, sts)))
         }
+        Op::DeleteDomain(domain) => accounts::delete_domain(txn, &domain),
+        Op::PutMailbox { record, partitions } => {
+            accounts::put_mailbox(txn, source.record(record)?, partitions, at, None)
+        }
+        Op::PutForwardingMailbox { record, partitions, forwarding } => accounts::put_mailbox(
+            txn,
+            source.record(record)?,
+            partitions,
+            at,
+            Some(source.forwarding(forwarding)?),
+        ),
         Op::DeleteMailbox { address, purge_at } => accounts::delete_mailbox(txn, &address, purge_at),
         Op::ForgetMailbox(id) => accounts::forget_mailbox(txn, id),
         Op::PurgeMailbox(mailbox) => folders::purge(txn, group, mailbox, at),
         Op::Enqueue(entry) => queue::enqueue(txn, group, entry, arrived),
         Op::UpdateQueue { id, done, changed } => queue::update(txn, group, id, &done, changed),
-        Op::PutList { record, partitions } => accounts::put_list(txn, record, partitions, at, None),
+        Op::PutList { record, partitions } => {
+            accounts::put_list(txn, source.record(record)?, partitions, at, None)
+        }
         Op::PutArchivedList { record, partitions, archive } => {
-            accounts::put_list(txn, record, partitions, at, Some(archive))
+            accounts::put_list(txn, source.record(record)?, partitions, at, Some(archive))
         }
         Op::DeleteList(address) => accounts::delete_list(txn, &address, None),
         Op::RetireList { address, purge_at } => accounts::delete_list(txn, &address, Some(purge_at)),
@@ -207,7 +221,7 @@ fn execute(
         | Op::Undelete { mailbox, .. }
         | Op::DropDeleted { mailbox, .. } => {
             let mut mailbox = Mailbox::open(txn, group, mailbox, at)?;
-            mailbox.keeps = keeps;
+            mailbox.keeps = Command::keeps_deleted(encoded);
             let applied = in_mailbox(&mut mailbox, op, arrived)?;
             mailbox.save();
             Ok(applied)

@@ -11,8 +11,8 @@ use std::{
 use parking_lot::RwLock;
 
 use crate::{
-    Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MailboxId,
-    MailboxRecord, StsMode, Timestamp, records::MailboxEntry,
+    Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListPart, ListRecord, MailboxId,
+    MailboxRecord, StoredMailbox, StsMode, Timestamp,
 };
 
 /// Reads the directory. Cheap to clone.
@@ -30,44 +30,6 @@ pub enum Resolution {
     NoSuchUser,
     /// The domain is not served here.
     NotLocal,
-}
-
-/// What an address of a mailing list is for. The local part is the list's own with a word behind it, and some have a token
-/// after `+`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ListPart {
-    /// `list@`: a message for its members.
-    Post,
-    /// `list-bounces@`: what comes back from members.
-    Bounces(String),
-    /// `list-join@`: the sender wants to become a member.
-    Join,
-    /// `list-leave@`: the sender wants to be one no more.
-    Leave,
-    /// `list-confirm+token@`: yes, it was I who asked.
-    Confirm(String),
-    /// `list-moderate+token@`: what a moderator says.
-    Moderate(String),
-    /// `list-owner@`: a message for its owners.
-    Owner,
-}
-
-impl ListPart {
-    /// Splits a local part in lower case into that of a list and what the rest means.
-    pub fn split(local: &str) -> Option<(&str, Self)> {
-        let (stem, token) = local.split_once('+').unwrap_or((local, ""));
-        let (list, word) = stem.rsplit_once('-')?;
-        let part = match word {
-            "bounces" => Self::Bounces(token.to_owned()),
-            "join" => Self::Join,
-            "leave" => Self::Leave,
-            "confirm" => Self::Confirm(token.to_owned()),
-            "moderate" => Self::Moderate(token.to_owned()),
-            "owner" => Self::Owner,
-            _ => return None,
-        };
-        Some((list, part))
-    }
 }
 
 /// A mailbox that was deleted and whose mail is kept for a time.
@@ -95,7 +57,7 @@ pub(crate) enum DirectoryChange {
     /// Empty: there are none.
     Keys(Domain, Arc<[DkimKey]>),
     Sts(Domain, Option<StsMode>),
-    Mailbox(MailboxId, Option<MailboxEntry>),
+    Mailbox(MailboxId, Option<StoredMailbox>),
     /// None: its mail is not sent on.
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     List(ListId, Option<Arc<ListRecord>>),
@@ -420,7 +382,7 @@ impl Maps {
         }
     }
 
-    fn set_mailbox(&mut self, id: MailboxId, entry: Option<MailboxEntry>) {
+    fn set_mailbox(&mut self, id: MailboxId, entry: Option<StoredMailbox>) {
         self.deleted.remove(&id);
         if let Some(old) = self.mailboxes.remove(&id) {
             for key in address_keys(&old) {
@@ -431,12 +393,12 @@ impl Maps {
             }
         }
         match entry {
-            Some(MailboxEntry { record, purge_at: Some(purge_at) }) => {
-                self.deleted.insert(id, DeletedMailbox { record: Arc::new(record), purge_at });
+            Some(StoredMailbox { record, purge_at: Some(purge_at) }) => {
+                self.deleted.insert(id, DeletedMailbox { record: Arc::new(record.into_inner()), purge_at });
             }
-            Some(MailboxEntry { record, purge_at: None }) => {
+            Some(StoredMailbox { record, purge_at: None }) => {
                 self.addresses.extend(address_keys(&record).into_iter().map(|key| (key, id)));
-                self.mailboxes.insert(id, Arc::new(record));
+                self.mailboxes.insert(id, Arc::new(record.into_inner()));
             }
             None => {}
         }

@@ -1,6 +1,6 @@
 //! The two ways in which applying a command can end early: a refusal or a local failure.
 
-use crate::{Refusal, StoreError};
+use crate::{CommandError, Refusal, StoreError};
 
 /// Why applying one command ended early.
 #[derive(Debug)]
@@ -20,5 +20,11 @@ impl From<Refusal> for Stop {
 impl From<StoreError> for Stop {
     fn from(error: StoreError) -> Self {
         Self::Failed(error)
+    }
+}
+
+impl From<CommandError> for Stop {
+    fn from(error: CommandError) -> Self {
+        Self::Failed(error.into())
     }
 }

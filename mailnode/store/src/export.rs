@@ -10,11 +10,12 @@ use bytes::Bytes;
 
 use crate::{
     BodyId, BodyRef, DomainRecord, FolderId, FolderInfo, ListId, ListPost, MailboxId, MailboxRecord,
-    MessageMeta, QueueEntry, Store, StoreError, Subscriber, Timestamp, Uid, Usage,
+    MessageMeta, QueueEntry, Store, StoreError, StoredMailbox, Subscriber, Timestamp, Uid, Usage,
     body_table::{self, BodyEntry},
-    folders, keys, lists,
+    entries, folders, keys, lists,
     live::Reading,
-    records::{self, MailboxEntry, Message, Posted, Queued},
+    records::{self, Message, Posted, Queued},
+    tagged::Lossless,
     txn::{SnapshotView, View},
 };
 
@@ -142,7 +143,12 @@ impl Export<'_> {
 
     /// Domains of the directory (group 0), by name.
     pub fn domains(&self, visit: &mut ExportVisit<'_, DomainRecord>) -> Result<(), StoreError> {
-        self.view.scan(&[keys::DOMAIN], &[keys::DOMAIN], &mut |_, value| visit(records::decode(value)?))
+        for record in entries::all::<Lossless<DomainRecord>>(&self.view, &[keys::DOMAIN])?.into_values() {
+            if visit(record.into_inner())?.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Accounts of the directory (group 0), by id; with the instant when its mail may be purged, a deleted one.
@@ -150,10 +156,12 @@ impl Export<'_> {
         &self,
         visit: &mut ExportVisit<'_, (MailboxRecord, Option<Timestamp>)>,
     ) -> Result<(), StoreError> {
-        self.view.scan(&[keys::MAILBOX], &[keys::MAILBOX], &mut |_, value| {
-            let MailboxEntry { record, purge_at } = records::decode(value)?;
-            visit((record, purge_at))
-        })
+        for StoredMailbox { record, purge_at } in entries::all(&self.view, &[keys::MAILBOX])?.into_values() {
+            if visit((record.into_inner(), purge_at))?.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 

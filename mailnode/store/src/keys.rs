@@ -52,6 +52,8 @@ pub(crate) const FORWARDING: u8 = 24;
 pub(crate) const EXPECTED: u8 = 25;
 /// Address and number of a mailing list that is deleted and not forgotten.
 pub(crate) const DELETED_LIST: u8 = 26;
+/// Prefix of the key of a directory record that has tagged fields (`entries.rs`).
+pub(crate) const TAGGED: u8 = 27;
 
 pub(crate) const HEAD: u8 = 30;
 pub(crate) const FOLDER: u8 = 31;
@@ -113,7 +115,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
         tag,
         POSITION..=REMEMBERED
-            | COUNTERS..=DELETED_LIST
+            | COUNTERS..=TAGGED
             | HEAD..=VAULT_TOTAL
             | QUEUE..=BROUGHT_BACK
             | BODY..=CHUNKS
@@ -170,6 +172,11 @@ pub(crate) fn remembered(id: CommandId) -> Vec<u8> {
 
 pub(crate) fn text(tag: u8, text: &str) -> Vec<u8> {
     join(tag, &[text.as_bytes()])
+}
+
+/// The key of a directory record when it has tagged fields.
+pub(crate) fn tagged(key: &[u8]) -> Vec<u8> {
+    join(TAGGED, &[key])
 }
 
 pub(crate) fn partition(partition: u32) -> Vec<u8> {

@@ -19,6 +19,7 @@ mod chunks;
 mod compaction;
 mod digests;
 mod directory;
+mod entries;
 mod error;
 mod export;
 mod flags;
@@ -53,7 +54,7 @@ pub use compaction::{
     BodyRecord, Compacted, CompactionPolicy, Compactor, Segment, Segments, Space, WRITE_BUDGET,
 };
 pub use digests::Digests;
-pub use directory::{DeletedList, DeletedMailbox, Directory, ListPart, Resolution};
+pub use directory::{DeletedList, DeletedMailbox, Directory, Resolution};
 pub use export::{Export, ExportVisit, ExportedBody, ExportedMessage};
 pub use folders::INBOX_NUMBER;
 pub use live::RECORD_OVERHEAD;

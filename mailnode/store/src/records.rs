@@ -1,10 +1,10 @@
-//! Values of the index, and how they are encoded: postcard.
+//! Values of the index that have a positional encoding (postcard) at every level. Directory records are in `entries.rs`.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    BodyId, FolderId, FolderInfo, ListPost, MailboxRecord, MessageMeta, ModSeq, QueueEntry, SpecialUse,
-    StoreError, Timestamp, Uid, UidValidity, Usage, body_table::Body, flags::FlagSet,
+    BodyId, FolderId, FolderInfo, ListPost, MessageMeta, ModSeq, QueueEntry, SpecialUse, StoreError,
+    Timestamp, Uid, UidValidity, Usage, body_table::Body, flags::FlagSet,
 };
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -20,14 +20,6 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError>
 pub(crate) struct Counters {
     /// The highest mailbox id given so far.
     pub(crate) last_mailbox: u64,
-}
-
-/// A mailbox of the directory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MailboxEntry {
-    pub(crate) record: MailboxRecord,
-    /// Deleted when there is one.
-    pub(crate) purge_at: Option<Timestamp>,
 }
 
 /// Counters of a mailbox in its partition.

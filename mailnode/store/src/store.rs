@@ -22,8 +22,8 @@ use quorumail_journal::Position;
 use tokio::sync::broadcast;
 
 use crate::{
-    Bodies, BodyRef, Digests, Directory, FolderId, MailboxId, Query, Repair, Reply, StoreError, Timestamp,
-    accounts,
+    Bodies, BodyRef, Digests, Directory, FolderId, KNOWN_LEVELS, MailboxId, Query, Repair, Reply, StoreError,
+    Timestamp, accounts,
     answers::{self, FromIndex},
     apply,
     body_table::BodyState,
@@ -177,19 +177,32 @@ impl Store {
         Ok(view.get(&[keys::POSITION])?.map(|value| value.to_vec()))
     }
 
-    /// Applies commands in order, together with `position`, in one atomic step; answers the encoded
-    /// [`Outcome`](crate::Outcome) of each. A batch may be empty.
+    /// As [`Store::apply_at_levels`] at the lowest format level, for commands whose level is not known, such as archived
+    /// ones. Only the encoding of records depends on the level, and records that have tagged fields keep them.
     pub fn apply(
         &self,
         group: u32,
         batch: Vec<LogCommand>,
         position: &[u8],
     ) -> Result<Vec<Bytes>, StoreError> {
+        let batch = batch.into_iter().map(|command| (*KNOWN_LEVELS.start(), command));
+        self.apply_at_levels(group, batch.collect(), position)
+    }
+
+    /// Applies commands in order, each at the format level at which it was committed, and stores `position` in the same
+    /// atomic step. Returns the encoded [`Outcome`](crate::Outcome) of each. A batch may be empty.
+    pub fn apply_at_levels(
+        &self,
+        group: u32,
+        batch: Vec<(u32, LogCommand)>,
+        position: &[u8],
+    ) -> Result<Vec<Bytes>, StoreError> {
         let group = self.group(group)?;
         let space = group.space.lock();
         let mut txn = Txn::new(&self.0.index, *space);
         let mut outcomes = Vec::with_capacity(batch.len());
-        for command in batch {
+        for (level, command) in batch {
+            txn.level = level;
             outcomes.push(apply::one(&mut txn, group.number, command)?);
         }
         txn.mark();

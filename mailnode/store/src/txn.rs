@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use crate::{
-    MailboxId, StoreError,
+    KNOWN_LEVELS, MailboxId, StoreError,
     directory::DirectoryChange,
     index::{Batch, Index, Snapshot, Value},
     keys::{after, in_space},
@@ -74,6 +74,8 @@ pub(crate) struct Effects {
 pub(crate) struct Txn<'a> {
     index: &'a Index,
     space: u32,
+    /// The format level at which the current command was committed.
+    pub(crate) level: u32,
     writes: BTreeMap<Vec<u8>, Option<Value>>,
     pub(crate) effects: Effects,
     undo: Vec<(Vec<u8>, Option<Option<Value>>)>,
@@ -85,6 +87,7 @@ impl<'a> Txn<'a> {
         Self {
             index,
             space,
+            level: *KNOWN_LEVELS.start(),
             writes: BTreeMap::new(),
             effects: Effects::default(),
             undo: Vec::new(),

@@ -1,0 +1,151 @@
+//! Records that keep the fields this version does not know.
+//!
+//! A replica stores a directory record with the bytes that the proposer wrote, and replaces only the fields that applying
+//! the command changes. Replicas that know different sets of fields therefore store identical bytes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{
+    Message,
+    field::Field,
+    schema::{self, FORWARDING, KEYS, RECORD},
+    wire::{Fields, RawField},
+};
+use crate::{CommandError, DkimKey, Forwarding, TAGGED_COMMAND_FORMAT, command};
+
+/// A record together with the tagged bytes that it was read from, if any. Encoding it gives those bytes back.
+#[derive(Clone)]
+pub struct Lossless<T> {
+    value: T,
+    /// `None` for a record that was built in memory or read from the positional encoding.
+    tagged: Option<Vec<u8>>,
+}
+
+impl<T> Lossless<T> {
+    /// The record without its unknown fields.
+    pub fn into_inner(self) -> T {
+        self.value
+    }
+
+    /// Whether it was read from tagged bytes. If so, the positional encoding could lose fields of it.
+    pub fn is_tagged(&self) -> bool {
+        self.tagged.is_some()
+    }
+}
+
+impl<T: Message> Lossless<T> {
+    /// Changes the record. Unchanged fields keep their bytes, and so do elements of a list that are only reordered. A
+    /// nested message that is changed loses its own unknown fields, so make it a `Lossless` if it needs changing.
+    pub fn update(&mut self, change: impl FnOnce(&mut T)) {
+        let Some(original) = &self.tagged else { return change(&mut self.value) };
+        let before = self.value.to_tagged();
+        change(&mut self.value);
+        let after = self.value.to_tagged();
+        self.tagged =
+            Some(merge(original, &before, &after).expect("all three were decoded or encoded before"));
+    }
+}
+
+/// Applies the difference between `before` and `after`, which hold only known fields, to `original`.
+fn merge(original: &[u8], before: &[u8], after: &[u8]) -> Result<Vec<u8>, CommandError> {
+    let (original, before, after) = (Fields::parse(original)?, Fields::parse(before)?, Fields::parse(after)?);
+    let tags: BTreeSet<u32> = original.0.iter().chain(&after.0).map(|field| field.tag).collect();
+    let mut out = Vec::new();
+    for tag in tags {
+        if before.all(tag).eq(after.all(tag)) {
+            original.all(tag).for_each(|field| field.write(&mut out));
+            continue;
+        }
+        // Of elements that this version cannot distinguish, the first is kept, as a stable sort and dedup would do.
+        let mut originals: BTreeMap<&[u8], RawField<'_>> = BTreeMap::new();
+        for (known, complete) in before.all(tag).zip(original.all(tag)) {
+            originals.entry(known.payload).or_insert(complete);
+        }
+        for field in after.all(tag) {
+            originals.get(field.payload).unwrap_or(&field).write(&mut out);
+        }
+    }
+    Ok(out)
+}
+
+impl<T: Message> Message for Lossless<T> {
+    fn write_fields(&self, out: &mut Vec<u8>) {
+        match &self.tagged {
+            Some(bytes) => out.extend_from_slice(bytes),
+            None => self.value.write_fields(out),
+        }
+    }
+
+    fn from_tagged(bytes: &[u8]) -> Result<Self, CommandError> {
+        Ok(Self { value: T::from_tagged(bytes)?, tagged: Some(bytes.to_vec()) })
+    }
+}
+
+impl<T> From<T> for Lossless<T> {
+    fn from(value: T) -> Self {
+        Self { value, tagged: None }
+    }
+}
+
+impl<T> Deref for Lossless<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+/// Omits the bytes, which may hold keys and secrets.
+impl<T: std::fmt::Debug> std::fmt::Debug for Lossless<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.value.fmt(f)
+    }
+}
+
+impl<T: Serialize> Serialize for Lossless<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.value.serialize(serializer)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Lossless<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::deserialize(deserializer).map(Self::from)
+    }
+}
+
+/// An encoded command, as the source of the complete bytes of the directory records in its [`Op`](crate::Op).
+///
+/// Each method takes the value that [`Command::decode`](crate::Command::decode) returned for the same bytes, and fails
+/// only if decoding failed.
+#[derive(Clone, Copy)]
+pub struct RecordSource<'a>(pub &'a [u8]);
+
+impl RecordSource<'_> {
+    /// The record of an operation that puts a domain, a mailbox or a mailing list.
+    pub fn record<T: Message>(self, decoded: T) -> Result<Lossless<T>, CommandError> {
+        self.field(RECORD, decoded.into())
+    }
+
+    /// The keys of [`Op::PutSigningDomain`](crate::Op::PutSigningDomain).
+    pub fn keys(self, decoded: Vec<DkimKey>) -> Result<Vec<Lossless<DkimKey>>, CommandError> {
+        self.field(KEYS, decoded.into_iter().map(Lossless::from).collect())
+    }
+
+    /// The forwarding of [`Op::PutForwardingMailbox`](crate::Op::PutForwardingMailbox).
+    pub fn forwarding(self, decoded: Forwarding) -> Result<Lossless<Forwarding>, CommandError> {
+        self.field(FORWARDING, decoded.into())
+    }
+
+    fn field<F: Field>(self, tag: u32, positional: F) -> Result<F, CommandError> {
+        if self.0.first() != Some(&TAGGED_COMMAND_FORMAT) {
+            return Ok(positional);
+        }
+        F::get(&schema::op_fields(command::head(self.0)?)?, tag)
+    }
+}

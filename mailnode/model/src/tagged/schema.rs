@@ -1,0 +1,233 @@
+//! The tags of all commands and directory records.
+//!
+//! These numbers are stored in journals and backups: never change or reuse one. To add a field, give it the next tag of
+//! its message and follow "How to add a field" in `docs/reference/formats.md`.
+
+use bytes::Bytes;
+
+use super::{
+    Message,
+    field::{Field, Value},
+    macros::{ascending, enums, messages, newtypes, oneofs},
+    wire::{Fields, WireType, write_field},
+};
+use crate::{
+    Command, CommandError, CommandId, DkimAlgorithm, DkimKey, DomainRecord, Flag, FolderId, FolderSource,
+    Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret, MailboxId,
+    MailboxRecord, ModSeq, Op, PartitionId, Permissions, PostState, Posting, QueueClass, QueueEntry, QueueId,
+    QueueRecipient, Quota, RestorePlace, SpecialUse, StoreFlags, StoredKeys, StoredMailbox,
+    StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity, UploadId,
+    UploadedMessage,
+};
+
+// Fields of a command's head.
+const ID: u32 = 1;
+const AT: u32 = 2;
+const OP: u32 = 3;
+
+// Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as well.
+pub(super) const RECORD: u32 = 1;
+pub(super) const KEYS: u32 = 2;
+pub(super) const FORWARDING: u32 = 3;
+
+// Directory records. Replicas store them with their unknown fields.
+messages! {
+    DomainRecord { 1 => domain, 2 => aliases, 3 => catch_all, 4 => revision }
+    DkimKey { 1 => selector, 2 => algorithm, 3 => private }
+    MailboxRecord {
+        1 => id,
+        2 => address,
+        3 => partition,
+        4 => display_name,
+        5 => aliases,
+        6 => password_hash,
+        7 => quota,
+        8 => suspended,
+        9 => permissions,
+        10 => revision,
+    }
+    Quota { 1 => bytes, 2 => messages }
+    Permissions { 1 => send, 2 => receive, 3 => login }
+    Forwarding { 1 => to, 2 => keep_copy }
+    ListRecord {
+        1 => id,
+        2 => address,
+        3 => partition,
+        4 => members,
+        5 => posting,
+        6 => subject_prefix,
+        7 => reply_to_list,
+        8 => subscription,
+        9 => max_bytes,
+        10 => secret,
+        11 => revision,
+    }
+    ListMember { 1 => address, 2 => role }
+}
+
+// The values of the index that wrap directory records.
+messages! {
+    StoredMailbox { 1 => record, 2 => purge_at }
+    StoredRetiredList { 1 => record, 2 => purge_at }
+    StoredKeys { 1 => keys }
+}
+
+// Arguments of partition commands. Replicas skip their unknown fields.
+messages! {
+    QueueEntry { 1 => id, 2 => reverse_path, 3 => recipients, 4 => arrived, 5 => size, 6 => eight_bit }
+    QueueRecipient { 1 => address, 2 => class, 3 => attempts, 4 => next_attempt, 5 => last_error }
+    ListPost {
+        1 => id,
+        2 => list,
+        3 => state,
+        4 => author,
+        5 => subject,
+        6 => arrived,
+        7 => size,
+        8 => eight_bit,
+    }
+    UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
+    FolderSource { 1 => uid_validity, 2 => uid_next, 3 => highest_mod_seq, 4 => keep }
+}
+
+oneofs! {
+    Op {
+        1 => PutDomain(record),
+        2 => DeleteDomain(domain),
+        3 => PutMailbox { RECORD => record, 2 => partitions },
+        4 => DeleteMailbox { 1 => address, 2 => purge_at },
+        5 => ForgetMailbox(mailbox),
+        6 => OpenMailbox(mailbox),
+        7 => PurgeMailbox(mailbox),
+        8 => Append { 1 => mailbox, 2 => folder, 3 => flags, 4 => internal_date, 5 => quota },
+        9 => CreateFolder { 1 => mailbox, 2 => folder, 3 => special_use },
+        10 => DeleteFolder { 1 => mailbox, 2 => folder },
+        11 => RenameFolder { 1 => mailbox, 2 => from, 3 => to },
+        12 => Subscribe { 1 => mailbox, 2 => folder, 3 => subscribed },
+        13 => StoreFlags {
+            1 => mailbox,
+            2 => folder,
+            3 => uids,
+            4 => mode,
+            5 => flags,
+            6 => unchanged_since,
+        },
+        14 => Copy { 1 => mailbox, 2 => folder, 3 => uids, 4 => to, 5 => remove, 6 => quota },
+        15 => Expunge { 1 => mailbox, 2 => folder, 3 => uids },
+        16 => Enqueue(entry),
+        17 => UpdateQueue { 1 => id, 2 => done, 3 => changed },
+        18 => Chunk { 1 => upload, 2 => number },
+        19 => WithUpload { 1 => upload, 2 => chunks, 3 => op },
+        20 => DropChunks(before),
+        21 => RestoreFolder { 1 => mailbox, 2 => folder, 3 => special_use, 4 => subscribed, 5 => source },
+        22 => RestoreMessage {
+            1 => mailbox,
+            2 => folder,
+            3 => place,
+            4 => flags,
+            5 => internal_date,
+            6 => quota,
+        },
+        23 => Undelete { 1 => mailbox, 2 => numbers, 3 => below, 4 => quota },
+        24 => DropDeleted { 1 => mailbox, 2 => before },
+        25 => PutSigningDomain { RECORD => record, KEYS => keys, 3 => sts },
+        26 => PutList { RECORD => record, 2 => partitions },
+        27 => DeleteList(address),
+        28 => PostToList(post),
+        29 => ExpandPost { 1 => list, 2 => post, 3 => after, 4 => entries, 5 => next },
+        30 => DecidePost { 1 => list, 2 => post, 3 => approve },
+        31 => ChangeSubscriber { 1 => list, 2 => address, 3 => change },
+        32 => ForgetList(list),
+        33 => PutArchivedList { RECORD => record, 2 => partitions, 3 => archive },
+        34 => OpenArchive(list),
+        35 => ArchivePost { 1 => list, 2 => post },
+        36 => Found(founding),
+        37 => PutForwardingMailbox { RECORD => record, 2 => partitions, FORWARDING => forwarding },
+        38 => RestoreMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => quota },
+        39 => ReclaimFolder { 1 => mailbox, 2 => folder, 3 => special_use, 4 => subscribed, 5 => source },
+        40 => BringBack(op),
+        41 => ExpectAccounts(until),
+        42 => RetireList { 1 => address, 2 => purge_at },
+        43 => ForgetRetiredList { 1 => address, 2 => list },
+    }
+    RestorePlace {
+        1 => Uid { 1 => source, 2 => uid },
+        2 => Next { 1 => source },
+    }
+    PostState {
+        1 => Held(reason),
+        2 => Expanding(cursor),
+    }
+    SubscriberChange {
+        1 => Join { 1 => listed },
+        2 => Leave { 1 => listed },
+        3 => Ask,
+        4 => Refuse,
+        5 => Bounce,
+        6 => Resume,
+    }
+}
+
+enums! {
+    DkimAlgorithm { 0 => Rsa, 1 => Ed25519 }
+    ListRole { 0 => Member, 1 => Moderator, 2 => Owner }
+    Posting { 0 => Members, 1 => Moderated, 2 => Anyone, 3 => Owners }
+    QueueClass { 0 => Local, 1 => Remote, 2 => Bad, 3 => Held }
+    SpecialUse { 0 => Archive, 1 => Drafts, 2 => Junk, 3 => Sent, 4 => Trash }
+    StoreFlags { 0 => Replace, 1 => Add, 2 => Remove }
+    StsMode { 0 => Testing, 1 => Enforce }
+    Subscription { 0 => Open, 1 => Confirm, 2 => Approve, 3 => Closed }
+}
+
+newtypes! {
+    CommandId(u128),
+    Flag(String),
+    FolderId(u64),
+    Founding(u64),
+    ListId(u64),
+    ListSecret([u8; 32]),
+    MailboxId(u64),
+    ModSeq(u64),
+    PartitionId(u32),
+    QueueId(u128),
+    Timestamp(i64),
+    Uid(u32),
+    UidValidity(u32),
+    UploadId(u128),
+}
+
+impl Message for Box<Op> {
+    fn write_fields(&self, out: &mut Vec<u8>) {
+        Op::write_fields(self, out);
+    }
+
+    fn from_tagged(bytes: &[u8]) -> Result<Self, CommandError> {
+        Op::from_tagged(bytes).map(Box::new)
+    }
+}
+
+/// Encodes everything of a command except its body.
+pub(crate) fn encode_head(Command { id, at, op, body: _ }: &Command) -> Vec<u8> {
+    // Large enough for a delivery.
+    let mut out = Vec::with_capacity(128);
+    id.put(ID, &mut out);
+    at.put(AT, &mut out);
+    op.put(OP, &mut out);
+    out
+}
+
+/// Reads what [`encode_head`] wrote.
+pub(crate) fn decode_head(head: &[u8], body: Bytes) -> Result<Command, CommandError> {
+    let fields = Fields::parse(head)?;
+    Ok(Command {
+        id: Field::get(&fields, ID)?,
+        at: Field::get(&fields, AT)?,
+        op: Field::get(&fields, OP)?,
+        body,
+    })
+}
+
+/// The fields of the operation in a command's head.
+pub(super) fn op_fields(head: &[u8]) -> Result<Fields<'_>, CommandError> {
+    Ok(Fields::parse(head)?.nested(OP)?.variant()?.1)
+}
