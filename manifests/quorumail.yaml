@@ -95,17 +95,19 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'Backups of a MailCluster by schedule: encrypted, to a bucket
-          or a volume, and so many of them kept.'
+        description: Scheduled, encrypted backups of a MailCluster to a bucket or
+          a volume, with a retention policy.
         properties:
           spec:
-            description: 'Backups of a MailCluster by schedule: encrypted, to a bucket
-              or a volume, and so many of them kept.'
+            description: Scheduled, encrypted backups of a MailCluster to a bucket
+              or a volume, with a retention policy.
             properties:
               bytesPerSecond:
                 description: |-
-                  Most bytes per second that the backup of each partition sends to the target, so that mail goes on undisturbed; a mailnode
-                  backs up two at a time at most. Without it there is no limit. While much mail comes in, backups take 1 % of a processor of each mailnode in any case, and twice as much once they gave way for three hours, and again after each half hour.
+                  Upload rate limit for the backup of each partition, in bytes per second, to protect mail traffic. A mailnode
+                  backs up at most two partitions at a time. Unlimited by default. Regardless of this limit, under heavy mail load
+                  backups are throttled to 1 % of a CPU on each mailnode; that share doubles after three hours of throttling, and
+                  again every half hour.
                 maxLength: 32
                 minLength: 1
                 nullable: true
@@ -116,8 +118,8 @@ spec:
                 - message: bytesPerSecond must be greater than zero, as in 20Mi
                   rule: self.matches('[1-9]')
               clusterRef:
-                description: The MailCluster; may be left out where the namespace
-                  has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly
+                  one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -130,29 +132,29 @@ spec:
                 type: object
               continuous:
                 description: |-
-                  Ships what is committed to the target between backups, so that any instant can be restored (MailRestore.spec.pointInTime),
-                  as far back as `keep` says. It goes on while spec.suspend is true. Without it only backups can be restored.
+                  Continuously archives committed changes to the target between backups, for point-in-time recovery
+                  (MailRestore.spec.pointInTime) within the `keep` period. Archiving continues while spec.suspend is true. If
+                  unset, only backups can be restored.
                 nullable: true
                 properties:
                   keep:
                     default: 30d
                     description: |-
-                      How far back any instant can be restored; of older ones only the backups are left. Retention also leaves the backups that this
-                      takes, up to ten, and the archive in the target reaches back for up to a quarter longer.
+                      Length of the point-in-time recovery window; before it, only backups can be restored. Retention also keeps up to
+                      ten backups that the window depends on, and the archive in the target may reach back up to a quarter longer.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: must be a duration such as 90s, 1h30m or 5d
                       rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                    - message: continuous.keep must be longer than nothing, as in
-                        30d
+                    - message: continuous.keep must be greater than zero, as in 30d
                       rule: self.matches('[1-9]')
                   maxLag:
                     default: 1m
                     description: |-
-                      Within what time what is committed is in the target: so much mail is lost at most with everything else (RPO). From 2s to
-                      24h.
+                      Maximum delay until a committed change is in the target: the recovery point objective (RPO) if the whole cluster
+                      is lost. From 2s to 24h.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -166,24 +168,24 @@ spec:
                 type: object
               deadline:
                 default: 6h
-                description: A backup that takes longer is ended, so that it does
-                  not hold up the next.
+                description: Time limit for a backup. A backup that exceeds it is
+                  cancelled, so that it does not block the next one.
                 maxLength: 32
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: must be a duration such as 90s, 1h30m or 5d
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                - message: deadline must be longer than nothing, as in 6h
+                - message: deadline must be greater than zero, as in 6h
                   rule: self.matches('[1-9]')
               encryptionKeySecretRef:
-                description: 'The key that backups are encrypted with. Without it
-                  nobody can read them: keep a copy away from this cluster.'
+                description: 'The backup encryption key. Backups cannot be read without
+                  it: keep a copy outside this cluster.'
                 properties:
                   key:
                     default: key
                     description: |-
-                      Key within the Secret. Its value is 32 random bytes, as they are or in base64 or hex, or a passphrase of at least 20
+                      Key within the Secret. Its value is 32 random bytes (raw, base64 or hex) or a passphrase of at least 20
                       characters.
                     maxLength: 253
                     minLength: 1
@@ -199,34 +201,37 @@ spec:
               includeSecrets:
                 default: false
                 description: |-
-                  Every backup holds the MailCluster and what belongs to it in all namespaces, so that it can be applied again. With
-                  true it holds the Secrets as well that this refers to, of each the keys that Quorumail reads: passwords, certificates,
-                  credentials of buckets, relays and registries; of other namespaces those alone that the operator made there. Never in it: keys that
-                  backups are encrypted with. Whoever has the bucket and the key can read all of it, and so can whoever may write a
-                  BackupPolicy with a bucket and key of their own.
+                  Also back up referenced Secrets. Every backup contains the MailCluster and its resources from all namespaces, so
+                  that they can be applied again. If true, it also contains the Secrets that they reference, limited to the keys
+                  that Quorumail reads: passwords, certificates, and bucket, relay and registry credentials. From other
+                  namespaces, only Secrets that the operator created are included. Backup encryption keys are never included.
+                  Anyone with the bucket and the key can read these Secrets, and so can anyone allowed to create a BackupPolicy
+                  with their own bucket and key.
                 type: boolean
               rehearsal:
-                description: Proves by schedule that the newest backup can be restored.
-                  Without it nothing is rehearsed.
+                description: Scheduled restore tests of the newest backup. Disabled
+                  if unset.
                 nullable: true
                 properties:
                   deadline:
                     default: 6h
-                    description: A rehearsal that takes longer is ended and has failed.
-                      What may be restored within this time is what it proves.
+                    description: |-
+                      Time limit for a rehearsal. A rehearsal that exceeds it is cancelled and fails, so success proves that a restore
+                      fits within this time.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: must be a duration such as 90s, 1h30m or 5d
                       rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                    - message: rehearsal.deadline must be longer than nothing, as
-                        in 6h
+                    - message: rehearsal.deadline must be greater than zero, as in
+                        6h
                       rule: self.matches('[1-9]')
                   schedule:
                     description: |-
-                      When, as a cron expression like that of backups, in the same time zone. The first one is made as soon as there is a
-                      backup; one that failed is made again after an hour, then after two, four and so on up to sixteen.
+                      Rehearsal schedule as a cron expression, in the same format and time zone as the backup schedule. The first
+                      rehearsal starts as soon as a backup exists. A failed rehearsal is retried after one hour, then with exponential
+                      backoff up to sixteen hours.
                     maxLength: 128
                     minLength: 6
                     type: string
@@ -246,56 +251,58 @@ spec:
                   weekly: 5
                   yearly: 0
                 description: |-
-                  Which backups of this BackupPolicy are kept, those of MailBackups that people made for it among them; the others are
-                  deleted after each backup that succeeds, once a day and when this is changed. One that any of the fields wants is kept.
-                  While spec.suspend is true nothing is deleted but after a backup that a person makes.
+                  Which backups of this BackupPolicy to keep, including manual MailBackups. A backup is kept if any field selects
+                  it. The others are deleted after each successful backup, once a day, and when this field changes. While
+                  spec.suspend is true, backups are deleted only after a manual backup.
                 properties:
                   daily:
                     default: 7
-                    description: The last one of each of so many days that have one.
+                    description: 'Number of daily backups to keep: the last backup
+                      of each day that has one.'
                     format: uint32
                     maximum: 1000
                     minimum: 0
                     type: integer
                   last:
                     default: 3
-                    description: The last so many.
+                    description: Number of most recent backups to keep.
                     format: uint32
                     maximum: 1000
                     minimum: 0
                     type: integer
                   monthly:
                     default: 12
-                    description: Likewise of months.
+                    description: Number of monthly backups to keep.
                     format: uint32
                     maximum: 1000
                     minimum: 0
                     type: integer
                   weekly:
                     default: 5
-                    description: Likewise of weeks, which begin on Monday.
+                    description: Number of weekly backups to keep. Weeks start on
+                      Monday.
                     format: uint32
                     maximum: 1000
                     minimum: 0
                     type: integer
                   yearly:
                     default: 0
-                    description: Likewise of years.
+                    description: Number of yearly backups to keep.
                     format: uint32
                     maximum: 1000
                     minimum: 0
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'retention must keep something: set one of its fields above
-                    0'
+                - message: 'retention must keep at least one backup: set one of its
+                    fields above 0'
                   rule: self.last + self.daily + self.weekly + self.monthly + self.yearly
                     > 0
               schedule:
                 description: |-
-                  When backups are made, as a cron expression: minute, hour, day of month, month, day of week, as in `0 3 * * *`, or
-                  one of `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. The first backup is made at once. One that was missed is
-                  made as soon as it can be, once. A run that is due while another one is under way waits for it.
+                  Backup schedule as a cron expression (minute, hour, day of month, month, day of week), such as `0 3 * * *`, or
+                  one of `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. The first backup starts immediately. A missed
+                  backup runs once, as soon as possible. A run that is due while another is in progress waits for it.
                 maxLength: 128
                 minLength: 6
                 type: string
@@ -306,18 +313,18 @@ spec:
                     [^ ]+){4})$')
               suspend:
                 default: false
-                description: No backups are made and none are rehearsed by schedule
-                  while it is true. Those that exist are kept.
+                description: Suspends scheduled backups and rehearsals. Existing backups
+                  are kept.
                 type: boolean
               target:
-                description: Where backups are kept.
+                description: Where backups are stored.
                 properties:
                   s3:
-                    description: A bucket of any S3 service.
+                    description: A bucket on any S3-compatible service.
                     nullable: true
                     properties:
                       bucket:
-                        description: The bucket; it must exist.
+                        description: Name of an existing bucket.
                         maxLength: 255
                         minLength: 1
                         type: string
@@ -327,8 +334,8 @@ spec:
                           rule: self.matches('^[A-Za-z0-9][A-Za-z0-9._-]*$')
                       caSecretRef:
                         description: |-
-                          Secret with the key `ca.crt`: the authorities, in PEM, that sign the service's certificate. Without it those that the
-                          image knows.
+                          Secret whose key `ca.crt` holds the PEM CA bundle for the service's certificate. Defaults to the CAs that the
+                          image trusts.
                         nullable: true
                         properties:
                           name:
@@ -352,8 +359,8 @@ spec:
                         type: object
                       endpoint:
                         description: |-
-                          URL of the service, as in `https://s3.example.org`. Operator and mailnodes must reach it. Without https mail is still
-                          encrypted, and names of objects are not.
+                          URL of the service, such as `https://s3.example.org`. It must be reachable from the operator and the mailnodes.
+                          Over plain HTTP, mail is still encrypted but object names are not.
                         maxLength: 1024
                         minLength: 8
                         type: string
@@ -364,12 +371,12 @@ spec:
                       forcePathStyle:
                         default: true
                         description: |-
-                          Whether the bucket is part of the path (`https://s3.example.org/bucket`), as most services of one's own want it, or
-                          of the host name (`https://bucket.s3.example.org`).
+                          Use path-style URLs (`https://s3.example.org/bucket`), as most self-hosted services require, instead of
+                          virtual-hosted-style URLs (`https://bucket.s3.example.org`).
                         type: boolean
                       prefix:
-                        description: 'Before the names of all objects: several repositories
-                          may share a bucket. One prefix belongs to one MailCluster.'
+                        description: Prefix for all object names, so that several
+                          repositories can share a bucket. Use one prefix per MailCluster.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
@@ -378,7 +385,7 @@ spec:
                             && !self.matches('(^|/)[.][.]?(/|$)')
                       region:
                         default: us-east-1
-                        description: Region; many services take any.
+                        description: Region. Many services accept any value.
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -389,22 +396,22 @@ spec:
                     type: object
                   volume:
                     description: |-
-                      A volume of this Kubernetes cluster, which the operator runs a small S3 service on. It goes with the cluster when that is
-                      lost: where there is a bucket elsewhere, use that.
+                      A volume in this Kubernetes cluster, served by a small S3 service that the operator runs. It is lost if the
+                      cluster is lost, so prefer an external bucket.
                     nullable: true
                     properties:
                       claimName:
                         description: |-
-                          A PersistentVolumeClaim in the same namespace that one pod can mount and write to, and that nothing else uses. Backups
-                          lie in its directory `backups`; those that are there already can be restored.
+                          An existing PersistentVolumeClaim in the same namespace that one pod can mount read-write and that nothing else
+                          uses. Backups are stored in its `backups` directory; backups already there can be restored.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       size:
                         description: |-
-                          Size of the claim that is made, named after the BackupPolicy with `-backup-volume` behind it; one that is there is taken
-                          over. It can be raised where the storage class lets claims grow.
+                          Size of the claim `<name>-backup-volume` that the operator creates, or adopts if it exists. Can be increased if
+                          the storage class allows volume expansion.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -415,8 +422,8 @@ spec:
                         - message: volume.size must be greater than zero, as in 50Gi
                           rule: self.matches('[1-9]')
                       storageClassName:
-                        description: StorageClass of the claim that is made; without
-                          it the cluster's default. Cannot be changed.
+                        description: StorageClass of the created claim. Defaults to
+                          the cluster's default class. Cannot be changed.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -425,11 +432,12 @@ spec:
                     x-kubernetes-validations:
                     - message: volume needs exactly one of size and claimName
                       rule: has(self.size) != has(self.claimName)
-                    - message: 'volume.storageClassName belongs to volume.size, since
-                        a claim that is there has its class: leave it out beside volume.claimName'
+                    - message: 'volume.storageClassName applies only with volume.size,
+                        since an existing claim already has a class: omit it when
+                        volume.claimName is set'
                       rule: '!has(self.storageClassName) || has(self.size)'
                     - message: 'volume.storageClassName cannot be changed, since Kubernetes
-                        does not move volumes between classes: make another BackupPolicy'
+                        does not move volumes between classes: create another BackupPolicy'
                       rule: '!has(self.size) || !has(oldSelf.size) || (has(self.storageClassName)
                         == has(oldSelf.storageClassName) && (!has(self.storageClassName)
                         || self.storageClassName == oldSelf.storageClassName))'
@@ -437,21 +445,20 @@ spec:
                 x-kubernetes-validations:
                 - message: target needs exactly one of s3 and volume
                   rule: has(self.s3) != has(self.volume)
-                - message: 'target cannot be changed from s3 to volume or back: make
-                    another BackupPolicy, and delete this one once the other has backups
-                    enough'
+                - message: 'target cannot be changed from s3 to volume or back: create
+                    another BackupPolicy, and delete this one once the new one has
+                    enough backups'
                   rule: has(self.volume) == has(oldSelf.volume)
               timeZone:
                 default: UTC
                 description: |-
-                  Time zone of both schedules and of retention, as in `Europe/Berlin`. A time that the clocks jump over is made up for right
-                  after the jump; one that they pass twice counts once.
+                  Time zone for both schedules and for retention, such as `Europe/Berlin`. A time skipped by a daylight saving
+                  change runs right after the change; a repeated time runs once.
                 maxLength: 64
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: timeZone must be a name of the time zone database, as in
-                    Europe/Berlin
+                - message: timeZone must be an IANA time zone name, as in Europe/Berlin
                   rule: self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')
             required:
             - encryptionKeySecretRef
@@ -459,31 +466,32 @@ spec:
             - target
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: make another BackupPolicy, with
-                a prefix of its own, for the other MailCluster'
+            - message: 'clusterRef cannot be changed: create another BackupPolicy,
+                with its own prefix, for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef.name == oldSelf.clusterRef.name)
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a BackupPolicy.
+            description: Observed state of a BackupPolicy.
             nullable: true
             properties:
               active:
-                description: The MailBackup that is under way.
+                description: The MailBackup in progress.
                 nullable: true
                 type: string
               archiveBytes:
-                description: Bytes in the bucket that the continuous archive takes,
-                  as found at most five minutes ago. Only with spec.continuous.
+                description: |-
+                  Size of the continuous archive in the bucket, in bytes, refreshed at least every five minutes. Only with
+                  spec.continuous.
                 format: uint64
                 minimum: 0
                 nullable: true
                 type: integer
               archiveLag:
                 description: |-
-                  How old what is surely in the bucket is, as in `12s`: so much mail would be lost now with the MailCluster (RPO). Only with
-                  spec.continuous.
+                  Age of the newest data confirmed to be in the bucket, such as `12s`: the mail that would be lost if the
+                  MailCluster were lost now (RPO). Only with spec.continuous.
                 nullable: true
                 type: string
               backups:
@@ -495,10 +503,10 @@ spec:
                 type: integer
               conditions:
                 description: |-
-                  Ready: backups are made and removed as asked. LastBackupSucceeded: how the last run ended; Unknown before the first
-                  has. ArchivingHealthy: the continuous archive goes on and is in time; only with spec.continuous.
-                  RehearsalSucceeded: how the last rehearsal ended, and that none is overdue; only with spec.rehearsal. Paused: by
-                  annotation.
+                  Ready: backups are created and pruned as specified. LastBackupSucceeded: result of the last run; Unknown until
+                  the first one ends. ArchivingHealthy (only with spec.continuous): continuous archiving is running and within
+                  maxLag. RehearsalSucceeded (only with spec.rehearsal): the last rehearsal succeeded and none is overdue. Paused:
+                  reconciliation is paused by annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -506,27 +514,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -540,22 +547,22 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               lastRehearsedDuration:
-                description: 'How long that one took, as in `1m30s`: the time to recover
-                  (RTO) that is proven.'
+                description: 'Duration of the last successful rehearsal, such as `1m30s`:
+                  the proven recovery time (RTO).'
                 nullable: true
                 type: string
               lastRehearsedTime:
-                description: When the last rehearsal that succeeded was finished.
+                description: When the last successful rehearsal finished.
                 format: date-time
                 type: string
               lastScheduleTime:
-                description: The last instant of the schedule for which a backup was
-                  begun.
+                description: The most recent scheduled time for which a backup was
+                  started.
                 format: date-time
                 type: string
               lastSuccessfulTime:
-                description: 'When the last backup that succeeded was finished: it
-                  is in the bucket and was read back.'
+                description: When the last successful backup finished uploading and
+                  was verified.
                 format: date-time
                 type: string
               nextRehearsalTime:
@@ -569,25 +576,25 @@ spec:
                 format: date-time
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               recoveryWindow:
                 description: |-
-                  Between which instants there are backups, as found in the bucket; with spec.continuous, the newest stretch of time any
-                  instant of which can be restored, as found at most five minutes ago.
+                  Time range covered by the backups in the bucket. With spec.continuous, the most recent unbroken point-in-time
+                  recovery window, refreshed at least every five minutes.
                 nullable: true
                 properties:
                   earliest:
-                    description: 'Its beginning: when the oldest backup was begun,
-                      or from when on any instant can be restored.'
+                    description: 'Start of the window: the start time of the oldest
+                      backup, or the earliest point in time that can be restored.'
                     format: date-time
                     type: string
                   latest:
-                    description: 'Its end: when the newest backup was begun, or up
-                      to when everything is archived. Mail that came since is in neither.'
+                    description: |-
+                      End of the window: the start time of the newest backup, or the time up to which everything is archived. Later
+                      mail cannot be restored yet.
                     format: date-time
                     type: string
                 required:
@@ -595,78 +602,77 @@ spec:
                 - latest
                 type: object
               rehearsal:
-                description: The last rehearsal, or the one that is under way.
+                description: The current or most recent rehearsal.
                 nullable: true
                 properties:
                   attempts:
                     default: 0
-                    description: 'How often it was begun: an operator that is replaced
-                      begins it again.'
+                    description: Number of attempts. The rehearsal restarts if the
+                      operator is replaced.
                     format: uint32
                     minimum: 0
                     type: integer
                   backup:
-                    description: The backup that is restored, by its name in the bucket.
+                    description: ID of the restored backup in the bucket.
                     nullable: true
                     type: string
                   bytes:
                     default: 0
-                    description: Sum of their sizes.
+                    description: Total size of the messages, in bytes.
                     format: uint64
                     minimum: 0
                     type: integer
                   compared:
                     default: 0
-                    description: Messages that were read back and have the content,
-                      flags and date that the backup has.
+                    description: Number of messages read back whose content, flags
+                      and date match the backup.
                     format: uint64
                     minimum: 0
                     type: integer
                   deliveryMillis:
                     description: |-
-                      Milliseconds until a message that was sent there could be read: one by submission, and one from outside where the MailCluster takes
-                      those by port 25; the longer time.
+                      Milliseconds until a test message could be read: the slower of one sent by submission and, if the MailCluster
+                      accepts it, one sent to port 25.
                     format: uint64
                     minimum: 0
                     nullable: true
                     type: integer
                   duration:
-                    description: 'How long it took from nothing to mail that is served
-                      again, as in `1m30s`: the time to recover (RTO), as measured.'
+                    description: Measured recovery time (RTO), from an empty cluster
+                      to serving mail, such as `1m30s`.
                     nullable: true
                     type: string
                   error:
-                    description: Why it failed, and what to do.
+                    description: Cause of the failure and its remedy.
                     nullable: true
                     type: string
                   failures:
                     default: 0
-                    description: Rehearsals that failed one after the other, this
-                      one among them.
+                    description: Number of consecutive failed rehearsals, including
+                      this one.
                     format: uint32
                     minimum: 0
                     type: integer
                   finished:
-                    description: When it ended.
+                    description: End time.
                     format: date-time
                     type: string
                   mailboxes:
                     default: 0
-                    description: Mailboxes that were restored.
+                    description: Number of mailboxes restored.
                     format: uint64
                     minimum: 0
                     type: integer
                   messages:
                     default: 0
-                    description: Messages that were restored.
+                    description: Number of messages restored.
                     format: uint64
                     minimum: 0
                     type: integer
                   queued:
                     default: 0
-                    description: Messages that were queued, or on their way to a mailing
-                      list, and were restored and compared as well. They are held
-                      there.
+                    description: Number of queued messages and pending mailing list
+                      posts that were also restored and compared. They stay held.
                     format: uint64
                     minimum: 0
                     type: integer
@@ -679,69 +685,69 @@ spec:
                     - Failed
                     type: string
                   started:
-                    description: When it was begun.
+                    description: Start time.
                     format: date-time
                     type: string
                 required:
                 - result
                 type: object
               retention:
-                description: What retention did when it was last applied, and why
-                  it could not be applied since.
+                description: Result of the last retention run, and any failure since.
                 nullable: true
                 properties:
                   applied:
-                    description: When it was last applied.
+                    description: When retention was last applied.
                     format: date-time
                     type: string
                   deleted:
                     default: 0
-                    description: Backups that it deleted then.
+                    description: Number of backups deleted by that run.
                     format: uint32
                     minimum: 0
                     type: integer
                   error:
-                    description: Why, and what to do.
+                    description: Cause of the failure and its remedy.
                     nullable: true
                     type: string
                   failures:
                     default: 0
-                    description: How often it was tried since and could not be applied.
+                    description: Number of failed attempts since the last successful
+                      run.
                     format: uint32
                     minimum: 0
                     type: integer
                   freedBytes:
                     default: 0
-                    description: Bytes that were given back then.
+                    description: Bytes freed by that run.
                     format: uint64
                     minimum: 0
                     type: integer
                   kept:
                     default: 0
-                    description: Backups that it kept then.
+                    description: Number of backups kept by that run.
                     format: uint32
                     minimum: 0
                     type: integer
                   next:
-                    description: When it is applied again, unless a backup or a change
-                      of the BackupPolicy has it applied sooner; in the past while
-                      it waits.
+                    description: |-
+                      When retention runs next, unless a backup or a change to the BackupPolicy triggers it sooner. In the past while
+                      the run is waiting.
                     format: date-time
                     type: string
                   observedGeneration:
-                    description: The metadata.generation of the BackupPolicy that
-                      it was applied for, or tried for since.
+                    description: The metadata.generation of the BackupPolicy at the
+                      last retention run or attempt.
                     format: int64
                     nullable: true
                     type: integer
                   reason:
-                    description: Why, in one word for programs.
+                    description: Machine-readable reason for the status.
                     nullable: true
                     type: string
                 type: object
               storedBytes:
-                description: Bytes in the bucket that they refer to, as found then;
-                  without the continuous archive.
+                description: Bytes in the bucket that those backups referenced at
+                  that time, excluding the continuous archive.
                 format: uint64
                 minimum: 0
                 nullable: true
@@ -752,8 +758,8 @@ spec:
         title: BackupPolicy
         type: object
         x-kubernetes-validations:
-        - message: 'the name of a BackupPolicy becomes a label: at most 63 lower-case
-            letters, digits and hyphens'
+        - message: 'the name of a BackupPolicy is used as a label value: at most 63
+            lower-case letters, digits and hyphens'
           rule: self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
     served: true
     storage: true
@@ -812,17 +818,17 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One backup. A BackupPolicy makes one at each instant of its schedule;
-          one that a person makes is run at once. Deleting a MailBackup ends it when
-          it is under way and takes nothing out of the bucket.
+        description: A single backup. A BackupPolicy creates one at each scheduled
+          time; one created manually runs immediately. Deleting a MailBackup cancels
+          it if it is running, and deletes nothing from the bucket.
         properties:
           spec:
-            description: One backup. A BackupPolicy makes one at each instant of its
-              schedule; one that a person makes is run at once.
+            description: A single backup. A BackupPolicy creates one at each scheduled
+              time; one created manually runs immediately.
             properties:
               policyRef:
-                description: The BackupPolicy that says which MailCluster is backed
-                  up, to where and with which key. Cannot be changed.
+                description: The BackupPolicy that defines the MailCluster, the target
+                  and the encryption key. Cannot be changed.
                 properties:
                   name:
                     description: Name of the BackupPolicy.
@@ -836,30 +842,30 @@ spec:
             - policyRef
             type: object
             x-kubernetes-validations:
-            - message: 'spec cannot be changed: make another MailBackup'
+            - message: 'spec cannot be changed: create another MailBackup'
               rule: self == oldSelf
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailBackup.
+            description: Observed state of a MailBackup.
             nullable: true
             properties:
               attempts:
                 default: 0
-                description: 'How often it was begun: an operator that is replaced
-                  begins the run again.'
+                description: Number of attempts. The run restarts if the operator
+                  is replaced.
                 format: uint32
                 minimum: 0
                 type: integer
               bytes:
-                description: Sum of their sizes.
+                description: Total size of the messages, in bytes.
                 format: uint64
                 minimum: 0
                 nullable: true
                 type: integer
               conditions:
                 description: 'Ready: the backup is in the bucket and can be restored.
-                  Paused: by annotation.'
+                  Paused: reconciliation is paused by annotation.'
                 items:
                   properties:
                     lastTransitionTime:
@@ -867,27 +873,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -901,39 +906,38 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               error:
-                description: Why it failed, and what to do.
+                description: Cause of the failure and its remedy.
                 nullable: true
                 type: string
               finished:
-                description: When it ended.
+                description: End time.
                 format: date-time
                 type: string
               id:
-                description: Its name in the bucket.
+                description: ID of the backup in the bucket.
                 nullable: true
                 type: string
               messages:
-                description: Messages in it.
+                description: Number of messages in the backup.
                 format: uint64
                 minimum: 0
                 nullable: true
                 type: integer
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               partitions:
-                description: Partitions in it; while it is under way, those that are
-                  done.
+                description: Number of partitions in the backup; while it is running,
+                  the number completed.
                 format: uint32
                 minimum: 0
                 nullable: true
                 type: integer
               phase:
                 default: Pending
-                description: How far it is.
+                description: Phase of the run.
                 enum:
                 - Pending
                 - Running
@@ -941,35 +945,36 @@ spec:
                 - Failed
                 type: string
               resources:
-                description: 'The Kubernetes resources in it: `quorumail backup show
-                  ID --resources` prints them.'
+                description: The Kubernetes resources in the backup. `quorumail backup
+                  show ID --resources` prints them.
                 nullable: true
                 properties:
                   leftOut:
-                    description: What should be in it and is not, and why.
+                    description: Resources that could not be included, and why.
                     nullable: true
                     type: string
                   objects:
                     default: 0
-                    description: The MailCluster and what belongs to it in all namespaces.
+                    description: 'Number of objects: the MailCluster and its resources
+                      in all namespaces.'
                     format: uint32
                     minimum: 0
                     type: integer
                   secrets:
                     default: 0
-                    description: Secrets that they refer to; none without spec.includeSecrets
-                      of the BackupPolicy.
+                    description: Number of referenced Secrets; zero unless the BackupPolicy
+                      sets spec.includeSecrets.
                     format: uint32
                     minimum: 0
                     type: integer
                 type: object
               started:
-                description: When it was begun.
+                description: Start time.
                 format: date-time
                 type: string
               uploadedBytes:
-                description: 'Bytes that had to be sent: what earlier backups hold
-                  is not sent again.'
+                description: Bytes uploaded. Data that earlier backups contain is
+                  not uploaded again.
                 format: uint64
                 minimum: 0
                 nullable: true
@@ -1049,12 +1054,12 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'An account: an address that receives mail, and a person or program
-          that logs in with it.'
+        description: 'A mail account: an address that receives mail and that a user
+          or program logs in with.'
         properties:
           spec:
-            description: 'An account: an address that receives mail, and a person
-              or program that logs in with it.'
+            description: 'A mail account: an address that receives mail and that a
+              user or program logs in with.'
             properties:
               address:
                 description: |-
@@ -1069,12 +1074,12 @@ spec:
                   rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                     && self.indexOf('@') <= 64 && self.size() - self.indexOf('@')
                     <= 254
-                - message: 'address cannot be changed: make a new Mailbox, or add
+                - message: 'address cannot be changed: create a new Mailbox, or add
                     an alias'
                   rule: self == oldSelf
               aliases:
-                description: Other addresses in lower case, in domains of the same
-                  cluster, whose mail comes here.
+                description: Additional lower-case addresses, in domains of the same
+                  cluster, that deliver to this mailbox.
                 items:
                   maxLength: 318
                   minLength: 3
@@ -1088,8 +1093,8 @@ spec:
                   rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                     && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
               clusterRef:
-                description: The MailCluster; may be left out where the namespace
-                  has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly
+                  one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -1098,8 +1103,8 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: 'Its namespace, where that is another one: it must
-                      name the namespace of this object in spec.allowedNamespaces.'
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces
+                      must include this object's namespace.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -1110,30 +1115,30 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod; a Mailbox with the same
-                  address made in that time gets it back. Delete: it is purged at once.
+                  What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
+                  with the same address in that time recovers it. Delete: it is purged immediately.
                 enum:
                 - Retain
                 - Delete
                 type: string
               displayName:
-                description: Name of the person, for people.
+                description: Display name of the user.
                 maxLength: 256
                 nullable: true
                 type: string
               forwarding:
-                description: Sends the mail that arrives here on to others. Reports
-                  on mail that could not be delivered stay here.
+                description: Forwards incoming mail to other addresses. Bounces (DSNs)
+                  are not forwarded and stay in this mailbox.
                 nullable: true
                 properties:
                   keepCopy:
                     default: true
-                    description: Whether what is sent on stays in this mailbox as
-                      well.
+                    description: Whether to keep a copy of forwarded mail in this
+                      mailbox.
                     type: boolean
                   to:
-                    description: Addresses in lower case, here or elsewhere, each
-                      once.
+                    description: Local or remote addresses, in lower case, without
+                      duplicates.
                     items:
                       maxLength: 318
                       minLength: 3
@@ -1147,7 +1152,7 @@ spec:
                         international domain as xn--bcher-kva.example
                       rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                         && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
-                    - message: forwarding.to must name each address once
+                    - message: forwarding.to must not contain duplicates
                       rule: self.all(a, self.exists_one(b, a == b))
                 required:
                 - to
@@ -1164,8 +1169,8 @@ spec:
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
               passwordSecretRef:
                 description: |-
-                  Secret with the password: as it is, or as an argon2, sha512-crypt or bcrypt hash. A changed Secret takes effect
-                  within seconds. Without it the operator makes Secret `<name>-credentials` with keys `address` and `password`.
+                  Secret with the password, in plain text or as an argon2, sha512-crypt or bcrypt hash. Changes take effect within
+                  seconds. If unset, the operator creates Secret `<name>-credentials` with keys `address` and `password`.
                 nullable: true
                 properties:
                   key:
@@ -1187,35 +1192,35 @@ spec:
                   login: true
                   receive: true
                   send: true
-                description: What the mailbox may do.
+                description: Permissions of the mailbox.
                 properties:
                   login:
                     default: true
-                    description: It may log in to read.
+                    description: Allow logging in to read mail.
                     type: boolean
                   receive:
                     default: true
-                    description: Mail for it is accepted.
+                    description: Allow receiving mail.
                     type: boolean
                   send:
                     default: true
-                    description: It may submit mail.
+                    description: Allow submitting mail.
                     type: boolean
                 type: object
               quota:
-                description: Limits; without them those of `defaultQuota` of the MailDomain,
-                  and `{}` means none.
+                description: Quota of the mailbox. Defaults to the MailDomain's `defaultQuota`;
+                  `{}` means unlimited.
                 nullable: true
                 properties:
                   messages:
-                    description: Number of messages.
+                    description: Maximum number of messages.
                     format: uint32
                     maximum: 4294967295
                     minimum: 1
                     nullable: true
                     type: integer
                   storage:
-                    description: Sum of the sizes of all messages.
+                    description: Maximum total size of all messages.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -1224,37 +1229,37 @@ spec:
                     - message: must be a size such as 500M or 10Gi
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
                     - message: quota.storage must be greater than zero, as in 1Gi;
-                        leave it out for no limit
+                        omit it for no limit
                       rule: self.matches('[1-9]')
                 type: object
               suspended:
                 default: false
-                description: A suspended mailbox keeps receiving mail; nobody can
-                  log in to it or send from it.
+                description: A suspended mailbox still receives mail, but cannot log
+                  in or send.
                 type: boolean
             required:
             - address
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: delete the Mailbox and make
-                it anew at the other MailCluster'
+            - message: 'clusterRef cannot be changed: delete the Mailbox and recreate
+                it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef == oldSelf.clusterRef)
-            - message: 'an address cannot be its own alias: leave it out of aliases'
+            - message: 'an address cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.address in self.aliases)'
-            - message: 'a mailbox cannot forward to itself: leave its address out
-                of forwarding.to, and set forwarding.keepCopy to keep its mail'
+            - message: 'a mailbox cannot forward to itself: remove its address from
+                forwarding.to, and set forwarding.keepCopy to keep its mail'
               rule: '!has(self.forwarding) || !(self.address in self.forwarding.to)'
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a Mailbox.
+            description: Observed state of a Mailbox.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Ready: the mailnodes confirmed the account as it is asked. NearQuota: more than nine tenths of the quota are used.
-                  Degraded: there while `forwarding` names an address of the cluster's own that nobody has. Paused: by annotation.
+                  Ready: the mailnodes have applied the spec. NearQuota: more than 90 % of the quota is used. Degraded: present
+                  while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1262,27 +1267,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -1296,28 +1300,27 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               credentialsSecret:
-                description: Secret that the operator made for the password; absent
-                  once passwordSecretRef has taken its place.
+                description: Secret with the password that the operator generated;
+                  absent once passwordSecretRef replaces it.
                 nullable: true
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               partition:
-                description: Partition that its mail lives in.
+                description: Partition that stores the mailbox.
                 format: uint32
                 minimum: 0
                 nullable: true
                 type: integer
               usage:
-                description: What the mailbox uses, as last told by the mailnodes.
+                description: Usage of the mailbox, as last reported by the mailnodes.
                 nullable: true
                 properties:
                   bytes:
-                    description: Sum of the sizes of all messages.
+                    description: Total size of all messages, in bytes.
                     format: uint64
                     minimum: 0
                     type: integer
@@ -1401,18 +1404,18 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A cluster of mailnodes that replicate the mail of its domains
-          among themselves.
+        description: A cluster of mailnodes that store and replicate the mail of its
+          domains.
         properties:
           spec:
-            description: A cluster of mailnodes that replicate the mail of its domains
-              among themselves.
+            description: A cluster of mailnodes that store and replicate the mail
+              of its domains.
             properties:
               allowedNamespaces:
                 description: |-
-                  Namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster, besides its own; `"*"` alone means every
-                  namespace. What a namespace has stays as it is when it is taken off, and no wish of it is carried out any more but
-                  deletion.
+                  Other namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster; a single `"*"` allows
+                  all. When a namespace is removed from the list, its existing domains, mailboxes and lists stay unchanged, and
+                  only its deletions are reconciled.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -1421,22 +1424,22 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
                 x-kubernetes-validations:
-                - message: allowedNamespaces must be names of namespaces, or "*" for
-                    every namespace
+                - message: allowedNamespaces must be namespace names, or "*" for every
+                    namespace
                   rule: self.all(n, n == '*' || n.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'))
-                - message: 'allowedNamespaces: "*" means every namespace; list nothing
-                    beside it'
+                - message: 'allowedNamespaces: "*" means every namespace and must
+                    be the only entry'
                   rule: '!(''*'' in self) || self.size() == 1'
               deletedMail:
-                description: 'For how long deleted mail can be brought back with `quorumail
-                  mailbox undelete`. Without it: 14 days.'
+                description: How long deleted mail can be recovered with `quorumail
+                  mailbox undelete`. Defaults to 14 days.
                 nullable: true
                 properties:
                   keep:
                     description: |-
-                      A message that a client expunged, or that went with its folder, is kept for so long, as in 14d; of one mailbox at most
-                      100,000 messages and 16Gi, which count towards no quota. 0s: deleted mail is gone within seconds. A change restarts
-                      the mailnodes one by one.
+                      How long messages are kept after they are expunged or their folder is deleted, such as 14d. Limited to 100,000
+                      messages and 16Gi per mailbox, which do not count towards the quota. With 0s, deleted mail is purged within
+                      seconds. A change triggers a rolling restart.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -1448,8 +1451,9 @@ spec:
                 type: object
               hostname:
                 description: |-
-                  The name that the mailnodes greet with and that clients connect to, as in `mail.example.org`. Without it:
-                  `<name>.<namespace>.svc`, which others do not find: no DNS record of a domain names a host then.
+                  Public host name that the mailnodes announce and that clients connect to, such as `mail.example.org`. Defaults
+                  to `<name>.<namespace>.svc`, which does not resolve outside Kubernetes; DNS records that point to a host are
+                  then omitted.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -1458,16 +1462,16 @@ spec:
                 - message: hostname must be a host name in lower case, as in mail.example.org
                   rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
               image:
-                description: Container image of the mailnodes. Without it the operator's
-                  own version is used.
+                description: Container image of the mailnodes. Defaults to the operator's
+                  own version.
                 maxLength: 512
                 minLength: 1
                 nullable: true
                 type: string
               imagePullSecrets:
                 description: |-
-                  Secrets of type kubernetes.io/dockerconfigjson in the same namespace, with which images are pulled from a private registry: for
-                  the mailnodes, and for the pods that serve volumes with their backups.
+                  Secrets of type kubernetes.io/dockerconfigjson in the same namespace, for pulling images from a private
+                  registry. Used by the mailnodes and by the pods that serve their backup volumes.
                 items:
                   description: A Secret in the same namespace.
                   properties:
@@ -1482,18 +1486,18 @@ spec:
                 maxItems: 16
                 type: array
               monitoring:
-                description: What else the operator looks at.
+                description: Additional checks that the operator runs.
                 nullable: true
                 properties:
                   blockLists:
                     description: |-
-                      DNS block lists (RFC 5782) that are asked once an hour whether the addresses that mail leaves from stand on them. What they
-                      say is the condition BlockListed, a metric and an alert. Without it nobody is asked.
+                      DNS block lists (DNSBL, RFC 5782) to check hourly for the outbound IP addresses. Results appear in the
+                      BlockListed condition, a metric and an alert. Disabled if unset.
                     nullable: true
                     properties:
                       addresses:
-                        description: Addresses that mail leaves from. Without them
-                          those of `hostname` are meant.
+                        description: Outbound IP addresses. Defaults to the addresses
+                          of `hostname`.
                         items:
                           maxLength: 45
                           minLength: 2
@@ -1505,8 +1509,9 @@ spec:
                             or 2001:db8::25
                           rule: self.all(a, isIP(a))
                       lists:
-                        description: Their zones, as in `zen.spamhaus.org`. Read their
-                          terms; many do not answer the name servers of large providers.
+                        description: |-
+                          DNS zones of the lists, such as `zen.spamhaus.org`. Check their terms of use; many refuse queries from large
+                          public resolvers.
                         items:
                           maxLength: 190
                           minLength: 1
@@ -1523,16 +1528,17 @@ spec:
                     type: object
                 type: object
               networkPolicy:
-                description: Who reaches the mailnodes through the network.
+                description: Restricts network access to the mailnodes.
                 nullable: true
                 properties:
                   adminFrom:
                     description: |-
-                      Namespaces, by their labels, whose pods reach the port of administration as well; whoever does still needs a certificate. Not
-                      needed for `quorumail` through the API server.
+                      Labels of namespaces whose pods may also reach the admin port. A client certificate is still required. Not
+                      needed when `quorumail` connects through the API server.
                     properties:
                       matchExpressions:
-                        description: Further requirements; an object must meet all.
+                        description: Additional requirements; an object must meet
+                          all of them.
                         items:
                           properties:
                             key:
@@ -1547,7 +1553,7 @@ spec:
                               - DoesNotExist
                               type: string
                             values:
-                              description: For In and NotIn.
+                              description: Values for In and NotIn.
                               items:
                                 type: string
                               maxItems: 256
@@ -1557,8 +1563,8 @@ spec:
                           - operator
                           type: object
                           x-kubernetes-validations:
-                          - message: In and NotIn must have values, and Exists and
-                              DoesNotExist none
+                          - message: In and NotIn require values; Exists and DoesNotExist
+                              must have none
                             rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
                               && size(self.values) > 0)
                         maxItems: 32
@@ -1572,16 +1578,17 @@ spec:
                   enabled:
                     default: false
                     description: |-
-                      The operator makes a NetworkPolicy: everybody reaches the ports for mail and HTTPS, the cluster's own pods those of their
-                      peers, the operator that of administration. Needs a network that enforces NetworkPolicies.
+                      Create a NetworkPolicy that opens the mail and HTTPS ports to everyone, the peer ports to the cluster's own
+                      pods, and the admin port to the operator. Requires a network plugin that enforces NetworkPolicies.
                     type: boolean
                   metricsFrom:
-                    description: 'Namespaces, by their labels, whose pods reach the
-                      metrics as well, as `kubernetes.io/metadata.name: monitoring`;
-                      `{}` means all.'
+                    description: |-
+                      Labels of namespaces whose pods may also reach the metrics port, such as
+                      `kubernetes.io/metadata.name: monitoring`; `{}` selects all.
                     properties:
                       matchExpressions:
-                        description: Further requirements; an object must meet all.
+                        description: Additional requirements; an object must meet
+                          all of them.
                         items:
                           properties:
                             key:
@@ -1596,7 +1603,7 @@ spec:
                               - DoesNotExist
                               type: string
                             values:
-                              description: For In and NotIn.
+                              description: Values for In and NotIn.
                               items:
                                 type: string
                               maxItems: 256
@@ -1606,8 +1613,8 @@ spec:
                           - operator
                           type: object
                           x-kubernetes-validations:
-                          - message: In and NotIn must have values, and Exists and
-                              DoesNotExist none
+                          - message: In and NotIn require values; Exists and DoesNotExist
+                              must have none
                             rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
                               && size(self.values) > 0)
                         maxItems: 32
@@ -1622,15 +1629,15 @@ spec:
               nodes:
                 default: 3
                 description: |-
-                  Number of mailnodes: 1, 3, 5, 7 or 9. Every message is on a majority of the three replicas of its partition before
-                  it is acknowledged. It can be changed at any time: replicas move while mail flows, and nodes that are not wanted any
-                  more go when nothing is left on them. Their volumes are kept or deleted by storage.deletionPolicy.
+                  Number of mailnodes: 1, 3, 5, 7 or 9. Every message is stored on a majority of its partition's three replicas
+                  before it is acknowledged. Can be changed at any time: replicas move without downtime, and surplus nodes are
+                  removed once they are empty. Their volumes are kept or deleted according to storage.deletionPolicy.
                 format: uint32
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'nodes must be 1, 3, 5, 7 or 9: an even number survives
-                    no more losses than the odd number below it'
+                - message: 'nodes must be 1, 3, 5, 7 or 9: an even number tolerates
+                    no more failures than the odd number below it'
                   rule: self in [1, 3, 5, 7, 9]
               partitions:
                 default: 16
@@ -1642,30 +1649,30 @@ spec:
                 x-kubernetes-validations:
                 - message: partitions must be between 1 and 256
                   rule: self >= 1 && self <= 256
-                - message: 'partitions cannot be changed yet: make a new MailCluster
+                - message: 'partitions cannot be changed yet: create a new MailCluster
                     with the other number'
                   rule: self == oldSelf
               resources:
-                description: CPU and memory of each mailnode. Without requests, 100m
-                  CPU and 256Mi memory are requested.
+                description: CPU and memory of each mailnode. Requests default to
+                  100m CPU and 256Mi memory.
                 properties:
                   limits:
                     additionalProperties:
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
-                    description: What a pod may at most use.
+                    description: Resource limits of each pod.
                     type: object
                   requests:
                     additionalProperties:
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
-                    description: 'What a pod is promised, as `cpu: 500m`, `memory:
-                      512Mi`.'
+                    description: 'Resource requests of each pod, such as `cpu: 500m`,
+                      `memory: 512Mi`.'
                     type: object
                 type: object
               scheduling:
                 default: {}
-                description: Where mailnodes run.
+                description: Scheduling constraints for the mailnodes.
                 properties:
                   nodeSelector:
                     additionalProperties:
@@ -1674,8 +1681,9 @@ spec:
                     type: object
                   spread:
                     description: |-
-                      Label of Kubernetes nodes, as `kubernetes.io/hostname`, over whose values mailnodes must be spread evenly: a pod
-                      that cannot be placed so waits. Without it they are spread over hosts and zones as well as it goes.
+                      Node label (topology key), such as `kubernetes.io/hostname`, across whose values mailnodes must be spread
+                      evenly; a pod that cannot be placed stays pending. By default, they are spread across hosts and zones on a
+                      best-effort basis.
                     maxLength: 317
                     minLength: 1
                     nullable: true
@@ -1725,7 +1733,7 @@ spec:
                       DNS controllers.
                     type: object
                   externalTrafficPolicy:
-                    description: Where traffic from outside may go.
+                    description: How external traffic is routed.
                     enum:
                     - Cluster
                     - Local
@@ -1748,14 +1756,14 @@ spec:
                 default:
                   dmarc: Monitor
                   maxMessageSize: 25Mi
-                description: How mail is accepted and sent on.
+                description: SMTP settings for inbound and outbound mail.
                 properties:
                   dmarc:
                     default: Monitor
                     description: |-
-                      Whether mail from other systems is checked with SPF, DKIM and DMARC, which is told in Authentication-Results, and what is
-                      done when it fails DMARC although the domain of its author asks for refusal (`p=reject`). Needs name servers that
-                      answer; while they do not, mail is taken. A change restarts the mailnodes one by one.
+                      Whether inbound mail is checked with SPF, DKIM and DMARC, and what happens to mail that fails DMARC when the
+                      author's domain publishes `p=reject`. Results are recorded in Authentication-Results. Requires working DNS; mail
+                      is accepted while lookups fail. A change triggers a rolling restart.
                     enum:
                     - None
                     - Monitor
@@ -1763,8 +1771,8 @@ spec:
                     type: string
                   maxMessageSize:
                     default: 25Mi
-                    description: 'Larger messages are refused. At most 64Mi: a message
-                      is held in memory while it is taken in.'
+                    description: Larger messages are rejected. At most 64Mi, because
+                      a message is buffered in memory while it is received.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -1775,8 +1783,8 @@ spec:
                       rule: '!isQuantity(self) || (quantity(self).compareTo(quantity(''64Ki''))
                         >= 0 && quantity(self).compareTo(quantity(''64Mi'')) <= 0)'
                   relay:
-                    description: Sends all mail for other systems through this server.
-                      Without it mail goes to the recipients' MX hosts.
+                    description: Relay (smart host) for all outbound mail. By default,
+                      mail is delivered to the recipients' MX hosts.
                     nullable: true
                     properties:
                       host:
@@ -1786,7 +1794,7 @@ spec:
                         type: string
                         x-kubernetes-validations:
                         - message: smtp.relay.host must be a host name or an IP address,
-                            as in relay.example.org; its port has a field of its own
+                            as in relay.example.org; set the port in smtp.relay.port
                           rule: isIP(self) || self.lowerAscii().matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                       port:
                         default: 25
@@ -1811,7 +1819,7 @@ spec:
                       tls:
                         default: Opportunistic
                         description: Whether STARTTLS is used. With secretRef, the
-                          password is sent only once TLS is on.
+                          password is sent only over TLS.
                         enum:
                         - Opportunistic
                         - Required
@@ -1825,12 +1833,12 @@ spec:
                         a password is never sent in the clear'
                       rule: '!has(self.secretRef) || self.tls != ''None'''
                   retry:
-                    description: How long and how often delivery is tried.
+                    description: Retry schedule for outbound delivery.
                     nullable: true
                     properties:
                       giveUpAfter:
-                        description: 'A message that could not be delivered for this
-                          long is returned to its sender. Without it: 5d.'
+                        description: A message that is still undelivered after this
+                          time is bounced to its sender. Defaults to 5d.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -1839,8 +1847,8 @@ spec:
                         - message: must be a duration such as 90s, 1h30m or 5d
                           rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                       initial:
-                        description: 'Time until the second attempt; later waits double.
-                          Without it: 1m.'
+                        description: Delay before the second attempt; each later delay
+                          doubles. Defaults to 1m.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -1849,7 +1857,7 @@ spec:
                         - message: must be a duration such as 90s, 1h30m or 5d
                           rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                       max:
-                        description: 'Longest wait between attempts. Without it: 1h.'
+                        description: Maximum delay between attempts. Defaults to 1h.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -1867,16 +1875,17 @@ spec:
                 properties:
                   deletionPolicy:
                     default: Retain
-                    description: Whether the volumes outlive the MailCluster (Retain)
-                      or go with it, and all mail with them (Delete).
+                    description: Whether the volumes are kept when the MailCluster
+                      is deleted (Retain), or deleted with all their mail (Delete).
                     enum:
                     - Retain
                     - Delete
                     type: string
                   size:
                     default: 10Gi
-                    description: Size of each node's volume. It can grow, in place
-                      where the StorageClass allows it, and never shrinks.
+                    description: |-
+                      Size of each node's volume. Can be increased, in place if the StorageClass allows volume expansion, but not
+                      decreased.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -1885,56 +1894,55 @@ spec:
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
                     - message: storage.size must be greater than zero, as in 10Gi
                       rule: self.matches('[1-9]')
-                    - message: 'storage.size cannot shrink, since Kubernetes makes
-                        no volume smaller: make a new MailCluster with the other size,
-                        and bring the mail there by a backup'
+                    - message: 'storage.size cannot shrink, since Kubernetes does
+                        not shrink volumes: create a new MailCluster with the smaller
+                        size and restore a backup into it'
                       rule: '!isQuantity(self) || !isQuantity(oldSelf) || quantity(self).compareTo(quantity(oldSelf))
                         >= 0'
                   storageClassName:
-                    description: StorageClass of the volumes; without it the cluster's
-                      default. Cannot be changed.
+                    description: StorageClass of the volumes. Defaults to the cluster's
+                      default class. Cannot be changed.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: 'storageClassName cannot be changed, since Kubernetes
-                        does not move volumes between classes: make a new MailCluster,
-                        and bring the mail there by a backup'
+                        does not move volumes between classes: create a new MailCluster
+                        and restore a backup into it'
                       rule: self == oldSelf
                 type: object
                 x-kubernetes-validations:
                 - message: 'storageClassName cannot be changed, since Kubernetes does
-                    not move volumes between classes: make a new MailCluster, and
-                    bring the mail there by a backup'
+                    not move volumes between classes: create a new MailCluster and
+                    restore a backup into it'
                   rule: has(self.storageClassName) == has(oldSelf.storageClassName)
               tls:
-                description: 'The certificate for SMTP and IMAP clients. Without it:
-                  `selfSigned`.'
+                description: The TLS certificate for SMTP and IMAP. Defaults to `selfSigned`.
                 properties:
                   issuerRef:
                     description: |-
-                      This issuer of cert-manager makes and renews the certificate: the operator asks for it with a Certificate `<name>-tls`, and
-                      it is in the Secret of that name. It is for `hostname`; without one, for the names of the Service. A renewed certificate is
-                      taken up without a restart.
+                      The cert-manager issuer that issues and renews the certificate. The operator creates Certificate `<name>-tls`,
+                      stored in the Secret of the same name. It covers `hostname`, or the Service's names if that is unset. A renewed
+                      certificate is reloaded without a restart.
                     nullable: true
                     properties:
                       group:
                         default: cert-manager.io
-                        description: API group of its kind; another one for an external
+                        description: API group of the issuer. Change it for an external
                           issuer.
                         maxLength: 253
                         minLength: 1
                         type: string
                       kind:
                         default: Issuer
-                        description: Issuer, in the same namespace, or ClusterIssuer.
-                          External issuers have kinds of their own.
+                        description: Issuer (in the same namespace), ClusterIssuer,
+                          or the kind of an external issuer.
                         maxLength: 63
                         minLength: 1
                         type: string
                       name:
-                        description: Its name.
+                        description: Name of the issuer.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1948,31 +1956,31 @@ spec:
                         'ClusterIssuer']
                   secretName:
                     description: A Secret of type kubernetes.io/tls in the same namespace.
-                      A renewed certificate is taken up without a restart.
+                      A renewed certificate is reloaded without a restart.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   selfSigned:
-                    description: The operator makes and renews a self-signed certificate
+                    description: The operator creates and renews a self-signed certificate
                       for the hostname in Secret `<name>-tls`.
                     nullable: true
                     type: object
                 type: object
                 x-kubernetes-validations:
                 - message: tls needs exactly one of secretName, selfSigned and issuerRef;
-                    write null for the one that was there before
+                    set the previous one to null
                   rule: '[has(self.secretName), has(self.selfSigned), has(self.issuerRef)].filter(given,
                     given).size() == 1'
               update:
-                description: How mailnodes are replaced when their image, resources
-                  or configuration change.
+                description: Rolling update settings, used when the image, resources
+                  or configuration of the mailnodes change.
                 nullable: true
                 properties:
                   progressDeadline:
                     description: |-
-                      A new pod that is not ready after so long is given up: the pods go back to what they were before. At least 10s; without
-                      it: 10m. Pulling the image and reading the journal must fit in.
+                      If a new pod is not ready within this time, the update is rolled back. Allow for pulling the image and replaying
+                      the journal. At least 10s; defaults to 10m.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -1985,16 +1993,17 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailCluster.
+            description: Observed state of a MailCluster.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Ready: a majority of mailnodes answers and every partition has a leader. Progressing: pods are being made or
-                  replaced; UpdatePaused says what an update waits for. Degraded: less redundancy than asked, an update that failed
-                  (UpdateFailed), or a change that cannot be made, as without a Secret that the spec names. ReplicasApart: no partition has
-                  most of its replicas on one Kubernetes node, whose loss would stop it. CertificateReady, with tls.issuerRef: what
-                  cert-manager says of the certificate. Paused: by annotation.
+                  Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or
+                  replaced; reason UpdatePaused shows what an update is waiting for. Degraded: redundancy is reduced, an update
+                  failed (UpdateFailed), or a change cannot be applied, for example because a referenced Secret is missing.
+                  ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
+                  CertificateReady (only with tls.issuerRef): the certificate's status in cert-manager. Paused: reconciliation is
+                  paused by annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -2002,27 +2011,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -2036,22 +2044,22 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoints:
-                description: Where clients connect.
+                description: Client endpoints.
                 nullable: true
                 properties:
                   external:
-                    description: Addresses that a load balancer gave to the Service.
+                    description: Addresses that a load balancer assigned to the Service.
                     items:
                       type: string
                     type: array
                   imaps:
-                    description: IMAP with TLS from the start.
+                    description: IMAP over implicit TLS.
                     type: string
                   smtp:
                     description: SMTP for other mail servers.
                     type: string
                   submissions:
-                    description: Submission with TLS from the start.
+                    description: Submission over implicit TLS.
                     type: string
                 required:
                 - imaps
@@ -2059,14 +2067,14 @@ spec:
                 - submissions
                 type: object
               nodes:
-                description: Each mailnode.
+                description: Status of each mailnode.
                 items:
                   description: One mailnode.
                   properties:
                     leaving:
                       default: false
-                      description: Whether its replicas are moving to other nodes,
-                        for it to be taken out.
+                      description: Whether its replicas are moving to other nodes
+                        so that it can be removed.
                       type: boolean
                     name:
                       description: Name of its pod.
@@ -2076,22 +2084,23 @@ spec:
                       nullable: true
                       type: string
                     ready:
-                      description: Whether the mailnode says that it is ready.
+                      description: Whether the mailnode reports ready.
                       type: boolean
                     replicas:
                       default: 0
-                      description: Partitions of which it holds a replica.
+                      description: Number of partitions that it holds a replica of.
                       format: uint32
                       minimum: 0
                       type: integer
                     targetReplicas:
                       default: 0
-                      description: Partitions of which it is to hold one.
+                      description: Number of partitions that it should hold a replica
+                        of.
                       format: uint32
                       minimum: 0
                       type: integer
                     version:
-                      description: Its version.
+                      description: Version of the mailnode.
                       nullable: true
                       type: string
                     zone:
@@ -2105,40 +2114,40 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               partitions:
-                description: The partitions, as told by the mailnodes.
+                description: Partition counts, as reported by the mailnodes.
                 nullable: true
                 properties:
                   available:
-                    description: 'With a leader: mail can be read and written.'
+                    description: Partitions with a leader; their mail can be read
+                      and written.
                     format: uint32
                     minimum: 0
                     type: integer
                   leaderless:
-                    description: 'Without a leader: mail in them can be neither read
-                      nor written for now.'
+                    description: Partitions without a leader; their mail is temporarily
+                      unavailable.
                     format: uint32
                     minimum: 0
                     type: integer
                   moving:
                     default: 0
-                    description: Groups whose members are being changed, or are to
-                      be, because the number of nodes was.
+                    description: Raft groups with a membership change in progress
+                      or pending because the number of nodes changed.
                     format: uint32
                     minimum: 0
                     type: integer
                   total:
-                    description: All of them.
+                    description: Total number of partitions.
                     format: uint32
                     minimum: 0
                     type: integer
                   underReplicated:
-                    description: With fewer replicas in step than they should have.
+                    description: Partitions with too few in-sync replicas.
                     format: uint32
                     minimum: 0
                     type: integer
@@ -2150,24 +2159,25 @@ spec:
                 type: object
               readyNodes:
                 default: 0
-                description: Number of mailnodes that say they are ready.
+                description: Number of mailnodes that report ready.
                 format: uint32
                 minimum: 0
                 type: integer
               restoredTime:
-                description: When everything had come back from a backup for the first
-                  time. Later restores leave passwords alone that were made since.
+                description: |-
+                  When the first full restore from a backup completed. Later restores do not overwrite passwords generated since
+                  then.
                 format: date-time
                 type: string
               updatedNodes:
                 default: 0
-                description: Number of pods that are as the spec asks; after an update
-                  was taken back, of those before it.
+                description: Number of pods that match the spec or, after a rollback,
+                  the previous revision.
                 format: uint32
                 minimum: 0
                 type: integer
               version:
-                description: Version of the mailnodes; the lowest where they differ.
+                description: Version of the mailnodes; the lowest if they differ.
                 nullable: true
                 type: string
             type: object
@@ -2176,8 +2186,8 @@ spec:
         title: MailCluster
         type: object
         x-kubernetes-validations:
-        - message: 'the name of a MailCluster becomes the name of Services: at most
-            40 lower-case letters, digits and hyphens, starting with a letter'
+        - message: 'the name of a MailCluster is used in Service names: at most 40
+            lower-case letters, digits and hyphens, starting with a letter'
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([a-z0-9-]*[a-z0-9])?$')
     served: true
     storage: true
@@ -2239,8 +2249,8 @@ spec:
             properties:
               aliases:
                 description: |-
-                  Other domains whose addresses mean the same mailboxes: with alias `example.com`, mail for `alice@example.com`
-                  reaches `alice@example.org`.
+                  Alias domains that share this domain's mailboxes: with alias `example.com`, mail for `alice@example.com` is
+                  delivered to `alice@example.org`.
                 items:
                   maxLength: 253
                   minLength: 1
@@ -2253,8 +2263,8 @@ spec:
                   rule: self.all(a, a.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
               catchAll:
                 description: |-
-                  Address of a mailbox that takes the mail for unknown addresses of the domain. Without it, and as long as there is no such
-                  mailbox, they are refused.
+                  Address of the mailbox that receives mail for unknown addresses in the domain. If unset, or while that mailbox
+                  does not exist, such mail is rejected.
                 maxLength: 318
                 minLength: 3
                 nullable: true
@@ -2265,8 +2275,8 @@ spec:
                     && self.indexOf('@') <= 64 && self.size() - self.indexOf('@')
                     <= 254
               clusterRef:
-                description: The MailCluster; may be left out where the namespace
-                  has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly
+                  one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -2275,8 +2285,8 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: 'Its namespace, where that is another one: it must
-                      name the namespace of this object in spec.allowedNamespaces.'
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces
+                      must include this object's namespace.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -2285,19 +2295,19 @@ spec:
                 - name
                 type: object
               defaultQuota:
-                description: Limits of each mailbox of the domain whose Mailbox has
-                  no `quota` of its own. Without them there are none.
+                description: Quota for mailboxes in the domain that set no `quota`
+                  of their own. Unlimited by default.
                 nullable: true
                 properties:
                   messages:
-                    description: Number of messages.
+                    description: Maximum number of messages.
                     format: uint32
                     maximum: 4294967295
                     minimum: 1
                     nullable: true
                     type: integer
                   storage:
-                    description: Sum of the sizes of all messages.
+                    description: Maximum total size of all messages.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -2306,7 +2316,7 @@ spec:
                     - message: must be a size such as 500M or 10Gi
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
                     - message: quota.storage must be greater than zero, as in 1Gi;
-                        leave it out for no limit
+                        omit it for no limit
                       rule: self.matches('[1-9]')
                 type: object
               deletionPolicy:
@@ -2326,17 +2336,17 @@ spec:
                   overlap: 7d
                   rotation: 180d
                 description: |-
-                  Keys that the domain's mail is signed with. The operator makes them, keeps them in Secret `<name>-dkim`, and gives them
-                  to the mailnodes.
+                  DKIM signing settings. The operator generates the keys, stores them in Secret `<name>-dkim`, and distributes
+                  them to the mailnodes.
                 properties:
                   algorithms:
                     default:
                     - Rsa2048
                     - Ed25519
-                    description: 'Every message is signed with a key of each. Empty:
-                      mail is not signed.'
+                    description: Every message is signed with one key per algorithm.
+                      An empty list disables signing.
                     items:
-                      description: How a DKIM key signs.
+                      description: DKIM signing algorithm.
                       enum:
                       - Rsa2048
                       - Ed25519
@@ -2344,13 +2354,13 @@ spec:
                     maxItems: 2
                     type: array
                     x-kubernetes-validations:
-                    - message: dkim.algorithms must name each algorithm once
+                    - message: dkim.algorithms must not contain duplicates
                       rule: self.all(a, self.exists_one(b, a == b))
                   overlap:
                     default: 7d
                     description: |-
-                      The record of a replaced key stays for so long, for mail that is under way. While seven of an algorithm stay, none is
-                      replaced.
+                      How long the DNS record of a retired key is kept, for mail in transit. Rotation pauses while an algorithm has
+                      seven retired keys.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -2360,8 +2370,8 @@ spec:
                   rotation:
                     default: 180d
                     description: |-
-                      A key is replaced when it is so old, as in 180d; 0s: never. The new key signs once its DNS record is seen, at the domain and
-                      at all of its aliases.
+                      Age at which a key is rotated, such as 180d; 0s disables rotation. The new key is used once its DNS record is
+                      published for the domain and all its aliases.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -2372,19 +2382,20 @@ spec:
               dmarc:
                 default:
                   policy: None
-                description: 'The DMARC record: what others do with mail that is not
-                  shown to be the domain''s own.'
+                description: The DMARC record, which tells receivers how to handle
+                  mail that fails authentication.
                 properties:
                   policy:
                     default: None
-                    description: What is asked of others.
+                    description: Policy that receivers should apply to mail that fails
+                      DMARC.
                     enum:
                     - None
                     - Quarantine
                     - Reject
                     type: string
                   rua:
-                    description: Address for reports.
+                    description: Address that receives the reports.
                     maxLength: 318
                     minLength: 3
                     nullable: true
@@ -2404,19 +2415,19 @@ spec:
                 - message: domain must be a host name in lower case, as in example.org,
                     or xn--bcher-kva.example for bücher.example
                   rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
-                - message: 'domain cannot be changed: make a MailDomain for the other
-                    domain'
+                - message: 'domain cannot be changed: create a MailDomain for the
+                    other domain'
                   rule: self == oldSelf
               mtaSts:
                 description: |-
-                  The MTA-STS record (RFC 8461): others send mail for the domain only under TLS with a certificate that is checked.
-                  Without it there is none.
+                  The MTA-STS record (RFC 8461), which requires senders to use TLS with a verified certificate. No record if
+                  unset.
                 nullable: true
                 properties:
                   mode:
                     default: Testing
                     description: |-
-                      What others do when TLS fails. The policy itself, `status.mtaStsPolicy`, is served by the mailnodes as
+                      How senders handle TLS failures. The mailnodes serve the policy (`status.mtaStsPolicy`) at
                       `https://mta-sts.<domain>/.well-known/mta-sts.txt`.
                     enum:
                     - Testing
@@ -2426,13 +2437,13 @@ spec:
               spf:
                 default:
                   others: SoftFail
-                description: 'The SPF record: which hosts send mail of the domain.
-                  Those of its MX always do.'
+                description: The SPF record, which lists the hosts allowed to send
+                  mail for the domain. The MX hosts are always included.
                 properties:
                   addresses:
                     description: |-
-                      Addresses and networks that mail leaves from where they are not those of the MX: of Kubernetes nodes, a NAT gateway, or a relay
-                      without an SPF record. As in 192.0.2.25 or 2001:db8::/64.
+                      Outbound IP addresses and networks other than those of the MX: Kubernetes nodes, a NAT gateway, or a relay
+                      without an SPF record. For example 192.0.2.25 or 2001:db8::/64.
                     items:
                       maxLength: 49
                       minLength: 2
@@ -2444,8 +2455,8 @@ spec:
                         in 192.0.2.25 or 2001:db8::/64
                       rule: self.all(a, isIP(a) || isCIDR(a))
                   include:
-                    description: Domains whose SPF records name further hosts that
-                      send for the domain, as a relay's.
+                    description: Domains whose SPF records list additional sending
+                      hosts, such as a relay's.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -2453,12 +2464,12 @@ spec:
                     maxItems: 8
                     type: array
                     x-kubernetes-validations:
-                    - message: spf.include must be names of domains in lower case,
-                        as in _spf.example.com
+                    - message: spf.include must be domain names in lower case, as
+                        in _spf.example.com
                       rule: self.all(a, a.matches('^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
                   others:
                     default: SoftFail
-                    description: What is said of all other hosts.
+                    description: SPF result for all other hosts.
                     enum:
                     - SoftFail
                     - Fail
@@ -2466,12 +2477,12 @@ spec:
                     type: string
                 type: object
               tlsRpt:
-                description: 'The TLS-RPT record (RFC 8460): where others report TLS
-                  that failed. Without it there is none.'
+                description: The TLS-RPT record (RFC 8460), which tells senders where
+                  to report TLS failures. No record if unset.
                 nullable: true
                 properties:
                   rua:
-                    description: Address for reports.
+                    description: Address that receives the reports.
                     maxLength: 318
                     minLength: 3
                     type: string
@@ -2488,24 +2499,25 @@ spec:
             - domain
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: delete the MailDomain and make
-                it anew at the other MailCluster'
+            - message: 'clusterRef cannot be changed: delete the MailDomain and recreate
+                it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef == oldSelf.clusterRef)
-            - message: 'a domain cannot be its own alias: leave it out of aliases'
+            - message: 'a domain cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.domain in self.aliases)'
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailDomain.
+            description: Observed state of a MailDomain.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Ready: the mailnodes confirmed that they serve the domain. DkimReady: its mail is signed, and the records of the keys
-                  that sign are seen. DnsVerified: all records are seen as they should be and lead to an address. Probed: messages that the operator sends in it every
-                  minute come back. Degraded: there while the domain is served and `catchAll` is no mailbox. Paused: by annotation. Contested:
-                  there while another namespace claims the domain, or an alias of it, as well; this MailDomain has it.
+                  Ready: the mailnodes serve the domain. DkimReady: mail is signed and the records of the signing keys are
+                  published. DnsVerified: all records are published correctly and resolve to an address. Probed: the probe
+                  messages that the operator sends every minute are delivered. Degraded: present while the domain is served but
+                  `catchAll` is not a mailbox. Paused: reconciliation is paused by annotation. Contested: present while another
+                  namespace also claims the domain or one of its aliases; this MailDomain keeps it.
                 items:
                   properties:
                     lastTransitionTime:
@@ -2513,27 +2525,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -2547,29 +2558,30 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               dnsRecords:
-                description: The DNS records that the domain and its aliases need,
-                  and what was found of each.
+                description: The DNS records that the domain and its aliases require,
+                  with the lookup result for each.
                 items:
-                  description: A DNS record that the domain needs, and what was found.
+                  description: A DNS record that the domain requires, and its lookup
+                    result.
                   properties:
                     checkedAt:
-                      description: When it was first found so. It is looked up every
-                        quarter of an hour, and every minute as long as records are
+                      description: |-
+                        When this result was first observed. Records are checked every 15 minutes, and every minute while any is
                         missing.
                       format: date-time
                       type: string
                     found:
-                      description: What stands there instead of it, or why nothing
-                        is known; of an MX record that is there, all of them where
-                        mail goes elsewhere first.
+                      description: |-
+                        The value found instead, or the reason why the lookup failed. For an MX record that is present, all MX records
+                        if another host takes priority.
                       nullable: true
                       type: string
                     name:
-                      description: Fully qualified, without the final dot.
+                      description: Fully qualified name, without the trailing dot.
                       type: string
                     state:
                       default: Unknown
-                      description: What was found.
+                      description: Lookup result.
                       enum:
                       - Present
                       - Missing
@@ -2580,8 +2592,8 @@ spec:
                       description: MX, TXT, SRV or CNAME.
                       type: string
                     value:
-                      description: As it is written in a zone file; a TXT record as
-                        one text without quotes.
+                      description: Value in zone file syntax; for TXT records, a single
+                        unquoted string.
                       type: string
                   required:
                   - name
@@ -2591,18 +2603,18 @@ spec:
                 type: array
               mailboxes:
                 default: 0
-                description: Number of mailboxes in the domain, as told by the mailnodes.
+                description: Number of mailboxes in the domain, as reported by the
+                  mailnodes.
                 format: uint32
                 minimum: 0
                 type: integer
               mtaStsPolicy:
-                description: The policy to be served where `spec.mtaSts` is set. RFC
-                  8461 3.2.
+                description: The MTA-STS policy to serve if `spec.mtaSts` is set (RFC
+                  8461 3.2).
                 nullable: true
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
@@ -2681,16 +2693,18 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: An address whose mail goes to many.
+        description: 'A mailing list: an address whose mail is distributed to its
+          members.'
         properties:
           spec:
-            description: An address whose mail goes to many.
+            description: 'A mailing list: an address whose mail is distributed to
+              its members.'
             properties:
               address:
                 description: |-
-                  Where messages to the list are sent, in lower case. Its domain must be a MailDomain of the same cluster. With `-owner`,
-                  `-join`, `-leave`, `-bounces`, `-confirm` and `-moderate` after the local part it has other addresses of its own. Cannot
-                  be changed.
+                  Posting address of the list, in lower case. Its domain must be a MailDomain of the same cluster. The list also
+                  owns the addresses with `-owner`, `-join`, `-leave`, `-bounces`, `-confirm` and `-moderate` appended to the
+                  local part. Cannot be changed.
                 maxLength: 286
                 minLength: 3
                 type: string
@@ -2701,22 +2715,22 @@ spec:
                     && self.indexOf('@') <= 64 && self.size() - self.indexOf('@')
                     <= 254
                 - message: 'the local part of a list''s address may have at most 32
-                    characters, since its other addresses are longer: make it shorter'
+                    characters, since its other addresses are longer: shorten it'
                   rule: self.indexOf('@') <= 32
-                - message: 'address cannot be changed: make a new MailingList'
+                - message: 'address cannot be changed: create a new MailingList'
                   rule: self == oldSelf
               archive:
                 default: None
                 description: |-
-                  Who may read later what went to the members, over IMAP in the folder `#lists/` with the list's address. None: nobody, it
-                  is not kept. Members: members, moderators and owners. What is kept stays until the list is deleted.
+                  Who can read the list archive, in the IMAP folder `#lists/` followed by the list's address. None: no archive is
+                  kept. Members: members, moderators and owners. The archive is kept until the list is deleted.
                 enum:
                 - None
                 - Members
                 type: string
               clusterRef:
-                description: The MailCluster; may be left out where the namespace
-                  has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly
+                  one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -2725,8 +2739,8 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: 'Its namespace, where that is another one: it must
-                      name the namespace of this object in spec.allowedNamespaces.'
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces
+                      must include this object's namespace.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -2737,15 +2751,16 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the archive, and to who joined or left by mail, when this MailingList is deleted. Retain: it is kept for 30
-                  days; a MailingList with the same address made in that time has it. Delete: it is purged within a week.
+                  What happens to the archive and to subscription changes made by mail when this MailingList is deleted. Retain:
+                  they are kept for 30 days, and a MailingList created with the same address in that time recovers them. Delete:
+                  they are purged within a week.
                 enum:
                 - Retain
                 - Delete
                 type: string
               maxMessageSize:
-                description: Larger messages wait for a moderator, and are refused
-                  where there is none; without it none is too large.
+                description: Larger messages are held for moderation, or rejected
+                  if the list has no moderator. Unlimited by default.
                 maxLength: 32
                 minLength: 1
                 nullable: true
@@ -2753,15 +2768,17 @@ spec:
                 x-kubernetes-validations:
                 - message: must be a size such as 500M or 10Gi
                   rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
-                - message: maxMessageSize must be greater than zero, as in 1Mi; leave
-                    it out for no limit
+                - message: maxMessageSize must be greater than zero, as in 1Mi; omit
+                    it for no limit
                   rule: self.matches('[1-9]')
               memberSelector:
-                description: Mailboxes in the same namespace and of the same MailCluster
-                  that are members too, by their labels; `{}` means all.
+                description: |-
+                  Label selector for additional members among the Mailboxes in the same namespace and MailCluster; `{}` selects
+                  all.
                 properties:
                   matchExpressions:
-                    description: Further requirements; an object must meet all.
+                    description: Additional requirements; an object must meet all
+                      of them.
                     items:
                       properties:
                         key:
@@ -2776,7 +2793,7 @@ spec:
                           - DoesNotExist
                           type: string
                         values:
-                          description: For In and NotIn.
+                          description: Values for In and NotIn.
                           items:
                             type: string
                           maxItems: 256
@@ -2786,8 +2803,8 @@ spec:
                       - operator
                       type: object
                       x-kubernetes-validations:
-                      - message: In and NotIn must have values, and Exists and DoesNotExist
-                          none
+                      - message: In and NotIn require values; Exists and DoesNotExist
+                          must have none
                         rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
                           && size(self.values) > 0)
                     maxItems: 32
@@ -2799,10 +2816,10 @@ spec:
                     type: object
                 type: object
               members:
-                description: To whom messages go, here or elsewhere. A list may be
-                  a member of another.
+                description: Local or remote members of the list. A list can be a
+                  member of another list.
                 items:
-                  description: Somebody to whom a list goes.
+                  description: A member of a mailing list.
                   properties:
                     address:
                       description: The address in lower case.
@@ -2812,8 +2829,9 @@ spec:
                       type: string
                     role:
                       default: Member
-                      description: 'Member: gets messages. Moderator: decides on those
-                        that wait as well. Owner: gets the mail for `-owner` as well.'
+                      description: |-
+                        Member: receives posts. Moderator: also moderates held posts. Owner: also receives mail for the `-owner`
+                        address.
                       enum:
                       - Member
                       - Moderator
@@ -2827,9 +2845,8 @@ spec:
               posting:
                 default: Members
                 description: |-
-                  Whose messages go to the members at once. Members: those of members. Moderated: those of moderators and owners.
-                  Owners: those of owners. Anyone: all. Others' wait for a moderator; with Owners, and where there is no moderator, they are
-                  refused.
+                  Who can post without moderation. Members: members. Moderated: moderators and owners. Owners: owners. Anyone:
+                  everyone. Other posts are held for moderation; with Owners, or if the list has no moderator, they are rejected.
                 enum:
                 - Members
                 - Moderated
@@ -2838,15 +2855,15 @@ spec:
                 type: string
               replyTo:
                 default: Sender
-                description: 'Where answers go. Sender: to the author. List: to the
+                description: 'Where replies go. Sender: to the author. List: to the
                   list.'
                 enum:
                 - Sender
                 - List
                 type: string
               subjectPrefix:
-                description: Put before each subject that does not have it yet, as
-                  in `[announce]`.
+                description: Prefix added to each subject that does not already have
+                  it, such as `[announce]`.
                 maxLength: 60
                 minLength: 1
                 nullable: true
@@ -2857,8 +2874,8 @@ spec:
               subscription:
                 default: Closed
                 description: |-
-                  Who becomes a member by mail to the address with `-join`. Open: whoever asks; people from elsewhere confirm. Confirm:
-                  whoever asks and confirms. Approve: as Confirm, and a moderator says yes. Closed: nobody.
+                  Who can subscribe by writing to the `-join` address. Open: anyone; remote addresses must confirm. Confirm:
+                  anyone who confirms. Approve: anyone who confirms and is approved by a moderator. Closed: nobody.
                 enum:
                 - Open
                 - Confirm
@@ -2869,26 +2886,27 @@ spec:
             - address
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: delete the MailingList and make
-                it anew at the other MailCluster'
+            - message: 'clusterRef cannot be changed: delete the MailingList and recreate
+                it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef == oldSelf.clusterRef)
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailingList.
+            description: Observed state of a MailingList.
             nullable: true
             properties:
               bouncing:
-                description: Members that get nothing because their mail comes back
-                  for good; the first 100.
+                description: Members suspended because their mail bounces permanently
+                  (the first 100).
                 items:
                   type: string
                 type: array
               conditions:
                 description: |-
-                  Ready: the mailnodes confirmed the list as it is asked. Degraded: there while `members` names an address of the cluster's own
-                  that nobody has, or the list needs or names moderators and none can be reached. Paused: by annotation.
+                  Ready: the mailnodes have applied the spec. Degraded: present while `members` names a local address that does
+                  not exist, or the list needs or names moderators and none is reachable. Paused: reconciliation is paused by
+                  annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -2896,27 +2914,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -2930,21 +2947,21 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               held:
-                description: Messages that wait for a moderator.
+                description: Number of posts held for moderation.
                 format: uint32
                 minimum: 0
                 nullable: true
                 type: integer
               members:
-                description: 'To how many a message goes now: with those who joined
-                  by mail, without those who left or are suspended.'
+                description: |-
+                  Current number of recipients, including those who subscribed by mail and excluding those who unsubscribed or are
+                  suspended.
                 format: uint32
                 minimum: 0
                 nullable: true
                 type: integer
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
@@ -3006,40 +3023,40 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Brings mail back from a backup, once. What is there is never
-          overwritten; a restore that was interrupted goes on, and one that is made
-          a second time makes no duplicates.
+        description: A one-time restore of mail from a backup. Existing mail is never
+          overwritten, an interrupted restore resumes, and repeating a restore creates
+          no duplicates.
         properties:
           spec:
             description: |-
-              Brings mail back from a backup, once. What is there is never overwritten; a restore that was interrupted goes on, and
-              one that is made a second time makes no duplicates.
+              A one-time restore of mail from a backup. Existing mail is never overwritten, an interrupted restore resumes, and
+              repeating a restore creates no duplicates.
             properties:
               pointInTime:
                 description: |-
-                  Brings back what was there at this instant, in RFC 3339 as in `2026-11-25T17:48:00Z`: from the newest backup before it and
-                  the continuous archive since then. `latest`, for who has lost everything, is the newest that can be restored: the end of the
-                  archive, or the newest backup where no archive leads on from it. Without pointInTime everything is as in the backup. An instant
-                  that cannot be restored fails with a message that names those that can.
+                  Restores the state at this time (RFC 3339, such as `2026-11-25T17:48:00Z`) from the newest earlier backup and
+                  the continuous archive. For disaster recovery, `latest` selects the newest restorable state: the end of the
+                  archive, or the newest backup if no archive continues from it. If unset, the backup is restored as it is. A time
+                  that cannot be restored fails with a message that lists the restorable ranges.
                 maxLength: 35
                 nullable: true
                 type: string
                 x-kubernetes-validations:
-                - message: must be an instant such as 2026-11-25T17:48:00Z, or latest
+                - message: must be a timestamp such as 2026-11-25T17:48:00Z, or latest
                   rule: self == 'latest' || self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[+-][0-9]{2}:[0-5][0-9])$')
                     && timestamp(self) < timestamp('9999-01-01T00:00:00Z')
               scope:
-                description: What is brought back.
+                description: What to restore.
                 properties:
                   cluster:
                     description: |-
-                      Every mailbox in the backup, as `cluster: {}`: for a MailCluster that was lost. Domains and mailboxes that are not there
-                      are made with their passwords, and queued mail comes back held.
+                      Restore every mailbox in the backup (`cluster: {}`), for disaster recovery. Missing domains and mailboxes are
+                      created with their passwords, and queued mail is restored on hold.
                     nullable: true
                     type: object
                   domain:
-                    description: Every mailbox of this domain. Those that do not exist
-                      in the target are left out, and named in status.error.
+                    description: Every mailbox of this domain. Mailboxes that do not
+                      exist in the target are skipped and listed in status.error.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -3049,7 +3066,7 @@ spec:
                         in example.org
                       rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                   folder:
-                    description: One folder of a mailbox, and the folders inside it.
+                    description: One folder of a mailbox, with its subfolders.
                     nullable: true
                     properties:
                       mailbox:
@@ -3064,8 +3081,8 @@ spec:
                             && self.indexOf('@') <= 64 && self.size() - self.indexOf('@')
                             <= 254
                       name:
-                        description: The folder as mail clients name it, as in `INBOX`
-                          or `Projects/2026`.
+                        description: Folder name as shown in mail clients, such as
+                          `INBOX` or `Projects/2026`.
                         maxLength: 1024
                         minLength: 1
                         type: string
@@ -3092,10 +3109,10 @@ spec:
                   rule: '[has(self.cluster), has(self.domain), has(self.mailbox),
                     has(self.folder)].filter(x, x).size() == 1'
               source:
-                description: The backup that mail is brought back from.
+                description: The backup to restore from.
                 properties:
                   backupRef:
-                    description: This MailBackup.
+                    description: A specific MailBackup.
                     nullable: true
                     properties:
                       name:
@@ -3108,22 +3125,21 @@ spec:
                     type: object
                   cluster:
                     description: |-
-                      The MailCluster whose backups are meant, by the name or uid that `quorumail backup list -o json` shows: where source.s3 has
-                      backups of several, or source.policyRef has those of one that is no more. One that was lost and the new one of its name have
-                      different uids. Without it that of the BackupPolicy.
+                      The MailCluster whose backups to use, by the name or uid shown by `quorumail backup list -o json`. Needed if
+                      source.s3 has backups of several clusters, or source.policyRef has those of a cluster that no longer exists. A
+                      lost cluster and its replacement of the same name have different uids. Defaults to the BackupPolicy's cluster.
                     maxLength: 317
                     minLength: 1
                     nullable: true
                     type: string
                   encryptionKeySecretRef:
-                    description: The key that the backups in source.s3 are encrypted
-                      with.
+                    description: The encryption key of the backups in source.s3.
                     nullable: true
                     properties:
                       key:
                         default: key
                         description: |-
-                          Key within the Secret. Its value is 32 random bytes, as they are or in base64 or hex, or a passphrase of at least 20
+                          Key within the Secret. Its value is 32 random bytes (raw, base64 or hex) or a passphrase of at least 20
                           characters.
                         maxLength: 253
                         minLength: 1
@@ -3137,15 +3153,15 @@ spec:
                     - name
                     type: object
                   id:
-                    description: This backup in source.s3, by its name in the bucket.
-                      Without it the newest, where all are of one MailCluster.
+                    description: ID of a backup in source.s3. Defaults to the newest,
+                      if all backups are from one MailCluster.
                     maxLength: 64
                     minLength: 1
                     nullable: true
                     type: string
                   policyRef:
                     description: The newest backup of this BackupPolicy; with pointInTime,
-                      the one that leads there.
+                      the backup that recovery to that time starts from.
                     nullable: true
                     properties:
                       name:
@@ -3157,12 +3173,12 @@ spec:
                     - name
                     type: object
                   s3:
-                    description: A bucket with backups, also of a MailCluster that
-                      is no more.
+                    description: A bucket with backups, which may be from a MailCluster
+                      that no longer exists.
                     nullable: true
                     properties:
                       bucket:
-                        description: The bucket; it must exist.
+                        description: Name of an existing bucket.
                         maxLength: 255
                         minLength: 1
                         type: string
@@ -3172,8 +3188,8 @@ spec:
                           rule: self.matches('^[A-Za-z0-9][A-Za-z0-9._-]*$')
                       caSecretRef:
                         description: |-
-                          Secret with the key `ca.crt`: the authorities, in PEM, that sign the service's certificate. Without it those that the
-                          image knows.
+                          Secret whose key `ca.crt` holds the PEM CA bundle for the service's certificate. Defaults to the CAs that the
+                          image trusts.
                         nullable: true
                         properties:
                           name:
@@ -3197,8 +3213,8 @@ spec:
                         type: object
                       endpoint:
                         description: |-
-                          URL of the service, as in `https://s3.example.org`. Operator and mailnodes must reach it. Without https mail is still
-                          encrypted, and names of objects are not.
+                          URL of the service, such as `https://s3.example.org`. It must be reachable from the operator and the mailnodes.
+                          Over plain HTTP, mail is still encrypted but object names are not.
                         maxLength: 1024
                         minLength: 8
                         type: string
@@ -3209,12 +3225,12 @@ spec:
                       forcePathStyle:
                         default: true
                         description: |-
-                          Whether the bucket is part of the path (`https://s3.example.org/bucket`), as most services of one's own want it, or
-                          of the host name (`https://bucket.s3.example.org`).
+                          Use path-style URLs (`https://s3.example.org/bucket`), as most self-hosted services require, instead of
+                          virtual-hosted-style URLs (`https://bucket.s3.example.org`).
                         type: boolean
                       prefix:
-                        description: 'Before the names of all objects: several repositories
-                          may share a bucket. One prefix belongs to one MailCluster.'
+                        description: Prefix for all object names, so that several
+                          repositories can share a bucket. Use one prefix per MailCluster.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
@@ -3223,7 +3239,7 @@ spec:
                             && !self.matches('(^|/)[.][.]?(/|$)')
                       region:
                         default: us-east-1
-                        description: Region; many services take any.
+                        description: Region. Many services accept any value.
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -3237,22 +3253,22 @@ spec:
                 - message: source needs exactly one of backupRef, policyRef and s3
                   rule: '[has(self.backupRef), has(self.policyRef), has(self.s3)].filter(x,
                     x).size() == 1'
-                - message: 'source.encryptionKeySecretRef belongs to source.s3: set
-                    both or neither'
+                - message: 'source.encryptionKeySecretRef and source.s3 go together:
+                    set both or neither'
                   rule: has(self.s3) == has(self.encryptionKeySecretRef)
-                - message: 'source.cluster chooses among backups: leave it out with
-                    source.backupRef and source.id, which name one'
+                - message: 'source.cluster selects among backups: omit it with source.backupRef
+                    or source.id, which name one backup'
                   rule: '!has(self.cluster) || !(has(self.backupRef) || has(self.id))'
-                - message: 'source.id belongs to source.s3: leave it out, and name
-                    a MailBackup by source.backupRef'
+                - message: 'source.id applies only to source.s3: omit it, and name
+                    a MailBackup in source.backupRef'
                   rule: '!has(self.id) || has(self.s3)'
               target:
                 default: {}
-                description: Where it goes.
+                description: Where to restore to.
                 properties:
                   clusterRef:
-                    description: The MailCluster; without it that of the BackupPolicy,
-                      or the only one in the namespace.
+                    description: The MailCluster to restore into. Defaults to the
+                      BackupPolicy's cluster, or the only one in the namespace.
                     nullable: true
                     properties:
                       name:
@@ -3265,19 +3281,20 @@ spec:
                     type: object
                   folderPrefix:
                     description: |-
-                      Folder under which the restored folders are put, as in `Restored`. Without it folders come back under their own names. What a
-                      living folder holds is left as it is, and messages that were deleted from it come back as new ones.
+                      Parent folder for the restored folders, such as `Restored`. By default, folders are restored under their
+                      original names. Messages in an existing folder are left unchanged, and messages deleted from it are restored as
+                      new messages.
                     maxLength: 200
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: target.folderPrefix must be the name of a folder, as
-                        in Restored, without / at its ends
+                    - message: target.folderPrefix must be a folder name, as in Restored,
+                        without a leading or trailing /
                       rule: '!self.startsWith(''/'') && !self.endsWith(''/'') && !self.matches(''//'')'
                   mailbox:
-                    description: Address of the mailbox that takes the mail; without
-                      it the one it was in.
+                    description: Address of the mailbox to restore into. Defaults
+                      to the original mailbox.
                     maxLength: 318
                     minLength: 3
                     nullable: true
@@ -3294,9 +3311,9 @@ spec:
             - source
             type: object
             x-kubernetes-validations:
-            - message: 'spec cannot be changed: make another MailRestore'
+            - message: 'spec cannot be changed: create another MailRestore'
               rule: self == oldSelf
-            - message: 'pointInTime chooses the backup itself: leave out source.backupRef
+            - message: 'pointInTime selects the backup automatically: omit source.backupRef
                 and source.id, and use source.policyRef or source.s3'
               rule: '!has(self.pointInTime) || !(has(self.source.backupRef) || has(self.source.id))'
             - message: target.mailbox needs scope.mailbox or scope.folder
@@ -3304,23 +3321,23 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailRestore.
+            description: Observed state of a MailRestore.
             nullable: true
             properties:
               attempts:
                 default: 0
-                description: 'How often it was begun: an operator that is replaced
-                  goes on with it.'
+                description: Number of attempts. The restore resumes if the operator
+                  is replaced.
                 format: uint32
                 minimum: 0
                 type: integer
               backup:
-                description: The backup that was read, by its name in the bucket.
+                description: ID of the restored backup in the bucket.
                 nullable: true
                 type: string
               conditions:
-                description: 'Ready: the mail is back, and what was written was read
-                  again. Paused: by annotation.'
+                description: 'Ready: the mail was restored and verified by reading
+                  it back. Paused: reconciliation is paused by annotation.'
                 items:
                   properties:
                     lastTransitionTime:
@@ -3328,27 +3345,26 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed
-                        for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there
-                        while the object is not as asked and only people can mend
-                        that.
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -3362,26 +3378,25 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               duration:
-                description: How long it took, as in `1m30s`.
+                description: Duration of the restore, such as `1m30s`.
                 nullable: true
                 type: string
               error:
-                description: Why it failed, and what to do.
+                description: Cause of the failure and its remedy.
                 nullable: true
                 type: string
               finished:
-                description: When it ended.
+                description: End time.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed
-                  for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               phase:
                 default: Pending
-                description: How far it is.
+                description: Phase of the run.
                 enum:
                 - Pending
                 - Running
@@ -3389,47 +3404,46 @@ spec:
                 - Failed
                 type: string
               pointInTime:
-                description: The instant up to which mail was brought back, where
-                  spec.pointInTime asks for one. Without it everything is as in the
-                  backup.
+                description: The point in time that was restored, if spec.pointInTime
+                  is set. If absent, the backup was restored as it is.
                 format: date-time
                 type: string
               restored:
-                description: What was brought back.
+                description: Totals of the restored data.
                 nullable: true
                 properties:
                   alreadyThere:
-                    description: Messages that were there already.
+                    description: Number of messages that already existed.
                     format: uint64
                     minimum: 0
                     type: integer
                   bytes:
-                    description: Sum of their sizes.
+                    description: Total size of the messages, in bytes.
                     format: uint64
                     minimum: 0
                     type: integer
                   deletedSince:
                     default: 0
-                    description: 'Messages that stay deleted: they were deleted since,
-                      and scope.cluster restores what a cluster lost and not what
-                      people delete.'
+                    description: |-
+                      Number of messages that users deleted after the backup. They stay deleted, because scope.cluster restores only
+                      data that the cluster lost.
                     format: uint64
                     minimum: 0
                     type: integer
                   elsewhere:
                     default: 0
-                    description: Messages that somebody has moved to another folder
-                      of their mailbox since, where they stay.
+                    description: Number of messages that were moved to another folder
+                      of their mailbox after the backup, and stay there.
                     format: uint64
                     minimum: 0
                     type: integer
                   mailboxes:
-                    description: Mailboxes.
+                    description: Number of mailboxes.
                     format: uint64
                     minimum: 0
                     type: integer
                   messages:
-                    description: Messages that were written.
+                    description: Number of messages written.
                     format: uint64
                     minimum: 0
                     type: integer
@@ -3440,18 +3454,18 @@ spec:
                 - messages
                 type: object
               skipped:
-                description: Newer backups that could not be read, each with the reason,
-                  when the newest was asked for.
+                description: Newer backups that were skipped as unreadable when the
+                  newest was requested, each with the reason.
                 items:
                   type: string
                 type: array
               started:
-                description: When it was begun.
+                description: Start time.
                 format: date-time
                 type: string
               verified:
-                description: Whether what was written was read back and has the content
-                  and date that the backup has.
+                description: Whether the restored messages were read back and their
+                  content and date match the backup.
                 nullable: true
                 type: boolean
             type: object
@@ -3476,7 +3490,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
 rules:
-  # What people write. The operator adds finalizers and status; of these it makes and deletes none but those named below.
+  # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
+  # below.
   - apiGroups: [quorumail.io]
     resources: [mailclusters, maildomains, mailboxes, mailinglists, backuppolicies, mailbackups, mailrestores]
     verbs: [get, list, watch]
@@ -3493,24 +3508,26 @@ rules:
       - mailbackups/status
       - mailrestores/status
     verbs: [patch]
-  # A BackupPolicy makes a MailBackup at each instant of its schedule, and deletes those that say nothing any more.
+  # A BackupPolicy creates a MailBackup at each scheduled time and deletes obsolete ones.
   - apiGroups: [quorumail.io]
     resources: [mailbackups]
     verbs: [create, delete]
-  # A rehearsal restores into a MailCluster that the operator makes for it and deletes again, by name. Others it never deletes:
-  # Kubernetes cannot say so by label, the operator looks for its own label and the BackupPolicy as owner.
+  # A rehearsal restores into a temporary MailCluster that the operator creates and deletes. RBAC cannot restrict this
+  # by label, so the operator itself deletes a MailCluster only if it has the rehearsal label and is owned by the
+  # BackupPolicy.
   - apiGroups: [quorumail.io]
     resources: [mailclusters]
     verbs: [create, delete]
-  # To name a MailCluster, MailDomain, Mailbox or BackupPolicy as the owner of what is made for it.
+  # Needed to set a MailCluster, MailDomain, Mailbox or BackupPolicy as the owner of the objects created for it.
   - apiGroups: [quorumail.io]
     resources: [mailclusters/finalizers, maildomains/finalizers, mailboxes/finalizers, backuppolicies/finalizers]
     verbs: [update]
-  # What a MailCluster becomes. Deleted only to be made anew at once around the same pods, when volumes are to be larger.
+  # The mailnodes of a MailCluster. A StatefulSet is deleted only to recreate it immediately, keeping its pods, when
+  # volumes are expanded.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
-  # The template before an update, to put it back when the update fails.
+  # The previous pod template, for rolling back a failed update.
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get]
@@ -3520,37 +3537,38 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
-  # Made where spec.networkPolicy asks for it, and deleted when it does no more.
+  # Created when spec.networkPolicy is enabled, and deleted when it is disabled.
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
-  # What serves the volume of a BackupPolicy, and the volumes of mailnodes. Claims are made and made larger, and never deleted: mail and
-  # backups are on them.
+  # The S3 service for a BackupPolicy's volume, and the volumes of mailnodes. Claims are created and expanded but never
+  # deleted, because they hold mail and backups.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, create, patch]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, create, patch]
-  # Passwords that Mailboxes refer to, certificates, DKIM keys and generated credentials; read by name, also for backups with spec.includeSecrets.
+  # Mailbox passwords, certificates, DKIM keys and generated credentials. Read by name, also for backups with
+  # spec.includeSecrets.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
-  # Pods of MailClusters are replaced one by one when they are updated.
+  # Rolling updates replace the pods of a MailCluster one at a time.
   - apiGroups: [""]
     resources: [pods]
     verbs: [delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # The DNS records of MailDomains, for external-dns where it is installed.
+  # The DNS records of MailDomains, for external-dns if it is installed.
   - apiGroups: [externaldns.k8s.io]
     resources: [dnsendpoints]
     verbs: [get, create, patch]
-  # The certificate of a MailCluster with spec.tls.issuerRef, from cert-manager where it is installed.
+  # The cert-manager Certificate of a MailCluster with spec.tls.issuerRef.
   - apiGroups: [cert-manager.io]
     resources: [certificates]
     verbs: [get, create, patch, delete]
@@ -3559,9 +3577,9 @@ rules:
     verbs: [create, patch]
 ---
 # Source: quorumail/templates/rbac.yaml
-# In which zone a pod runs is told by a label of its Kubernetes node, which has no namespace. The operator reads the nodes that mailnodes
-# run on, by name: of all of them the metadata, and whether one is ready when the pod on it is not; and of one that a mailnode ran on
-# before, whether it takes pods again.
+# A pod's zone is a label on its Kubernetes node, which is cluster-scoped. The operator reads nodes by name: the
+# metadata of each node that runs a mailnode, its readiness when that pod is not ready, and whether a node that
+# previously ran a mailnode is schedulable again.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -3658,7 +3676,7 @@ subjects:
     namespace: quorumail-system
 ---
 # Source: quorumail/templates/rbac.yaml
-# The lease by which the replicas agree who works.
+# The Lease for leader election among the operator's replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -3813,7 +3831,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            # A restore keeps the index of the backup here while it runs; the mail itself is streamed.
+            # Holds the backup's index during a restore; the mail itself is streamed.
             - {name: scratch, mountPath: /tmp}
       volumes:
         - name: scratch

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: quorumail
-description: Mail for an organisation, replicated on your own Kubernetes
+description: Replicated, self-hosted mail for an organisation on Kubernetes
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

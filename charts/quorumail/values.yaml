@@ -1,43 +1,46 @@
-# Image with the programs `operator` and `mailnode`. The operator uses the same image for the mailnodes of every
-# MailCluster that names no image of its own.
+# Image that contains `operator` and `mailnode`. It is also the default mailnode image for every MailCluster that sets
+# no spec.image.
 image:
   repository: quorumail/quorumail
-  # Empty: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
-# For the operator's pods, as in [{name: registry}]. Those of a MailCluster are in another namespace and have spec.imagePullSecrets.
+# Image pull secrets for the operator's pods, such as [{name: registry}]. Mailnodes run in other namespaces and use the
+# MailCluster's spec.imagePullSecrets.
 imagePullSecrets: []
 
 operator:
-  # Two replicas: one works, the other takes over when it is lost.
+  # One replica is the leader; the other is a standby that takes over if the leader fails.
   replicas: 2
   resources:
     requests: {cpu: 10m, memory: 64Mi}
-    # Restores pass through the operator, in bounded memory: up to two at a time.
+    # Restores stream through the operator in bounded memory, at most two at a time.
     limits: {memory: 768Mi}
-  # Largest that the indexes of backups may get which restores read: a few hundred bytes a message.
+  # Size limit of the scratch volume that holds backup indexes during restores. Allow a few hundred bytes per message.
   scratchSize: 4Gi
-  # Only look after this namespace, which must be there; empty: all namespaces (needs cluster-wide rights). With readZones: false and
-  # crds.install: false beside it the chart makes nothing outside of namespaces.
+  # Watch only this namespace, which must exist. Empty watches all namespaces and needs cluster-wide permissions.
+  # Together with readZones: false and crds.install: false, the chart creates no cluster-scoped objects.
   watchNamespace: ""
-  # May read in which zone (topology.kubernetes.io/zone) a Kubernetes node is: replicas of mail are spread over zones; and whether it is
-  # ready, so that a node lost in the middle of an update is told from a bad update in every case, and a mailnode that was started beside
-  # another goes back to a node of its own. Needs a ClusterRole with get on nodes; false: replicas are spread over nodes only.
+  # Let the operator read Kubernetes nodes (needs a ClusterRole with get on nodes). It uses their zone
+  # (topology.kubernetes.io/zone) to spread replicas across zones. It uses their readiness to distinguish a node failure
+  # during an update from a bad update, and to move a co-located mailnode back to a node of its own. If false, replicas
+  # are spread across nodes only.
   readZones: true
   logLevel: info
-  # Sends messages in each domain every minute, by submission and by port 25, and reads them back, from a mailbox that nobody sees: what uptime
-  # is measured by.
+  # Probe each domain every minute: send a message by submission and by port 25 to a hidden mailbox and read it back.
+  # Uptime is measured from these probes.
   probes: true
-  # By port 25 as well. false: by submission only, where your own NetworkPolicy or gateway keeps the operator's pods from port 25.
+  # Also probe port 25. Set to false if your NetworkPolicy or gateway blocks the operator's pods from port 25.
   probeIncoming: true
-  # Name servers that are asked for the records of domains and for block lists, as in ["192.0.2.53:53"]. Empty: those of the operator's pods.
+  # DNS servers for checking domain records and block lists, such as ["192.0.2.53:53"]. Defaults to the resolvers of the
+  # operator's pods.
   dnsServers: []
-  # Has the API server itself put their finalizer on new MailDomains, Mailboxes and MailingLists: the operator then writes once for each and not
-  # twice, and thousands are Ready sooner. The version in which the API server has MutatingAdmissionPolicy: v1 from Kubernetes 1.36 on. Empty: the
-  # operator puts it there.
+  # Add the finalizer to new MailDomains, Mailboxes and MailingLists with a MutatingAdmissionPolicy. This halves the
+  # operator's writes, so thousands of objects become Ready sooner. Set it to the API version of MutatingAdmissionPolicy
+  # in your cluster (v1 from Kubernetes 1.36). If empty, the operator adds the finalizer.
   finalizerPolicy: ""
-  # A NetworkPolicy for the operator's pods, for networks that enforce them. Nobody has to reach them but who reads their metrics: pods of the
-  # namespaces that metricsFrom selects, as in {matchLabels: {kubernetes.io/metadata.name: monitoring}}; empty: none.
+  # Create a NetworkPolicy for the operator's pods. It denies all ingress except metrics scrapes from the namespaces
+  # that metricsFrom selects, such as {matchLabels: {kubernetes.io/metadata.name: monitoring}}. Empty selects none.
   networkPolicy:
     enabled: false
     metricsFrom: {}
@@ -46,22 +49,23 @@ operator:
   affinity: {}
   podAnnotations: {}
 
-# What Prometheus and Grafana need. The operator of Prometheus must be installed for the first two (monitoring.coreos.com).
+# Prometheus and Grafana integration. serviceMonitors and prometheusRule need the Prometheus Operator
+# (monitoring.coreos.com).
 monitoring:
-  # ServiceMonitors: the metrics of the operator, and of the mailnodes in all namespaces (or in operator.watchNamespace).
+  # Create ServiceMonitors for the operator and for the mailnodes in all namespaces (or in operator.watchNamespace).
   serviceMonitors: false
-  # A PrometheusRule with the alerts of docs/runbooks.
+  # Create a PrometheusRule with the alerts described in docs/runbooks.
   prometheusRule: false
-  # ConfigMaps with dashboards, as Grafana's sidecar finds them by a label.
+  # Create dashboard ConfigMaps for Grafana's sidecar.
   dashboards: false
-  # Labels by which your Prometheus chooses ServiceMonitors and PrometheusRules, as in {release: kube-prometheus-stack}.
+  # Labels that your Prometheus selects ServiceMonitors and PrometheusRules by, such as {release:
+  # kube-prometheus-stack}.
   labels: {}
-  # The label by which Grafana's sidecar chooses ConfigMaps.
+  # Label that Grafana's sidecar selects ConfigMaps by.
   dashboardLabels: {grafana_dashboard: "1"}
-  # Where people find the pages of docs/runbooks: the alerts link to them.
+  # Base URL of the pages in docs/runbooks, used for the links in alerts.
   runbooks: https://quorumail.io/runbooks
 
 crds:
-  # Install the resource types, and upgrade them with the chart. They stay when the chart is removed, and so does what
-  # was made of them.
+  # Install the CRDs and upgrade them with the chart. Uninstalling the chart keeps the CRDs and all custom resources.
   install: true

@@ -36,13 +36,13 @@ pub struct PolicyRef {
     pub name: String,
 }
 
-/// A Secret in the same namespace with the key that backups are encrypted with.
+/// A Secret in the same namespace that holds the backup encryption key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EncryptionKeyRef {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// Key within the Secret. Its value is 32 random bytes, as they are or in base64 or hex, or a passphrase of at least 20
+    /// Key within the Secret. Its value is 32 random bytes (raw, base64 or hex) or a passphrase of at least 20
     /// characters.
     #[serde(default = "default_encryption_key")]
     #[schemars(length(min = 1, max = 253))]
@@ -53,28 +53,28 @@ fn default_encryption_key() -> String {
     "key".to_owned()
 }
 
-/// A bucket of any S3 service.
+/// A bucket on any S3-compatible service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct S3 {
-    /// URL of the service, as in `https://s3.example.org`. Operator and mailnodes must reach it. Without https mail is still
-    /// encrypted, and names of objects are not.
+    /// URL of the service, such as `https://s3.example.org`. It must be reachable from the operator and the mailnodes.
+    /// Over plain HTTP, mail is still encrypted but object names are not.
     #[schemars(length(min = 8, max = 1024))]
     #[x_kube(validation = Rule::new(r"self.matches('^https?://[A-Za-z0-9._:\\[\\]-]+(/.*)?$')").message("s3.endpoint must be a URL that starts with https:// or http://, as in https://s3.example.org"))]
     pub endpoint: String,
 
-    /// The bucket; it must exist.
+    /// Name of an existing bucket.
     #[schemars(length(min = 1, max = 255))]
     #[x_kube(validation = Rule::new(r"self.matches('^[A-Za-z0-9][A-Za-z0-9._-]*$')").message("s3.bucket must be the name of a bucket: letters, digits, dots, hyphens"))]
     pub bucket: String,
 
-    /// Before the names of all objects: several repositories may share a bucket. One prefix belongs to one MailCluster.
+    /// Prefix for all object names, so that several repositories can share a bucket. Use one prefix per MailCluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 512))]
     #[x_kube(validation = Rule::new(r"self == '' || self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*/?$') && !self.matches('(^|/)[.][.]?(/|$)')").message("s3.prefix must be a path such as mail/backups"))]
     pub prefix: String,
 
-    /// Region; many services take any.
+    /// Region. Many services accept any value.
     #[serde(default = "default_region")]
     #[schemars(length(min = 1, max = 63))]
     pub region: String,
@@ -82,13 +82,13 @@ pub struct S3 {
     /// Secret with the keys `accessKeyId` and `secretAccessKey`.
     pub credentials_secret_ref: SecretRef,
 
-    /// Whether the bucket is part of the path (`https://s3.example.org/bucket`), as most services of one's own want it, or
-    /// of the host name (`https://bucket.s3.example.org`).
+    /// Use path-style URLs (`https://s3.example.org/bucket`), as most self-hosted services require, instead of
+    /// virtual-hosted-style URLs (`https://bucket.s3.example.org`).
     #[serde(default = "yes")]
     pub force_path_style: bool,
 
-    /// Secret with the key `ca.crt`: the authorities, in PEM, that sign the service's certificate. Without it those that the
-    /// image knows.
+    /// Secret whose key `ca.crt` holds the PEM CA bundle for the service's certificate. Defaults to the CAs that the
+    /// image trusts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretRef>,
 }
@@ -101,17 +101,17 @@ fn yes() -> bool {
     true
 }
 
-/// How far a run is.
+/// Phase of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Phase {
-    /// It has not begun; the condition Ready says what it waits for.
+    /// Not started; the Ready condition shows what the run is waiting for.
     #[default]
     Pending,
-    /// It is under way.
+    /// In progress.
     Running,
-    /// It is done, and what it made was read back.
+    /// Completed and verified by reading the result back.
     Succeeded,
-    /// It ended without success; `error` says why and what to do.
+    /// Failed; `error` gives the cause and the remedy.
     Failed,
 }
 
@@ -122,13 +122,14 @@ impl Phase {
     }
 }
 
-/// What can be restored.
+/// The time range that can be restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryWindow {
-    /// Its beginning: when the oldest backup was begun, or from when on any instant can be restored.
+    /// Start of the window: the start time of the oldest backup, or the earliest point in time that can be restored.
     #[schemars(schema_with = "crate::schema::time")]
     pub earliest: Time,
-    /// Its end: when the newest backup was begun, or up to when everything is archived. Mail that came since is in neither.
+    /// End of the window: the start time of the newest backup, or the time up to which everything is archived. Later
+    /// mail cannot be restored yet.
     #[schemars(schema_with = "crate::schema::time")]
     pub latest: Time,
 }

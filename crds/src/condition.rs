@@ -5,40 +5,41 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 
-/// Types of conditions. Every kind has [`READY`]; the others are named at the kind that has them.
+/// Condition types. Every kind has [`READY`]; each kind documents the others that it has.
 pub mod kind {
-    /// The object does what its spec asks, as confirmed by the mailnodes.
+    /// The object matches its spec, as confirmed by the mailnodes.
     pub const READY: &str = "Ready";
-    /// Something that was asked is still being brought about.
+    /// A requested change is in progress.
     pub const PROGRESSING: &str = "Progressing";
-    /// It works, but with less redundancy or fewer functions than asked.
+    /// The object works, but with less redundancy or functionality than specified.
     pub const DEGRADED: &str = "Degraded";
-    /// No partition has most of its replicas on one Kubernetes node, whose loss would stop it.
+    /// No partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
     pub const REPLICAS_APART: &str = "ReplicasApart";
-    /// Reconciliation is stopped by annotation. It is there only while it is True, as [`STALLED`].
+    /// Reconciliation is paused by annotation. Present only while True, like [`STALLED`].
     pub const PAUSED: &str = "Paused";
-    /// The object is not as asked, and only people can mend that: Flux, and all that judge by kstatus, take it for failed and wait no longer. It
-    /// is there only while it is True, so that thousands of objects that are well need not carry it.
+    /// The object does not match its spec and needs manual intervention. Flux and other kstatus clients treat it as
+    /// failed and stop waiting. Present only while True, so that thousands of healthy objects need not carry it.
     pub const STALLED: &str = "Stalled";
-    /// A MailCluster serves mail and is being changed to what is asked: Flux waits for the end of that. It is there only while it is True.
+    /// A MailCluster is serving mail while a change is rolled out; Flux waits for it to finish. Present only while
+    /// True.
     pub const RECONCILING: &str = "Reconciling";
-    /// Mail of a domain is signed, and the records of the keys that sign are seen in DNS.
+    /// The domain's mail is signed, and the records of the signing keys are published in DNS.
     pub const DKIM_READY: &str = "DkimReady";
-    /// All DNS records of a domain are seen as they should be.
+    /// All DNS records of the domain are published correctly.
     pub const DNS_VERIFIED: &str = "DnsVerified";
-    /// Messages that are sent in a domain every minute come back.
+    /// The probe messages sent through the domain every minute are delivered.
     pub const PROBED: &str = "Probed";
-    /// An address that mail leaves from stands on a block list that the MailCluster names.
+    /// An outbound IP address is on one of the MailCluster's configured block lists.
     pub const BLOCK_LISTED: &str = "BlockListed";
-    /// The certificate that cert-manager is asked for is issued and valid.
+    /// The certificate requested from cert-manager is issued and valid.
     pub const CERTIFICATE_READY: &str = "CertificateReady";
-    /// Another namespace claims a domain as well, and does not get it.
+    /// Another namespace also claims the domain, and is denied.
     pub const CONTESTED: &str = "Contested";
-    /// A mailbox uses more than nine tenths of its quota.
+    /// The mailbox uses more than 90 % of its quota.
     pub const NEAR_QUOTA: &str = "NearQuota";
-    /// The last backup of a policy that ended is in the bucket.
+    /// The policy's last finished backup succeeded.
     pub const LAST_BACKUP_SUCCEEDED: &str = "LastBackupSucceeded";
-    /// The continuous archive of a policy goes on, and is not late.
+    /// The policy's continuous archiving is running and not lagging.
     pub const ARCHIVING_HEALTHY: &str = "ArchivingHealthy";
     /// The last rehearsal of a policy succeeded, and none is overdue.
     pub const REHEARSAL_SUCCEEDED: &str = "RehearsalSucceeded";
@@ -46,13 +47,13 @@ pub mod kind {
 
 /// Reasons: why a condition has the status that it has.
 pub mod reason {
-    /// All is well: every node and every replica.
+    /// Every node and every replica is healthy.
     pub const ALL_HEALTHY: &str = "AllHealthy";
-    /// A majority of mailnodes answers and every partition has a leader.
+    /// A majority of mailnodes respond and every partition has a leader.
     pub const QUORUM: &str = "Quorum";
-    /// Fewer than a majority of mailnodes answer.
+    /// Fewer than a majority of mailnodes respond.
     pub const NO_QUORUM: &str = "NoQuorum";
-    /// No mailnode could be asked.
+    /// No mailnode is reachable.
     pub const NOT_REACHABLE: &str = "MailnodesNotReachable";
     /// Partitions without a leader.
     pub const LEADERLESS: &str = "PartitionsLeaderless";
@@ -64,45 +65,45 @@ pub mod reason {
     pub const SPREAD: &str = "Spread";
     /// Mailnodes share a Kubernetes node; the message says which, and what to do.
     pub const SHARED_NODE: &str = "SharedNode";
-    /// All mailnodes have been on one Kubernetes node from the start: there may be no other.
+    /// All mailnodes have always been on one Kubernetes node, which may be the only one.
     pub const ONE_NODE: &str = "OneNode";
-    /// Nothing is under way.
+    /// No change is in progress.
     pub const SETTLED: &str = "Settled";
-    /// Replicas move because the number of nodes was changed.
+    /// Replicas are moving because the number of nodes changed.
     pub const MOVING: &str = "ReplicasMoving";
     /// Pods are being created or replaced.
     pub const ROLLING_OUT: &str = "RollingOut";
-    /// The next pod is not taken away: replicas are missing or behind, or another pod is down.
+    /// The next pod is not replaced yet: replicas are missing or behind, or another pod is down.
     pub const UPDATE_PAUSED: &str = "UpdatePaused";
-    /// A new pod did not get well in time; the message says what became of the update.
+    /// A new pod did not become healthy in time; the message gives the state of the update.
     pub const UPDATE_FAILED: &str = "UpdateFailed";
-    /// Volumes are smaller than asked, and Kubernetes does not let them grow.
+    /// Volumes are smaller than requested, and Kubernetes refuses to expand them.
     pub const VOLUMES_NOT_GROWN: &str = "VolumesNotGrown";
-    /// Volumes are being made larger.
+    /// Volumes are being expanded.
     pub const VOLUMES_GROWING: &str = "VolumesGrowing";
     /// Objects could not be written.
     pub const APPLY_FAILED: &str = "ApplyFailed";
-    /// The mailnodes hold what the object asks.
+    /// The mailnodes have applied the spec.
     pub const SYNCED: &str = "Synced";
     /// Waiting to be sent to the mailnodes.
     pub const PENDING: &str = "Pending";
-    /// The mailnodes refused it as wrong.
+    /// The mailnodes rejected the object as invalid.
     pub const REFUSED: &str = "Refused";
-    /// What is needed, an address, a domain or the name of an object, belongs to another one.
+    /// A required address, domain or object name belongs to another object.
     pub const CONFLICT: &str = "Conflict";
     /// A domain is served, but without an alias that belongs to another one.
     pub const ALIAS_CONFLICT: &str = "AliasConflict";
     /// The domain of the address is not served by the cluster.
     pub const DOMAIN_NOT_FOUND: &str = "DomainNotFound";
-    /// What is to take the mail for unknown addresses of a domain is no mailbox.
+    /// The domain's catch-all address is not a mailbox.
     pub const CATCH_ALL_NOT_FOUND: &str = "CatchAllNotFound";
-    /// A mailbox forwards to an address of the cluster's own that nobody has.
+    /// A mailbox forwards to a local address that does not exist.
     pub const FORWARDING_NOT_FOUND: &str = "ForwardingNotFound";
-    /// A mailing list has a member with an address of the cluster's own that nobody has.
+    /// A mailing list has a member whose local address does not exist.
     pub const MEMBER_NOT_FOUND: &str = "MemberNotFound";
     /// A mailing list needs or names moderators, and none can be reached.
     pub const MODERATOR_NOT_FOUND: &str = "ModeratorNotFound";
-    /// The MailCluster does not exist, or several could be meant.
+    /// The MailCluster does not exist, or the reference is ambiguous.
     pub const CLUSTER_NOT_FOUND: &str = "ClusterNotFound";
     /// The MailCluster of another namespace does not exist, or does not allow this one.
     pub const NOT_ALLOWED: &str = "NotAllowed";
@@ -114,41 +115,42 @@ pub mod reason {
     pub const ISSUED: &str = "Issued";
     /// cert-manager could not get the certificate; the message says why.
     pub const NOT_ISSUED: &str = "NotIssued";
-    /// cert-manager's resource types are not there, or the operator may not use them.
+    /// cert-manager's CRDs are not installed, or the operator is not permitted to use them.
     pub const NO_CERT_MANAGER: &str = "CertManagerNotFound";
-    /// The spec cannot be served.
+    /// The spec is invalid.
     pub const INVALID_SPEC: &str = "InvalidSpec";
     /// By annotation.
     pub const BY_ANNOTATION: &str = "Annotation";
-    /// More than nine tenths of the quota are used.
+    /// More than 90 % of the quota is used.
     pub const ABOVE_THRESHOLD: &str = "AboveThreshold";
-    /// Less than nine tenths of the quota are used, or there is none.
+    /// Less than 90 % of the quota is used, or there is no quota.
     pub const BELOW_THRESHOLD: &str = "BelowThreshold";
-    /// Block lists have addresses of the MailCluster; the message says which.
+    /// Addresses of the MailCluster are on block lists; the message says which.
     pub const LISTED: &str = "Listed";
-    /// No block list that was asked has one.
+    /// No queried block list has an address of the MailCluster.
     pub const NOT_LISTED: &str = "NotListed";
-    /// DNS gave no answer that could be believed.
+    /// DNS returned no reliable answer.
     pub const NOT_LOOKED_UP: &str = "NotLookedUp";
-    /// Deletion waits for something; the message says what.
+    /// Deletion is blocked; the message says by what.
     pub const DELETING: &str = "Deleting";
-    /// Backups are made by schedule.
+    /// Backups run on schedule.
     pub const SCHEDULED: &str = "Scheduled";
-    /// No backups are made while `spec.suspend` is true.
+    /// Scheduled backups are suspended by `spec.suspend`.
     pub const SUSPENDED: &str = "Suspended";
     /// No run has ended yet.
     pub const NOT_YET: &str = "NotYet";
-    /// The run is under way.
+    /// The run is in progress.
     pub const RUNNING: &str = "Running";
-    /// The run waits for another one of the same MailCluster, for the continuous archive, or for who removes something from the bucket.
+    /// The run is waiting for another run of the same MailCluster, for the continuous archive, or for a deletion in the
+    /// bucket.
     pub const WAITING: &str = "Waiting";
-    /// The run did what was asked.
+    /// The run succeeded.
     pub const SUCCEEDED: &str = "Succeeded";
-    /// The run failed for a reason that has no name of its own.
+    /// The run failed, and no more specific reason applies.
     pub const FAILED: &str = "Failed";
     /// The run took longer than its deadline.
     pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
-    /// The operator was replaced in the middle of the run, too often.
+    /// The run was interrupted too often by operator restarts.
     pub const INTERRUPTED: &str = "Interrupted";
     /// Retention deleted the backup.
     pub const PRUNED: &str = "Pruned";
@@ -162,38 +164,38 @@ pub mod reason {
     pub const BACKUP_NOT_FOUND: &str = "BackupNotFound";
     /// The MailCluster exists and does not serve mail yet.
     pub const CLUSTER_NOT_READY: &str = "ClusterNotReady";
-    /// What serves a volume with backups is not there yet, or not any more.
+    /// The service for the backup volume is not ready.
     pub const VOLUME_NOT_READY: &str = "VolumeNotReady";
-    /// A part of what was asked could not be restored.
+    /// Part of the requested data could not be restored.
     pub const INCOMPLETE: &str = "Incomplete";
-    /// What is due by schedule could not be begun for too long.
+    /// A scheduled run could not be started for too long.
     pub const OVERDUE: &str = "Overdue";
-    /// Every group is archived within the time that is asked.
+    /// Every group is archived within the allowed lag.
     pub const ARCHIVING: &str = "Archiving";
-    /// The archive is later than is asked.
+    /// The archive exceeds the allowed lag.
     pub const LAGGING: &str = "Lagging";
-    /// All DNS records are there.
+    /// All DNS records are published.
     pub const RECORDS_PRESENT: &str = "RecordsPresent";
     /// DNS records are missing or differ.
     pub const RECORDS_WRONG: &str = "RecordsMissing";
-    /// The MailCluster has no `spec.hostname`: there is no name that records could lead others to.
+    /// The MailCluster has no `spec.hostname` for DNS records to point to.
     pub const HOSTNAME_NOT_SET: &str = "HostnameNotSet";
-    /// The host that records lead to has no address in DNS.
+    /// The host that the records point to has no address in DNS.
     pub const HOST_NOT_FOUND: &str = "HostNotFound";
-    /// DNS was not asked yet, or did not answer.
+    /// DNS has not been queried yet, or did not respond.
     pub const DNS_UNKNOWN: &str = "DnsUnknown";
-    /// All DNS records are there, and others do not get the MTA-STS policy that they lead to.
+    /// All DNS records are published, but the MTA-STS policy cannot be fetched.
     pub const POLICY_NOT_SERVED: &str = "PolicyNotServed";
     /// Mail is signed.
     pub const SIGNING: &str = "Signing";
-    /// The spec asks for no signatures.
+    /// The spec disables signing.
     pub const NOT_SIGNED: &str = "NotSigned";
-    /// A message was sent and did not come back, or was not taken.
+    /// A probe message was rejected or not delivered.
     pub const PROBE_FAILED: &str = "ProbeFailed";
 }
 
-/// Reasons that wait for what comes by itself, or with another object; what has another one has to be mended by people. Argo CD is told the
-/// same by `manifests/samples/argocd/health.lua`.
+/// Reasons that resolve on their own or when another object appears; all others need manual intervention.
+/// `manifests/samples/argocd/health.lua` has the same list for Argo CD.
 pub const WAITING: [&str; 21] = [
     reason::PENDING,
     reason::ROLLING_OUT,

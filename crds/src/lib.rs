@@ -63,7 +63,7 @@ pub struct ClusterRef {
     /// Name of the MailCluster.
     #[schemars(length(min = 1, max = 63))]
     pub name: String,
-    /// Its namespace, where that is another one: it must name the namespace of this object in spec.allowedNamespaces.
+    /// Namespace of the MailCluster, if different. Its spec.allowedNamespaces must include this object's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,
@@ -116,10 +116,10 @@ pub struct SecretRef {
 /// What happens to data when the object that describes it is deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DeletionPolicy {
-    /// It is kept.
+    /// Keep the data.
     #[default]
     Retain,
-    /// It is deleted.
+    /// Delete the data.
     Delete,
 }
 

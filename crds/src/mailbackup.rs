@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup::{Phase, PolicyRef};
 
-/// One backup. A BackupPolicy makes one at each instant of its schedule; one that a person makes is run at once.
+/// A single backup. A BackupPolicy creates one at each scheduled time; one created manually runs immediately.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "quorumail.io",
@@ -20,7 +20,7 @@ use crate::backup::{Phase, PolicyRef};
     category = "quorumail",
     status = "MailBackupStatus",
     derive = "PartialEq",
-    doc = "One backup. A BackupPolicy makes one at each instant of its schedule; one that a person makes is run at once. Deleting a MailBackup ends it when it is under way and takes nothing out of the bucket.",
+    doc = "A single backup. A BackupPolicy creates one at each scheduled time; one created manually runs immediately. Deleting a MailBackup cancels it if it is running, and deletes nothing from the bucket.",
     printcolumn(name = "Policy", type_ = "string", json_path = ".spec.policyRef.name"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
@@ -33,69 +33,69 @@ use crate::backup::{Phase, PolicyRef};
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self == oldSelf").message("spec cannot be changed: make another MailBackup"),
+    validation = Rule::new("self == oldSelf").message("spec cannot be changed: create another MailBackup"),
 )]
 pub struct MailBackupSpec {
-    /// The BackupPolicy that says which MailCluster is backed up, to where and with which key. Cannot be changed.
+    /// The BackupPolicy that defines the MailCluster, the target and the encryption key. Cannot be changed.
     pub policy_ref: PolicyRef,
 }
 
-/// What was observed of a MailBackup.
+/// Observed state of a MailBackup.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MailBackupStatus {
-    /// The metadata.generation that the status was observed for.
+    /// The metadata.generation that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: the backup is in the bucket and can be restored. Paused: by annotation.
+    /// Ready: the backup is in the bucket and can be restored. Paused: reconciliation is paused by annotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// How far it is.
+    /// Phase of the run.
     #[serde(default)]
     pub phase: Phase,
 
-    /// When it was begun.
+    /// Start time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub started: Option<Time>,
 
-    /// When it ended.
+    /// End time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub finished: Option<Time>,
 
-    /// Its name in the bucket.
+    /// ID of the backup in the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 
-    /// Partitions in it; while it is under way, those that are done.
+    /// Number of partitions in the backup; while it is running, the number completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u32>,
 
-    /// Messages in it.
+    /// Number of messages in the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<u64>,
 
-    /// Sum of their sizes.
+    /// Total size of the messages, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
 
-    /// Bytes that had to be sent: what earlier backups hold is not sent again.
+    /// Bytes uploaded. Data that earlier backups contain is not uploaded again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uploaded_bytes: Option<u64>,
 
-    /// The Kubernetes resources in it: `quorumail backup show ID --resources` prints them.
+    /// The Kubernetes resources in the backup. `quorumail backup show ID --resources` prints them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<KeptResources>,
 
-    /// How often it was begun: an operator that is replaced begins the run again.
+    /// Number of attempts. The run restarts if the operator is replaced.
     #[serde(default)]
     pub attempts: u32,
 
-    /// Why it failed, and what to do.
+    /// Cause of the failure and its remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -104,15 +104,15 @@ pub struct MailBackupStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KeptResources {
-    /// The MailCluster and what belongs to it in all namespaces.
+    /// Number of objects: the MailCluster and its resources in all namespaces.
     #[serde(default)]
     pub objects: u32,
 
-    /// Secrets that they refer to; none without spec.includeSecrets of the BackupPolicy.
+    /// Number of referenced Secrets; zero unless the BackupPolicy sets spec.includeSecrets.
     #[serde(default)]
     pub secrets: u32,
 
-    /// What should be in it and is not, and why.
+    /// Resources that could not be included, and why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<String>,
 }

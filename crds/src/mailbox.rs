@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span};
 
-/// An account: an address that receives mail, and a person or program that logs in with it.
+/// A mail account: an address that receives mail and that a user or program logs in with.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "quorumail.io",
@@ -20,7 +20,7 @@ use crate::{ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span};
     category = "quorumail",
     status = "MailboxStatus",
     derive = "PartialEq",
-    doc = "An account: an address that receives mail, and a person or program that logs in with it.",
+    doc = "A mail account: an address that receives mail and that a user or program logs in with.",
     validation = Rule::new("self.metadata.name.size() <= 240").message("the name of a Mailbox may have at most 240 characters: the Secret <name>-credentials is named after it"),
     printcolumn(name = "Address", type_ = "string", json_path = ".spec.address"),
     printcolumn(
@@ -61,12 +61,12 @@ use crate::{ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span};
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)")
-        .message("clusterRef cannot be changed: delete the Mailbox and make it anew at the other MailCluster"),
-    validation = Rule::new("!has(self.aliases) || !(self.address in self.aliases)").message("an address cannot be its own alias: leave it out of aliases"),
-    validation = Rule::new("!has(self.forwarding) || !(self.address in self.forwarding.to)").message("a mailbox cannot forward to itself: leave its address out of forwarding.to, and set forwarding.keepCopy to keep its mail"),
+        .message("clusterRef cannot be changed: delete the Mailbox and recreate it for the other MailCluster"),
+    validation = Rule::new("!has(self.aliases) || !(self.address in self.aliases)").message("an address cannot be its own alias: remove it from aliases"),
+    validation = Rule::new("!has(self.forwarding) || !(self.address in self.forwarding.to)").message("a mailbox cannot forward to itself: remove its address from forwarding.to, and set forwarding.keepCopy to keep its mail"),
 )]
 pub struct MailboxSpec {
-    /// The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+    /// The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
 
@@ -75,44 +75,44 @@ pub struct MailboxSpec {
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(
         validation = Rule::new(crate::address_rule("self")).message("address must be local-part@domain in lower case and ASCII, as in alice@example.org, with an international domain as xn--bcher-kva.example"),
-        validation = Rule::new("self == oldSelf").message("address cannot be changed: make a new Mailbox, or add an alias"),
+        validation = Rule::new("self == oldSelf").message("address cannot be changed: create a new Mailbox, or add an alias"),
     )]
     pub address: String,
 
-    /// Name of the person, for people.
+    /// Display name of the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub display_name: Option<String>,
 
-    /// Other addresses in lower case, in domains of the same cluster, whose mail comes here.
+    /// Additional lower-case addresses, in domains of the same cluster, that deliver to this mailbox.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 3, max = 318)))]
     #[x_kube(validation = Rule::new(format!("self.all(a, {})", crate::address_rule("a"))).message("every alias must be local-part@domain in lower case and ASCII, as in sales@example.org, with an international domain as xn--bcher-kva.example"))]
     pub aliases: Vec<String>,
 
-    /// Secret with the password: as it is, or as an argon2, sha512-crypt or bcrypt hash. A changed Secret takes effect
-    /// within seconds. Without it the operator makes Secret `<name>-credentials` with keys `address` and `password`.
+    /// Secret with the password, in plain text or as an argon2, sha512-crypt or bcrypt hash. Changes take effect within
+    /// seconds. If unset, the operator creates Secret `<name>-credentials` with keys `address` and `password`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_secret_ref: Option<SecretKeyRef>,
 
-    /// Limits; without them those of `defaultQuota` of the MailDomain, and `{}` means none.
+    /// Quota of the mailbox. Defaults to the MailDomain's `defaultQuota`; `{}` means unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
 
-    /// Sends the mail that arrives here on to others. Reports on mail that could not be delivered stay here.
+    /// Forwards incoming mail to other addresses. Bounces (DSNs) are not forwarded and stay in this mailbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<Forwarding>,
 
-    /// A suspended mailbox keeps receiving mail; nobody can log in to it or send from it.
+    /// A suspended mailbox still receives mail, but cannot log in or send.
     #[serde(default)]
     pub suspended: bool,
 
-    /// What the mailbox may do.
+    /// Permissions of the mailbox.
     #[serde(default)]
     pub permissions: Permissions,
 
-    /// What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod; a Mailbox with the same
-    /// address made in that time gets it back. Delete: it is purged at once.
+    /// What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
+    /// with the same address in that time recovers it. Delete: it is purged immediately.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 
@@ -125,49 +125,49 @@ fn default_grace_period() -> Span {
     "720h".parse().expect("the default grace period is a duration")
 }
 
-/// Limits of a mailbox. Mail that would exceed them is refused.
+/// Quota of a mailbox. Mail that would exceed it is rejected.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Quota {
-    /// Sum of the sizes of all messages.
+    /// Maximum total size of all messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = Rule::new("self.matches('[1-9]')").message("quota.storage must be greater than zero, as in 1Gi; leave it out for no limit"))]
+    #[x_kube(validation = Rule::new("self.matches('[1-9]')").message("quota.storage must be greater than zero, as in 1Gi; omit it for no limit"))]
     pub storage: Option<Size>,
 
-    /// Number of messages.
+    /// Maximum number of messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 4_294_967_295_u32))]
     pub messages: Option<u32>,
 }
 
-/// Where the mail of a mailbox is sent on to.
+/// Forwarding settings of a mailbox.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Forwarding {
-    /// Addresses in lower case, here or elsewhere, each once.
+    /// Local or remote addresses, in lower case, without duplicates.
     #[schemars(length(min = 1, max = 20), inner(length(min = 3, max = 318)))]
     #[x_kube(
         validation = Rule::new(format!("self.all(a, {})", crate::address_rule("a"))).message("every address of forwarding.to must be local-part@domain in lower case and ASCII, as in carol@example.net, with an international domain as xn--bcher-kva.example"),
-        validation = Rule::new("self.all(a, self.exists_one(b, a == b))").message("forwarding.to must name each address once"),
+        validation = Rule::new("self.all(a, self.exists_one(b, a == b))").message("forwarding.to must not contain duplicates"),
     )]
     pub to: Vec<String>,
 
-    /// Whether what is sent on stays in this mailbox as well.
+    /// Whether to keep a copy of forwarded mail in this mailbox.
     #[serde(default = "yes")]
     pub keep_copy: bool,
 }
 
-/// What a mailbox may do.
+/// Permissions of a mailbox.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Permissions {
-    /// It may submit mail.
+    /// Allow submitting mail.
     #[serde(default = "yes")]
     pub send: bool,
-    /// Mail for it is accepted.
+    /// Allow receiving mail.
     #[serde(default = "yes")]
     pub receive: bool,
-    /// It may log in to read.
+    /// Allow logging in to read mail.
     #[serde(default = "yes")]
     pub login: bool,
 }
@@ -182,38 +182,38 @@ impl Default for Permissions {
     }
 }
 
-/// What was observed of a Mailbox.
+/// Observed state of a Mailbox.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MailboxStatus {
-    /// The metadata.generation that the status was observed for.
+    /// The metadata.generation that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: the mailnodes confirmed the account as it is asked. NearQuota: more than nine tenths of the quota are used.
-    /// Degraded: there while `forwarding` names an address of the cluster's own that nobody has. Paused: by annotation.
+    /// Ready: the mailnodes have applied the spec. NearQuota: more than 90 % of the quota is used. Degraded: present
+    /// while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// What the mailbox uses, as last told by the mailnodes.
+    /// Usage of the mailbox, as last reported by the mailnodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 
-    /// Partition that its mail lives in.
+    /// Partition that stores the mailbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u32>,
 
-    /// Secret that the operator made for the password; absent once passwordSecretRef has taken its place.
+    /// Secret with the password that the operator generated; absent once passwordSecretRef replaces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret: Option<String>,
 }
 
-/// What a mailbox uses.
+/// Usage of a mailbox.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Usage {
-    /// Sum of the sizes of all messages.
+    /// Total size of all messages, in bytes.
     pub bytes: u64,
     /// Number of messages.
     pub messages: u64,

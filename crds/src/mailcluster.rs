@@ -15,7 +15,7 @@ use crate::{DeletionPolicy, SecretRef, Size, Span};
 /// API group of cert-manager.
 pub const CERT_MANAGER: &str = "cert-manager.io";
 
-/// A cluster of mailnodes that replicate the mail of its domains among themselves.
+/// A cluster of mailnodes that store and replicate the mail of its domains.
 #[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "quorumail.io",
@@ -28,9 +28,9 @@ pub const CERT_MANAGER: &str = "cert-manager.io";
     status = "MailClusterStatus",
     scale(spec_replicas_path = ".spec.nodes", status_replicas_path = ".status.readyNodes"),
     derive = "PartialEq",
-    doc = "A cluster of mailnodes that replicate the mail of its domains among themselves.",
+    doc = "A cluster of mailnodes that store and replicate the mail of its domains.",
     validation = Rule::new("self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([a-z0-9-]*[a-z0-9])?$')")
-        .message("the name of a MailCluster becomes the name of Services: at most 40 lower-case letters, digits and hyphens, starting with a letter"),
+        .message("the name of a MailCluster is used in Service names: at most 40 lower-case letters, digits and hyphens, starting with a letter"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Nodes", type_ = "integer", json_path = ".spec.nodes"),
@@ -45,12 +45,13 @@ pub const CERT_MANAGER: &str = "cert-manager.io";
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MailClusterSpec {
-    /// Number of mailnodes: 1, 3, 5, 7 or 9. Every message is on a majority of the three replicas of its partition before
-    /// it is acknowledged. It can be changed at any time: replicas move while mail flows, and nodes that are not wanted any
-    /// more go when nothing is left on them. Their volumes are kept or deleted by storage.deletionPolicy.
+    /// Number of mailnodes: 1, 3, 5, 7 or 9. Every message is stored on a majority of its partition's three replicas
+    /// before it is acknowledged. Can be changed at any time: replicas move without downtime, and surplus nodes are
+    /// removed once they are empty. Their volumes are kept or deleted according to storage.deletionPolicy.
     #[serde(default = "default_nodes")]
     #[x_kube(
-        validation = Rule::new("self in [1, 3, 5, 7, 9]").message("nodes must be 1, 3, 5, 7 or 9: an even number survives no more losses than the odd number below it"),
+        validation = Rule::new("self in [1, 3, 5, 7, 9]").message("nodes must be 1, 3, 5, 7 or 9: an even number \
+            tolerates no more failures than the odd number below it"),
     )]
     pub nodes: u32,
 
@@ -58,22 +59,22 @@ pub struct MailClusterSpec {
     #[serde(default = "default_partitions")]
     #[x_kube(
         validation = Rule::new("self >= 1 && self <= 256").message("partitions must be between 1 and 256"),
-        validation = Rule::new("self == oldSelf").message("partitions cannot be changed yet: make a new MailCluster with the other number"),
+        validation = Rule::new("self == oldSelf").message("partitions cannot be changed yet: create a new MailCluster with the other number"),
     )]
     pub partitions: u32,
 
-    /// Container image of the mailnodes. Without it the operator's own version is used.
+    /// Container image of the mailnodes. Defaults to the operator's own version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
 
-    /// Secrets of type kubernetes.io/dockerconfigjson in the same namespace, with which images are pulled from a private registry: for
-    /// the mailnodes, and for the pods that serve volumes with their backups.
+    /// Secrets of type kubernetes.io/dockerconfigjson in the same namespace, for pulling images from a private
+    /// registry. Used by the mailnodes and by the pods that serve their backup volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<SecretRef>,
 
-    /// How mailnodes are replaced when their image, resources or configuration change.
+    /// Rolling update settings, used when the image, resources or configuration of the mailnodes change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<Update>,
 
@@ -81,23 +82,24 @@ pub struct MailClusterSpec {
     #[serde(default)]
     pub storage: Storage,
 
-    /// CPU and memory of each mailnode. Without requests, 100m CPU and 256Mi memory are requested.
+    /// CPU and memory of each mailnode. Requests default to 100m CPU and 256Mi memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::resources")]
     pub resources: Option<ResourceRequirements>,
 
-    /// Where mailnodes run.
+    /// Scheduling constraints for the mailnodes.
     #[serde(default)]
     pub scheduling: Scheduling,
 
-    /// The name that the mailnodes greet with and that clients connect to, as in `mail.example.org`. Without it:
-    /// `<name>.<namespace>.svc`, which others do not find: no DNS record of a domain names a host then.
+    /// Public host name that the mailnodes announce and that clients connect to, such as `mail.example.org`. Defaults
+    /// to `<name>.<namespace>.svc`, which does not resolve outside Kubernetes; DNS records that point to a host are
+    /// then omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new(crate::host_name_rule("self")).message("hostname must be a host name in lower case, as in mail.example.org"))]
     pub hostname: Option<String>,
 
-    /// The certificate for SMTP and IMAP clients. Without it: `selfSigned`.
+    /// The TLS certificate for SMTP and IMAP. Defaults to `selfSigned`.
     // No default in the schema: it would be stored, and stand beside another field that is applied later.
     #[serde(default, skip_serializing_if = "Tls::is_default")]
     pub tls: Tls,
@@ -106,17 +108,17 @@ pub struct MailClusterSpec {
     #[serde(default)]
     pub service: ServiceSpec,
 
-    /// How mail is accepted and sent on.
+    /// SMTP settings for inbound and outbound mail.
     #[serde(default)]
     pub smtp: Smtp,
 
-    /// Who reaches the mailnodes through the network.
+    /// Restricts network access to the mailnodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicySpec>,
 
-    /// Namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster, besides its own; `"*"` alone means every
-    /// namespace. What a namespace has stays as it is when it is taken off, and no wish of it is carried out any more but
-    /// deletion.
+    /// Other namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster; a single `"*"` allows
+    /// all. When a namespace is removed from the list, its existing domains, mailboxes and lists stay unchanged, and
+    /// only its deletions are reconciled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 1024),
@@ -124,16 +126,16 @@ pub struct MailClusterSpec {
         extend("x-kubernetes-list-type" = "set")
     )]
     #[x_kube(
-        validation = Rule::new("self.all(n, n == '*' || n.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'))").message("allowedNamespaces must be names of namespaces, or \"*\" for every namespace"),
-        validation = Rule::new("!('*' in self) || self.size() == 1").message("allowedNamespaces: \"*\" means every namespace; list nothing beside it"),
+        validation = Rule::new("self.all(n, n == '*' || n.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'))").message("allowedNamespaces must be namespace names, or \"*\" for every namespace"),
+        validation = Rule::new("!('*' in self) || self.size() == 1").message("allowedNamespaces: \"*\" means every namespace and must be the only entry"),
     )]
     pub allowed_namespaces: Vec<String>,
 
-    /// For how long deleted mail can be brought back with `quorumail mailbox undelete`. Without it: 14 days.
+    /// How long deleted mail can be recovered with `quorumail mailbox undelete`. Defaults to 14 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_mail: Option<DeletedMail>,
 
-    /// What else the operator looks at.
+    /// Additional checks that the operator runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitoring: Option<Monitoring>,
 }
@@ -146,12 +148,12 @@ fn default_partitions() -> u32 {
     16
 }
 
-/// How mailnodes are replaced.
+/// Rolling update settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Update {
-    /// A new pod that is not ready after so long is given up: the pods go back to what they were before. At least 10s; without
-    /// it: 10m. Pulling the image and reading the journal must fit in.
+    /// If a new pod is not ready within this time, the update is rolled back. Allow for pulling the image and replaying
+    /// the journal. At least 10s; defaults to 10m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<Span>,
 }
@@ -161,22 +163,23 @@ pub struct Update {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName)")
-        .message("storageClassName cannot be changed, since Kubernetes does not move volumes between classes: make a new MailCluster, and bring the mail there by a backup"),
+        .message("storageClassName cannot be changed, since Kubernetes does not move volumes between classes: create a new MailCluster and restore a backup into it"),
 )]
 pub struct Storage {
-    /// Size of each node's volume. It can grow, in place where the StorageClass allows it, and never shrinks.
+    /// Size of each node's volume. Can be increased, in place if the StorageClass allows volume expansion, but not
+    /// decreased.
     #[serde(default = "default_storage_size")]
     #[x_kube(validation = Rule::new("self.matches('[1-9]')").message("storage.size must be greater than zero, as in 10Gi"))]
-    #[x_kube(validation = Rule::new("!isQuantity(self) || !isQuantity(oldSelf) || quantity(self).compareTo(quantity(oldSelf)) >= 0").message("storage.size cannot shrink, since Kubernetes makes no volume smaller: make a new MailCluster with the other size, and bring the mail there by a backup"))]
+    #[x_kube(validation = Rule::new("!isQuantity(self) || !isQuantity(oldSelf) || quantity(self).compareTo(quantity(oldSelf)) >= 0").message("storage.size cannot shrink, since Kubernetes does not shrink volumes: create a new MailCluster with the smaller size and restore a backup into it"))]
     pub size: Size,
 
-    /// StorageClass of the volumes; without it the cluster's default. Cannot be changed.
+    /// StorageClass of the volumes. Defaults to the cluster's default class. Cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("storageClassName cannot be changed, since Kubernetes does not move volumes between classes: make a new MailCluster, and bring the mail there by a backup"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("storageClassName cannot be changed, since Kubernetes does not move volumes between classes: create a new MailCluster and restore a backup into it"))]
     pub storage_class_name: Option<String>,
 
-    /// Whether the volumes outlive the MailCluster (Retain) or go with it, and all mail with them (Delete).
+    /// Whether the volumes are kept when the MailCluster is deleted (Retain), or deleted with all their mail (Delete).
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
@@ -195,7 +198,7 @@ impl Default for Storage {
     }
 }
 
-/// Where mailnodes run.
+/// Scheduling constraints for the mailnodes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Scheduling {
@@ -208,33 +211,34 @@ pub struct Scheduling {
     #[schemars(schema_with = "crate::schema::tolerations")]
     pub tolerations: Vec<Toleration>,
 
-    /// Label of Kubernetes nodes, as `kubernetes.io/hostname`, over whose values mailnodes must be spread evenly: a pod
-    /// that cannot be placed so waits. Without it they are spread over hosts and zones as well as it goes.
+    /// Node label (topology key), such as `kubernetes.io/hostname`, across whose values mailnodes must be spread
+    /// evenly; a pod that cannot be placed stays pending. By default, they are spread across hosts and zones on a
+    /// best-effort basis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub spread: Option<String>,
 }
 
-/// The certificate for SMTP and IMAP clients: exactly one of the fields.
+/// The TLS certificate for SMTP and IMAP. Set exactly one field.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("[has(self.secretName), has(self.selfSigned), has(self.issuerRef)].filter(given, given).size() == 1")
-        .message("tls needs exactly one of secretName, selfSigned and issuerRef; write null for the one that was there before"),
+        .message("tls needs exactly one of secretName, selfSigned and issuerRef; set the previous one to null"),
 )]
 pub struct Tls {
-    /// A Secret of type kubernetes.io/tls in the same namespace. A renewed certificate is taken up without a restart.
+    /// A Secret of type kubernetes.io/tls in the same namespace. A renewed certificate is reloaded without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// The operator makes and renews a self-signed certificate for the hostname in Secret `<name>-tls`.
+    /// The operator creates and renews a self-signed certificate for the hostname in Secret `<name>-tls`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub self_signed: Option<SelfSigned>,
 
-    /// This issuer of cert-manager makes and renews the certificate: the operator asks for it with a Certificate `<name>-tls`, and
-    /// it is in the Secret of that name. It is for `hostname`; without one, for the names of the Service. A renewed certificate is
-    /// taken up without a restart.
+    /// The cert-manager issuer that issues and renews the certificate. The operator creates Certificate `<name>-tls`,
+    /// stored in the Secret of the same name. It covers `hostname`, or the Service's names if that is unset. A renewed
+    /// certificate is reloaded without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
 }
@@ -252,23 +256,23 @@ impl Tls {
     }
 }
 
-/// An issuer of cert-manager.
+/// A cert-manager issuer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(
     validation = Rule::new("self.group != 'cert-manager.io' || self.kind in ['Issuer', 'ClusterIssuer']")
         .message("issuerRef.kind must be Issuer or ClusterIssuer; an external issuer needs its group as well"),
 )]
 pub struct IssuerRef {
-    /// Its name.
+    /// Name of the issuer.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 
-    /// Issuer, in the same namespace, or ClusterIssuer. External issuers have kinds of their own.
+    /// Issuer (in the same namespace), ClusterIssuer, or the kind of an external issuer.
     #[serde(default = "default_issuer_kind")]
     #[schemars(length(min = 1, max = 63))]
     pub kind: String,
 
-    /// API group of its kind; another one for an external issuer.
+    /// API group of the issuer. Change it for an external issuer.
     #[serde(default = "default_issuer_group")]
     #[schemars(length(min = 1, max = 253))]
     pub group: String,
@@ -282,7 +286,7 @@ fn default_issuer_group() -> String {
     CERT_MANAGER.to_owned()
 }
 
-/// A certificate that the operator signs itself.
+/// A self-signed certificate managed by the operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SelfSigned {}
 
@@ -302,7 +306,7 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 
-    /// Local keeps the address of the client, which block lists and SPF need.
+    /// Local preserves the client's IP address, which block lists and SPF need.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
 }
@@ -310,17 +314,17 @@ pub struct ServiceSpec {
 /// Type of a Service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ServiceType {
-    /// Reached from within the Kubernetes cluster.
+    /// Reachable inside the Kubernetes cluster.
     #[default]
     #[serde(rename = "ClusterIP")]
     ClusterIp,
-    /// Reached through a port of every Kubernetes node.
+    /// Reachable on a port of every Kubernetes node.
     NodePort,
-    /// Reached through a load balancer of the surroundings.
+    /// Reachable through an external load balancer.
     LoadBalancer,
 }
 
-/// Where traffic from outside may go.
+/// How external traffic is routed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TrafficPolicy {
     /// To any mailnode.
@@ -329,43 +333,44 @@ pub enum TrafficPolicy {
     Local,
 }
 
-/// Who reaches the mailnodes through the network.
+/// Restricts network access to the mailnodes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicySpec {
-    /// The operator makes a NetworkPolicy: everybody reaches the ports for mail and HTTPS, the cluster's own pods those of their
-    /// peers, the operator that of administration. Needs a network that enforces NetworkPolicies.
+    /// Create a NetworkPolicy that opens the mail and HTTPS ports to everyone, the peer ports to the cluster's own
+    /// pods, and the admin port to the operator. Requires a network plugin that enforces NetworkPolicies.
     #[serde(default)]
     pub enabled: bool,
 
-    /// Namespaces, by their labels, whose pods reach the metrics as well, as `kubernetes.io/metadata.name: monitoring`; `{}` means all.
+    /// Labels of namespaces whose pods may also reach the metrics port, such as
+    /// `kubernetes.io/metadata.name: monitoring`; `{}` selects all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::label_selector")]
     pub metrics_from: Option<LabelSelector>,
 
-    /// Namespaces, by their labels, whose pods reach the port of administration as well; whoever does still needs a certificate. Not
-    /// needed for `quorumail` through the API server.
+    /// Labels of namespaces whose pods may also reach the admin port. A client certificate is still required. Not
+    /// needed when `quorumail` connects through the API server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::label_selector")]
     pub admin_from: Option<LabelSelector>,
 }
 
-/// For how long deleted mail can be brought back.
+/// Retention of deleted mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletedMail {
-    /// A message that a client expunged, or that went with its folder, is kept for so long, as in 14d; of one mailbox at most
-    /// 100,000 messages and 16Gi, which count towards no quota. 0s: deleted mail is gone within seconds. A change restarts
-    /// the mailnodes one by one.
+    /// How long messages are kept after they are expunged or their folder is deleted, such as 14d. Limited to 100,000
+    /// messages and 16Gi per mailbox, which do not count towards the quota. With 0s, deleted mail is purged within
+    /// seconds. A change triggers a rolling restart.
     pub keep: Span,
 }
 
-/// What else the operator looks at.
+/// Additional checks that the operator runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Monitoring {
-    /// DNS block lists (RFC 5782) that are asked once an hour whether the addresses that mail leaves from stand on them. What they
-    /// say is the condition BlockListed, a metric and an alert. Without it nobody is asked.
+    /// DNS block lists (DNSBL, RFC 5782) to check hourly for the outbound IP addresses. Results appear in the
+    /// BlockListed condition, a metric and an alert. Disabled if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub block_lists: Option<BlockLists>,
 }
@@ -374,51 +379,52 @@ pub struct Monitoring {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BlockLists {
-    /// Their zones, as in `zen.spamhaus.org`. Read their terms; many do not answer the name servers of large providers.
+    /// DNS zones of the lists, such as `zen.spamhaus.org`. Check their terms of use; many refuse queries from large
+    /// public resolvers.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 190)))]
     #[x_kube(validation = Rule::new(format!("self.all(l, {})", crate::host_name_rule("l"))).message("every list must be a host name in lower case, as in zen.spamhaus.org"))]
     pub lists: Vec<String>,
 
-    /// Addresses that mail leaves from. Without them those of `hostname` are meant.
+    /// Outbound IP addresses. Defaults to the addresses of `hostname`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 2, max = 45)))]
     #[x_kube(validation = Rule::new("self.all(a, isIP(a))").message("every address must be an IP address, as in 192.0.2.25 or 2001:db8::25"))]
     pub addresses: Vec<String>,
 }
 
-/// How mail is accepted and sent on.
+/// SMTP settings for inbound and outbound mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Smtp {
-    /// Larger messages are refused. At most 64Mi: a message is held in memory while it is taken in.
+    /// Larger messages are rejected. At most 64Mi, because a message is buffered in memory while it is received.
     #[serde(default = "default_message_size")]
     #[x_kube(validation = Rule::new("!isQuantity(self) || (quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('64Mi')) <= 0)").message("smtp.maxMessageSize must be between 64Ki and 64Mi"))]
     pub max_message_size: Size,
 
-    /// Sends all mail for other systems through this server. Without it mail goes to the recipients' MX hosts.
+    /// Relay (smart host) for all outbound mail. By default, mail is delivered to the recipients' MX hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<Relay>,
 
-    /// How long and how often delivery is tried.
+    /// Retry schedule for outbound delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<Retry>,
 
-    /// Whether mail from other systems is checked with SPF, DKIM and DMARC, which is told in Authentication-Results, and what is
-    /// done when it fails DMARC although the domain of its author asks for refusal (`p=reject`). Needs name servers that
-    /// answer; while they do not, mail is taken. A change restarts the mailnodes one by one.
+    /// Whether inbound mail is checked with SPF, DKIM and DMARC, and what happens to mail that fails DMARC when the
+    /// author's domain publishes `p=reject`. Results are recorded in Authentication-Results. Requires working DNS; mail
+    /// is accepted while lookups fail. A change triggers a rolling restart.
     #[serde(default)]
     pub dmarc: DmarcHandling,
 }
 
-/// Whether mail is checked, and what is done when it fails DMARC although the domain of its author asks for refusal.
+/// Whether inbound mail is checked, and what happens to mail that fails DMARC under `p=reject`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DmarcHandling {
-    /// It is not checked.
+    /// Do not check mail.
     None,
-    /// It is taken.
+    /// Accept the message.
     #[default]
     Monitor,
-    /// It is refused (550 5.7.26).
+    /// Reject the message (550 5.7.26).
     Enforce,
 }
 
@@ -437,7 +443,7 @@ impl Default for Smtp {
     }
 }
 
-/// A server that takes all mail for other systems.
+/// A relay (smart host) for all outbound mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -447,7 +453,7 @@ impl Default for Smtp {
 pub struct Relay {
     /// Host name or IP address.
     #[schemars(length(min = 1, max = 253))]
-    #[x_kube(validation = Rule::new(format!("isIP(self) || {}", crate::host_name_rule("self.lowerAscii()"))).message("smtp.relay.host must be a host name or an IP address, as in relay.example.org; its port has a field of its own"))]
+    #[x_kube(validation = Rule::new(format!("isIP(self) || {}", crate::host_name_rule("self.lowerAscii()"))).message("smtp.relay.host must be a host name or an IP address, as in relay.example.org; set the port in smtp.relay.port"))]
     pub host: String,
 
     /// Port.
@@ -455,7 +461,7 @@ pub struct Relay {
     #[schemars(range(min = 1, max = 65535))]
     pub port: u16,
 
-    /// Whether STARTTLS is used. With secretRef, the password is sent only once TLS is on.
+    /// Whether STARTTLS is used. With secretRef, the password is sent only over TLS.
     #[serde(default)]
     pub tls: RelayTls,
 
@@ -468,78 +474,80 @@ fn default_relay_port() -> u16 {
     25
 }
 
-/// Whether STARTTLS is used towards a relay.
+/// Whether STARTTLS is used with a relay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RelayTls {
     /// When it is offered.
     #[default]
     Opportunistic,
-    /// Always; without it nothing is sent.
+    /// Always; nothing is sent without TLS.
     Required,
     /// Never.
     None,
 }
 
-/// How long and how often delivery is tried.
+/// Retry schedule for outbound delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Retry {
-    /// Time until the second attempt; later waits double. Without it: 1m.
+    /// Delay before the second attempt; each later delay doubles. Defaults to 1m.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initial: Option<Span>,
 
-    /// Longest wait between attempts. Without it: 1h.
+    /// Maximum delay between attempts. Defaults to 1h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<Span>,
 
-    /// A message that could not be delivered for this long is returned to its sender. Without it: 5d.
+    /// A message that is still undelivered after this time is bounced to its sender. Defaults to 5d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub give_up_after: Option<Span>,
 }
 
-/// What was observed of a MailCluster.
+/// Observed state of a MailCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MailClusterStatus {
-    /// The metadata.generation that the status was observed for.
+    /// The metadata.generation that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: a majority of mailnodes answers and every partition has a leader. Progressing: pods are being made or
-    /// replaced; UpdatePaused says what an update waits for. Degraded: less redundancy than asked, an update that failed
-    /// (UpdateFailed), or a change that cannot be made, as without a Secret that the spec names. ReplicasApart: no partition has
-    /// most of its replicas on one Kubernetes node, whose loss would stop it. CertificateReady, with tls.issuerRef: what
-    /// cert-manager says of the certificate. Paused: by annotation.
+    /// Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or
+    /// replaced; reason UpdatePaused shows what an update is waiting for. Degraded: redundancy is reduced, an update
+    /// failed (UpdateFailed), or a change cannot be applied, for example because a referenced Secret is missing.
+    /// ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
+    /// CertificateReady (only with tls.issuerRef): the certificate's status in cert-manager. Paused: reconciliation is
+    /// paused by annotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// Number of mailnodes that say they are ready.
+    /// Number of mailnodes that report ready.
     #[serde(default)]
     pub ready_nodes: u32,
 
-    /// When everything had come back from a backup for the first time. Later restores leave passwords alone that were made since.
+    /// When the first full restore from a backup completed. Later restores do not overwrite passwords generated since
+    /// then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub restored_time: Option<Time>,
 
-    /// Number of pods that are as the spec asks; after an update was taken back, of those before it.
+    /// Number of pods that match the spec or, after a rollback, the previous revision.
     #[serde(default)]
     pub updated_nodes: u32,
 
-    /// Each mailnode.
+    /// Status of each mailnode.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<NodeStatus>,
 
-    /// The partitions, as told by the mailnodes.
+    /// Partition counts, as reported by the mailnodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<PartitionsStatus>,
 
-    /// Version of the mailnodes; the lowest where they differ.
+    /// Version of the mailnodes; the lowest if they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
-    /// Where clients connect.
+    /// Client endpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
 }
@@ -550,24 +558,24 @@ pub struct MailClusterStatus {
 pub struct NodeStatus {
     /// Name of its pod.
     pub name: String,
-    /// Whether the mailnode says that it is ready.
+    /// Whether the mailnode reports ready.
     pub ready: bool,
     /// Kubernetes node that it runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Its version.
+    /// Version of the mailnode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// Zone of that Kubernetes node; replicas are spread over zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Whether its replicas are moving to other nodes, for it to be taken out.
+    /// Whether its replicas are moving to other nodes so that it can be removed.
     #[serde(default)]
     pub leaving: bool,
-    /// Partitions of which it holds a replica.
+    /// Number of partitions that it holds a replica of.
     #[serde(default)]
     pub replicas: u32,
-    /// Partitions of which it is to hold one.
+    /// Number of partitions that it should hold a replica of.
     #[serde(default)]
     pub target_replicas: u32,
 }
@@ -576,30 +584,30 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsStatus {
-    /// All of them.
+    /// Total number of partitions.
     pub total: u32,
-    /// With a leader: mail can be read and written.
+    /// Partitions with a leader; their mail can be read and written.
     pub available: u32,
-    /// With fewer replicas in step than they should have.
+    /// Partitions with too few in-sync replicas.
     pub under_replicated: u32,
-    /// Without a leader: mail in them can be neither read nor written for now.
+    /// Partitions without a leader; their mail is temporarily unavailable.
     pub leaderless: u32,
-    /// Groups whose members are being changed, or are to be, because the number of nodes was.
+    /// Raft groups with a membership change in progress or pending because the number of nodes changed.
     #[serde(default)]
     pub moving: u32,
 }
 
-/// Where clients connect: `host:port` each.
+/// Client endpoints, each as `host:port`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Endpoints {
     /// SMTP for other mail servers.
     pub smtp: String,
-    /// Submission with TLS from the start.
+    /// Submission over implicit TLS.
     pub submissions: String,
-    /// IMAP with TLS from the start.
+    /// IMAP over implicit TLS.
     pub imaps: String,
-    /// Addresses that a load balancer gave to the Service.
+    /// Addresses that a load balancer assigned to the Service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub external: Vec<String>,
 }

@@ -49,11 +49,11 @@ use crate::{ClusterRef, DeletionPolicy, Span, mailbox::Quota};
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)")
-        .message("clusterRef cannot be changed: delete the MailDomain and make it anew at the other MailCluster"),
-    validation = Rule::new("!has(self.aliases) || !(self.domain in self.aliases)").message("a domain cannot be its own alias: leave it out of aliases"),
+        .message("clusterRef cannot be changed: delete the MailDomain and recreate it for the other MailCluster"),
+    validation = Rule::new("!has(self.aliases) || !(self.domain in self.aliases)").message("a domain cannot be its own alias: remove it from aliases"),
 )]
 pub struct MailDomainSpec {
-    /// The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+    /// The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
 
@@ -61,47 +61,47 @@ pub struct MailDomainSpec {
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(
         validation = Rule::new(crate::host_name_rule("self")).message("domain must be a host name in lower case, as in example.org, or xn--bcher-kva.example for bücher.example"),
-        validation = Rule::new("self == oldSelf").message("domain cannot be changed: make a MailDomain for the other domain"),
+        validation = Rule::new("self == oldSelf").message("domain cannot be changed: create a MailDomain for the other domain"),
     )]
     pub domain: String,
 
-    /// Other domains whose addresses mean the same mailboxes: with alias `example.com`, mail for `alice@example.com`
-    /// reaches `alice@example.org`.
+    /// Alias domains that share this domain's mailboxes: with alias `example.com`, mail for `alice@example.com` is
+    /// delivered to `alice@example.org`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = Rule::new(format!("self.all(a, {})", crate::host_name_rule("a"))).message("every alias must be a host name in lower case, as in example.com, or xn--bcher-kva.example for bücher.example"))]
     pub aliases: Vec<String>,
 
-    /// Address of a mailbox that takes the mail for unknown addresses of the domain. Without it, and as long as there is no such
-    /// mailbox, they are refused.
+    /// Address of the mailbox that receives mail for unknown addresses in the domain. If unset, or while that mailbox
+    /// does not exist, such mail is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("catchAll must be an address in lower case, as in alice@example.org"))]
     pub catch_all: Option<String>,
 
-    /// Limits of each mailbox of the domain whose Mailbox has no `quota` of its own. Without them there are none.
+    /// Quota for mailboxes in the domain that set no `quota` of their own. Unlimited by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_quota: Option<Quota>,
 
-    /// Keys that the domain's mail is signed with. The operator makes them, keeps them in Secret `<name>-dkim`, and gives them
-    /// to the mailnodes.
+    /// DKIM signing settings. The operator generates the keys, stores them in Secret `<name>-dkim`, and distributes
+    /// them to the mailnodes.
     #[serde(default)]
     pub dkim: Dkim,
 
-    /// The SPF record: which hosts send mail of the domain. Those of its MX always do.
+    /// The SPF record, which lists the hosts allowed to send mail for the domain. The MX hosts are always included.
     #[serde(default)]
     pub spf: Spf,
 
-    /// The DMARC record: what others do with mail that is not shown to be the domain's own.
+    /// The DMARC record, which tells receivers how to handle mail that fails authentication.
     #[serde(default)]
     pub dmarc: DmarcRecord,
 
-    /// The MTA-STS record (RFC 8461): others send mail for the domain only under TLS with a certificate that is checked.
-    /// Without it there is none.
+    /// The MTA-STS record (RFC 8461), which requires senders to use TLS with a verified certificate. No record if
+    /// unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mta_sts: Option<MtaSts>,
 
-    /// The TLS-RPT record (RFC 8460): where others report TLS that failed. Without it there is none.
+    /// The TLS-RPT record (RFC 8460), which tells senders where to report TLS failures. No record if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_rpt: Option<TlsRpt>,
 
@@ -111,23 +111,23 @@ pub struct MailDomainSpec {
     pub deletion_policy: DeletionPolicy,
 }
 
-/// Keys that the domain's mail is signed with.
+/// DKIM signing settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Dkim {
-    /// Every message is signed with a key of each. Empty: mail is not signed.
+    /// Every message is signed with one key per algorithm. An empty list disables signing.
     #[serde(default = "default_algorithms")]
     #[schemars(length(max = 2))]
-    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a == b))").message("dkim.algorithms must name each algorithm once"))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a == b))").message("dkim.algorithms must not contain duplicates"))]
     pub algorithms: Vec<DkimAlgorithm>,
 
-    /// A key is replaced when it is so old, as in 180d; 0s: never. The new key signs once its DNS record is seen, at the domain and
-    /// at all of its aliases.
+    /// Age at which a key is rotated, such as 180d; 0s disables rotation. The new key is used once its DNS record is
+    /// published for the domain and all its aliases.
     #[serde(default = "default_rotation")]
     pub rotation: Span,
 
-    /// The record of a replaced key stays for so long, for mail that is under way. While seven of an algorithm stay, none is
-    /// replaced.
+    /// How long the DNS record of a retired key is kept, for mail in transit. Rotation pauses while an algorithm has
+    /// seven retired keys.
     #[serde(default = "default_overlap")]
     pub overlap: Span,
 }
@@ -150,12 +150,12 @@ impl Default for Dkim {
     }
 }
 
-/// How a DKIM key signs.
+/// DKIM signing algorithm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DkimAlgorithm {
-    /// RSA with 2048 bits and SHA-256: understood everywhere.
+    /// 2048-bit RSA with SHA-256: universally supported.
     Rsa2048,
-    /// Ed25519 (RFC 8463): short records; not understood everywhere.
+    /// Ed25519 (RFC 8463): short records, but not universally supported.
     Ed25519,
 }
 
@@ -163,33 +163,33 @@ pub enum DkimAlgorithm {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Spf {
-    /// Domains whose SPF records name further hosts that send for the domain, as a relay's.
+    /// Domains whose SPF records list additional sending hosts, such as a relay's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
-    #[x_kube(validation = Rule::new(format!("self.all(a, {})", crate::record_name_rule("a"))).message("spf.include must be names of domains in lower case, as in _spf.example.com"))]
+    #[x_kube(validation = Rule::new(format!("self.all(a, {})", crate::record_name_rule("a"))).message("spf.include must be domain names in lower case, as in _spf.example.com"))]
     pub include: Vec<String>,
 
-    /// Addresses and networks that mail leaves from where they are not those of the MX: of Kubernetes nodes, a NAT gateway, or a relay
-    /// without an SPF record. As in 192.0.2.25 or 2001:db8::/64.
+    /// Outbound IP addresses and networks other than those of the MX: Kubernetes nodes, a NAT gateway, or a relay
+    /// without an SPF record. For example 192.0.2.25 or 2001:db8::/64.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 2, max = 49)))]
     #[x_kube(validation = Rule::new("self.all(a, isIP(a) || isCIDR(a))").message("spf.addresses must be IP addresses or networks, as in 192.0.2.25 or 2001:db8::/64"))]
     pub addresses: Vec<String>,
 
-    /// What is said of all other hosts.
+    /// SPF result for all other hosts.
     #[serde(default)]
     pub others: SpfOthers,
 }
 
-/// What an SPF record says of hosts that it does not name.
+/// SPF result for hosts that the record does not list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum SpfOthers {
-    /// `~all`: probably not the domain's own.
+    /// `~all`: probably not authorized.
     #[default]
     SoftFail,
-    /// `-all`: not the domain's own. Breaks forwarding where no DKIM is checked.
+    /// `-all`: not authorized. Breaks forwarding to receivers that do not check DKIM.
     Fail,
-    /// `?all`: nothing is said.
+    /// `?all`: no assertion.
     Neutral,
 }
 
@@ -197,26 +197,26 @@ pub enum SpfOthers {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DmarcRecord {
-    /// What is asked of others.
+    /// Policy that receivers should apply to mail that fails DMARC.
     #[serde(default)]
     pub policy: DmarcPolicy,
 
-    /// Address for reports.
+    /// Address that receives the reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("dmarc.rua must be an address in lower case, as in reports@example.org"))]
     pub rua: Option<String>,
 }
 
-/// What others are asked to do with mail that fails DMARC.
+/// Policy that receivers should apply to mail that fails DMARC.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DmarcPolicy {
-    /// Nothing; reports only.
+    /// No action; reports only.
     #[default]
     None,
-    /// To treat it as suspicious.
+    /// Treat the message as suspicious.
     Quarantine,
-    /// To refuse it.
+    /// Reject the message.
     Reject,
 }
 
@@ -224,7 +224,7 @@ pub enum DmarcPolicy {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MtaSts {
-    /// What others do when TLS fails. The policy itself, `status.mtaStsPolicy`, is served by the mailnodes as
+    /// How senders handle TLS failures. The mailnodes serve the policy (`status.mtaStsPolicy`) at
     /// `https://mta-sts.<domain>/.well-known/mta-sts.txt`.
     #[serde(default)]
     pub mode: MtaStsMode,
@@ -233,10 +233,10 @@ pub struct MtaSts {
 /// RFC 8461 5.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum MtaStsMode {
-    /// They send all the same, and report.
+    /// Senders deliver anyway and report the failure.
     #[default]
     Testing,
-    /// They do not send.
+    /// Senders do not deliver.
     Enforce,
 }
 
@@ -244,74 +244,77 @@ pub enum MtaStsMode {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TlsRpt {
-    /// Address for reports.
+    /// Address that receives the reports.
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("tlsRpt.rua must be an address in lower case, as in reports@example.org"))]
     pub rua: String,
 }
 
-/// A DNS record that the domain needs, and what was found.
+/// A DNS record that the domain requires, and its lookup result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DnsRecord {
-    /// Fully qualified, without the final dot.
+    /// Fully qualified name, without the trailing dot.
     pub name: String,
     /// MX, TXT, SRV or CNAME.
     #[serde(rename = "type")]
     pub type_: String,
-    /// As it is written in a zone file; a TXT record as one text without quotes.
+    /// Value in zone file syntax; for TXT records, a single unquoted string.
     pub value: String,
-    /// What was found.
+    /// Lookup result.
     #[serde(default)]
     pub state: DnsState,
-    /// What stands there instead of it, or why nothing is known; of an MX record that is there, all of them where mail goes elsewhere first.
+    /// The value found instead, or the reason why the lookup failed. For an MX record that is present, all MX records
+    /// if another host takes priority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<String>,
-    /// When it was first found so. It is looked up every quarter of an hour, and every minute as long as records are missing.
+    /// When this result was first observed. Records are checked every 15 minutes, and every minute while any is
+    /// missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub checked_at: Option<Time>,
 }
 
-/// What was found of a DNS record.
+/// Lookup result for a DNS record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DnsState {
-    /// It is there.
+    /// The record is published.
     Present,
-    /// There is none of its kind.
+    /// No record of this kind exists.
     Missing,
-    /// There is another one.
+    /// A record with a different value exists.
     Mismatch,
-    /// It was not looked up yet, or DNS did not answer.
+    /// Not looked up yet, or DNS did not respond.
     #[default]
     Unknown,
 }
 
-/// What was observed of a MailDomain.
+/// Observed state of a MailDomain.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MailDomainStatus {
-    /// The metadata.generation that the status was observed for.
+    /// The metadata.generation that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: the mailnodes confirmed that they serve the domain. DkimReady: its mail is signed, and the records of the keys
-    /// that sign are seen. DnsVerified: all records are seen as they should be and lead to an address. Probed: messages that the operator sends in it every
-    /// minute come back. Degraded: there while the domain is served and `catchAll` is no mailbox. Paused: by annotation. Contested:
-    /// there while another namespace claims the domain, or an alias of it, as well; this MailDomain has it.
+    /// Ready: the mailnodes serve the domain. DkimReady: mail is signed and the records of the signing keys are
+    /// published. DnsVerified: all records are published correctly and resolve to an address. Probed: the probe
+    /// messages that the operator sends every minute are delivered. Degraded: present while the domain is served but
+    /// `catchAll` is not a mailbox. Paused: reconciliation is paused by annotation. Contested: present while another
+    /// namespace also claims the domain or one of its aliases; this MailDomain keeps it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// Number of mailboxes in the domain, as told by the mailnodes.
+    /// Number of mailboxes in the domain, as reported by the mailnodes.
     #[serde(default)]
     pub mailboxes: u32,
 
-    /// The DNS records that the domain and its aliases need, and what was found of each.
+    /// The DNS records that the domain and its aliases require, with the lookup result for each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dns_records: Vec<DnsRecord>,
 
-    /// The policy to be served where `spec.mtaSts` is set. RFC 8461 3.2.
+    /// The MTA-STS policy to serve if `spec.mtaSts` is set (RFC 8461 3.2).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mta_sts_policy: Option<String>,
 }

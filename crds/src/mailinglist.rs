@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterRef, DeletionPolicy, Size};
 
-/// An address whose mail goes to many.
+/// A mailing list: an address whose mail is distributed to its members.
 #[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "quorumail.io",
@@ -20,7 +20,7 @@ use crate::{ClusterRef, DeletionPolicy, Size};
     category = "quorumail",
     status = "MailingListStatus",
     derive = "PartialEq",
-    doc = "An address whose mail goes to many.",
+    doc = "A mailing list: an address whose mail is distributed to its members.",
     printcolumn(name = "Address", type_ = "string", json_path = ".spec.address"),
     printcolumn(
         name = "Ready",
@@ -59,72 +59,73 @@ use crate::{ClusterRef, DeletionPolicy, Size};
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)")
-        .message("clusterRef cannot be changed: delete the MailingList and make it anew at the other MailCluster"),
+        .message("clusterRef cannot be changed: delete the MailingList and recreate it for the other MailCluster"),
 )]
 pub struct MailingListSpec {
-    /// The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+    /// The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
 
-    /// Where messages to the list are sent, in lower case. Its domain must be a MailDomain of the same cluster. With `-owner`,
-    /// `-join`, `-leave`, `-bounces`, `-confirm` and `-moderate` after the local part it has other addresses of its own. Cannot
-    /// be changed.
+    /// Posting address of the list, in lower case. Its domain must be a MailDomain of the same cluster. The list also
+    /// owns the addresses with `-owner`, `-join`, `-leave`, `-bounces`, `-confirm` and `-moderate` appended to the
+    /// local part. Cannot be changed.
     #[schemars(length(min = 3, max = 286))]
     #[x_kube(
         validation = Rule::new(crate::address_rule("self")).message("address must be local-part@domain in lower case and ASCII, as in announce@example.org, with an international domain as xn--bcher-kva.example"),
-        validation = Rule::new("self.indexOf('@') <= 32").message("the local part of a list's address may have at most 32 characters, since its other addresses are longer: make it shorter"),
-        validation = Rule::new("self == oldSelf").message("address cannot be changed: make a new MailingList"),
+        validation = Rule::new("self.indexOf('@') <= 32").message("the local part of a list's address may have at most 32 characters, since its other addresses are longer: shorten it"),
+        validation = Rule::new("self == oldSelf").message("address cannot be changed: create a new MailingList"),
     )]
     pub address: String,
 
-    /// To whom messages go, here or elsewhere. A list may be a member of another.
+    /// Local or remote members of the list. A list can be a member of another list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10_000))]
     pub members: Vec<ListMember>,
 
-    /// Mailboxes in the same namespace and of the same MailCluster that are members too, by their labels; `{}` means all.
+    /// Label selector for additional members among the Mailboxes in the same namespace and MailCluster; `{}` selects
+    /// all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::label_selector")]
     pub member_selector: Option<LabelSelector>,
 
-    /// Whose messages go to the members at once. Members: those of members. Moderated: those of moderators and owners.
-    /// Owners: those of owners. Anyone: all. Others' wait for a moderator; with Owners, and where there is no moderator, they are
-    /// refused.
+    /// Who can post without moderation. Members: members. Moderated: moderators and owners. Owners: owners. Anyone:
+    /// everyone. Other posts are held for moderation; with Owners, or if the list has no moderator, they are rejected.
     #[serde(default)]
     pub posting: Posting,
 
-    /// Put before each subject that does not have it yet, as in `[announce]`.
+    /// Prefix added to each subject that does not already have it, such as `[announce]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 60))]
     #[x_kube(validation = Rule::new("self.matches('^[ -~]+$')").message("subjectPrefix must be printable ASCII, as in [announce]"))]
     pub subject_prefix: Option<String>,
 
-    /// Where answers go. Sender: to the author. List: to the list.
+    /// Where replies go. Sender: to the author. List: to the list.
     #[serde(default)]
     pub reply_to: ReplyTo,
 
-    /// Who becomes a member by mail to the address with `-join`. Open: whoever asks; people from elsewhere confirm. Confirm:
-    /// whoever asks and confirms. Approve: as Confirm, and a moderator says yes. Closed: nobody.
+    /// Who can subscribe by writing to the `-join` address. Open: anyone; remote addresses must confirm. Confirm:
+    /// anyone who confirms. Approve: anyone who confirms and is approved by a moderator. Closed: nobody.
     #[serde(default)]
     pub subscription: Subscription,
 
-    /// Larger messages wait for a moderator, and are refused where there is none; without it none is too large.
+    /// Larger messages are held for moderation, or rejected if the list has no moderator. Unlimited by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = Rule::new("self.matches('[1-9]')").message("maxMessageSize must be greater than zero, as in 1Mi; leave it out for no limit"))]
+    #[x_kube(validation = Rule::new("self.matches('[1-9]')").message("maxMessageSize must be greater than zero, as in 1Mi; omit it for no limit"))]
     pub max_message_size: Option<Size>,
 
-    /// Who may read later what went to the members, over IMAP in the folder `#lists/` with the list's address. None: nobody, it
-    /// is not kept. Members: members, moderators and owners. What is kept stays until the list is deleted.
+    /// Who can read the list archive, in the IMAP folder `#lists/` followed by the list's address. None: no archive is
+    /// kept. Members: members, moderators and owners. The archive is kept until the list is deleted.
     #[serde(default)]
     pub archive: Archive,
 
-    /// What happens to the archive, and to who joined or left by mail, when this MailingList is deleted. Retain: it is kept for 30
-    /// days; a MailingList with the same address made in that time has it. Delete: it is purged within a week.
+    /// What happens to the archive and to subscription changes made by mail when this MailingList is deleted. Retain:
+    /// they are kept for 30 days, and a MailingList created with the same address in that time recovers them. Delete:
+    /// they are purged within a week.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
 
-/// Somebody to whom a list goes.
+/// A member of a mailing list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListMember {
@@ -132,38 +133,39 @@ pub struct ListMember {
     #[schemars(length(min = 3, max = 318), regex(pattern = crate::address_pattern()))]
     pub address: String,
 
-    /// Member: gets messages. Moderator: decides on those that wait as well. Owner: gets the mail for `-owner` as well.
+    /// Member: receives posts. Moderator: also moderates held posts. Owner: also receives mail for the `-owner`
+    /// address.
     #[serde(default)]
     pub role: ListRole,
 }
 
-/// What a member may do.
+/// Role of a member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum ListRole {
-    /// Gets messages.
+    /// Receives posts.
     #[default]
     Member,
-    /// Decides on messages that wait as well.
+    /// Also moderates held posts.
     Moderator,
-    /// Gets the mail for the owners as well.
+    /// Also receives mail for the list's owners.
     Owner,
 }
 
-/// Whose messages go to the members at once.
+/// Who can post without moderation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Posting {
-    /// Those of members.
+    /// Members.
     #[default]
     Members,
-    /// Those of moderators and owners.
+    /// Moderators and owners.
     Moderated,
-    /// All.
+    /// Everyone.
     Anyone,
-    /// Those of owners; others' are refused.
+    /// Owners; other posts are rejected.
     Owners,
 }
 
-/// Where answers go.
+/// Where replies go.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ReplyTo {
     /// To the author.
@@ -173,53 +175,55 @@ pub enum ReplyTo {
     List,
 }
 
-/// Who becomes a member by mail.
+/// Who can subscribe by mail.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Subscription {
-    /// Whoever asks; people from elsewhere confirm.
+    /// Anyone; remote addresses must confirm.
     Open,
-    /// Whoever asks and confirms.
+    /// Anyone who confirms.
     Confirm,
-    /// Whoever asks and confirms, once a moderator says yes.
+    /// Anyone who confirms and is approved by a moderator.
     Approve,
     /// Nobody.
     #[default]
     Closed,
 }
 
-/// Who may read later what went to the members.
+/// Who can read the list archive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Archive {
-    /// Nobody: it is not kept.
+    /// Nobody: no archive is kept.
     #[default]
     None,
     /// Members, moderators and owners.
     Members,
 }
 
-/// What was observed of a MailingList.
+/// Observed state of a MailingList.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MailingListStatus {
-    /// The metadata.generation that the status was observed for.
+    /// The metadata.generation that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: the mailnodes confirmed the list as it is asked. Degraded: there while `members` names an address of the cluster's own
-    /// that nobody has, or the list needs or names moderators and none can be reached. Paused: by annotation.
+    /// Ready: the mailnodes have applied the spec. Degraded: present while `members` names a local address that does
+    /// not exist, or the list needs or names moderators and none is reachable. Paused: reconciliation is paused by
+    /// annotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// To how many a message goes now: with those who joined by mail, without those who left or are suspended.
+    /// Current number of recipients, including those who subscribed by mail and excluding those who unsubscribed or are
+    /// suspended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<u32>,
 
-    /// Messages that wait for a moderator.
+    /// Number of posts held for moderation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<u32>,
 
-    /// Members that get nothing because their mail comes back for good; the first 100.
+    /// Members suspended because their mail bounces permanently (the first 100).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bouncing: Vec<String>,
 }

@@ -10,8 +10,8 @@ use crate::{
     backup::{EncryptionKeyRef, Phase, PolicyRef, S3},
 };
 
-/// Brings mail back from a backup, once. What is there is never overwritten; a restore that was interrupted goes on, and
-/// one that is made a second time makes no duplicates.
+/// A one-time restore of mail from a backup. Existing mail is never overwritten, an interrupted restore resumes, and
+/// repeating a restore creates no duplicates.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "quorumail.io",
@@ -24,7 +24,7 @@ use crate::{
     category = "quorumail",
     status = "MailRestoreStatus",
     derive = "PartialEq",
-    doc = "Brings mail back from a backup, once. What is there is never overwritten; a restore that was interrupted goes on, and one that is made a second time makes no duplicates.",
+    doc = "A one-time restore of mail from a backup. Existing mail is never overwritten, an interrupted restore resumes, and repeating a restore creates no duplicates.",
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Backup", type_ = "string", json_path = ".status.backup"),
     printcolumn(name = "Messages", type_ = "integer", json_path = ".status.restored.messages"),
@@ -36,25 +36,26 @@ use crate::{
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self == oldSelf").message("spec cannot be changed: make another MailRestore"),
-    validation = Rule::new("!has(self.pointInTime) || !(has(self.source.backupRef) || has(self.source.id))").message("pointInTime chooses the backup itself: leave out source.backupRef and source.id, and use source.policyRef or source.s3"),
+    validation = Rule::new("self == oldSelf").message("spec cannot be changed: create another MailRestore"),
+    validation = Rule::new("!has(self.pointInTime) || !(has(self.source.backupRef) || has(self.source.id))").message("pointInTime \
+        selects the backup automatically: omit source.backupRef and source.id, and use source.policyRef or source.s3"),
     validation = Rule::new("!has(self.target.mailbox) || has(self.scope.mailbox) || has(self.scope.folder)").message("target.mailbox needs scope.mailbox or scope.folder"),
 )]
 pub struct MailRestoreSpec {
-    /// The backup that mail is brought back from.
+    /// The backup to restore from.
     pub source: RestoreSource,
 
-    /// Brings back what was there at this instant, in RFC 3339 as in `2026-11-25T17:48:00Z`: from the newest backup before it and
-    /// the continuous archive since then. `latest`, for who has lost everything, is the newest that can be restored: the end of the
-    /// archive, or the newest backup where no archive leads on from it. Without pointInTime everything is as in the backup. An instant
-    /// that cannot be restored fails with a message that names those that can.
+    /// Restores the state at this time (RFC 3339, such as `2026-11-25T17:48:00Z`) from the newest earlier backup and
+    /// the continuous archive. For disaster recovery, `latest` selects the newest restorable state: the end of the
+    /// archive, or the newest backup if no archive continues from it. If unset, the backup is restored as it is. A time
+    /// that cannot be restored fails with a message that lists the restorable ranges.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point_in_time: Option<PointInTime>,
 
-    /// What is brought back.
+    /// What to restore.
     pub scope: RestoreScope,
 
-    /// Where it goes.
+    /// Where to restore to.
     #[serde(default)]
     pub target: RestoreTarget,
 }
@@ -67,58 +68,59 @@ pub struct BackupRef {
     pub name: String,
 }
 
-/// The backup that mail is brought back from: exactly one of backupRef, policyRef and s3.
+/// The backup to restore from. Set exactly one of backupRef, policyRef and s3.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("[has(self.backupRef), has(self.policyRef), has(self.s3)].filter(x, x).size() == 1").message("source needs exactly one of backupRef, policyRef and s3"),
-    validation = Rule::new("has(self.s3) == has(self.encryptionKeySecretRef)").message("source.encryptionKeySecretRef belongs to source.s3: set both or neither"),
-    validation = Rule::new("!has(self.cluster) || !(has(self.backupRef) || has(self.id))").message("source.cluster chooses among backups: leave it out with source.backupRef and source.id, which name one"),
-    validation = Rule::new("!has(self.id) || has(self.s3)").message("source.id belongs to source.s3: leave it out, and name a MailBackup by source.backupRef"),
+    validation = Rule::new("has(self.s3) == has(self.encryptionKeySecretRef)").message("source.encryptionKeySecretRef and source.s3 go together: set both or neither"),
+    validation = Rule::new("!has(self.cluster) || !(has(self.backupRef) || has(self.id))").message("source.cluster \
+        selects among backups: omit it with source.backupRef or source.id, which name one backup"),
+    validation = Rule::new("!has(self.id) || has(self.s3)").message("source.id applies only to source.s3: omit it, and name a MailBackup in source.backupRef"),
 )]
 pub struct RestoreSource {
-    /// This MailBackup.
+    /// A specific MailBackup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_ref: Option<BackupRef>,
 
-    /// The newest backup of this BackupPolicy; with pointInTime, the one that leads there.
+    /// The newest backup of this BackupPolicy; with pointInTime, the backup that recovery to that time starts from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_ref: Option<PolicyRef>,
 
-    /// A bucket with backups, also of a MailCluster that is no more.
+    /// A bucket with backups, which may be from a MailCluster that no longer exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
 
-    /// The key that the backups in source.s3 are encrypted with.
+    /// The encryption key of the backups in source.s3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key_secret_ref: Option<EncryptionKeyRef>,
 
-    /// The MailCluster whose backups are meant, by the name or uid that `quorumail backup list -o json` shows: where source.s3 has
-    /// backups of several, or source.policyRef has those of one that is no more. One that was lost and the new one of its name have
-    /// different uids. Without it that of the BackupPolicy.
+    /// The MailCluster whose backups to use, by the name or uid shown by `quorumail backup list -o json`. Needed if
+    /// source.s3 has backups of several clusters, or source.policyRef has those of a cluster that no longer exists. A
+    /// lost cluster and its replacement of the same name have different uids. Defaults to the BackupPolicy's cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub cluster: Option<String>,
 
-    /// This backup in source.s3, by its name in the bucket. Without it the newest, where all are of one MailCluster.
+    /// ID of a backup in source.s3. Defaults to the newest, if all backups are from one MailCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub id: Option<String>,
 }
 
-/// What is brought back: exactly one of the fields.
+/// What to restore. Set exactly one field.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("[has(self.cluster), has(self.domain), has(self.mailbox), has(self.folder)].filter(x, x).size() == 1").message("scope needs exactly one of cluster, domain, mailbox and folder"),
 )]
 pub struct RestoreScope {
-    /// Every mailbox in the backup, as `cluster: {}`: for a MailCluster that was lost. Domains and mailboxes that are not there
-    /// are made with their passwords, and queued mail comes back held.
+    /// Restore every mailbox in the backup (`cluster: {}`), for disaster recovery. Missing domains and mailboxes are
+    /// created with their passwords, and queued mail is restored on hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Everything>,
 
-    /// Every mailbox of this domain. Those that do not exist in the target are left out, and named in status.error.
+    /// Every mailbox of this domain. Mailboxes that do not exist in the target are skipped and listed in status.error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new(crate::host_name_rule("self")).message("scope.domain must be a host name in lower case, as in example.org"))]
@@ -130,12 +132,12 @@ pub struct RestoreScope {
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("scope.mailbox must be an address in lower case, as in alice@example.org"))]
     pub mailbox: Option<String>,
 
-    /// One folder of a mailbox, and the folders inside it.
+    /// One folder of a mailbox, with its subfolders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<FolderScope>,
 }
 
-/// All that there is.
+/// Everything in the backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Everything {}
 
@@ -147,7 +149,7 @@ pub struct FolderScope {
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("scope.folder.mailbox must be an address in lower case, as in alice@example.org"))]
     pub mailbox: String,
 
-    /// The folder as mail clients name it, as in `INBOX` or `Projects/2026`.
+    /// Folder name as shown in mail clients, such as `INBOX` or `Projects/2026`.
     #[schemars(length(min = 1, max = 1024))]
     pub name: String,
 }
@@ -156,101 +158,103 @@ pub struct FolderScope {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreTarget {
-    /// The MailCluster; without it that of the BackupPolicy, or the only one in the namespace.
+    /// The MailCluster to restore into. Defaults to the BackupPolicy's cluster, or the only one in the namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<LocalClusterRef>,
 
-    /// Address of the mailbox that takes the mail; without it the one it was in.
+    /// Address of the mailbox to restore into. Defaults to the original mailbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("target.mailbox must be an address in lower case, as in alice@example.org"))]
     pub mailbox: Option<String>,
 
-    /// Folder under which the restored folders are put, as in `Restored`. Without it folders come back under their own names. What a
-    /// living folder holds is left as it is, and messages that were deleted from it come back as new ones.
+    /// Parent folder for the restored folders, such as `Restored`. By default, folders are restored under their
+    /// original names. Messages in an existing folder are left unchanged, and messages deleted from it are restored as
+    /// new messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 200))]
-    #[x_kube(validation = Rule::new("!self.startsWith('/') && !self.endsWith('/') && !self.matches('//')").message("target.folderPrefix must be the name of a folder, as in Restored, without / at its ends"))]
+    #[x_kube(validation = Rule::new("!self.startsWith('/') && !self.endsWith('/') && !self.matches('//')").message("target.folderPrefix must be a folder name, as in Restored, without a leading or trailing /"))]
     pub folder_prefix: Option<String>,
 }
 
-/// What was observed of a MailRestore.
+/// Observed state of a MailRestore.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MailRestoreStatus {
-    /// The metadata.generation that the status was observed for.
+    /// The metadata.generation that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: the mail is back, and what was written was read again. Paused: by annotation.
+    /// Ready: the mail was restored and verified by reading it back. Paused: reconciliation is paused by annotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// How far it is.
+    /// Phase of the run.
     #[serde(default)]
     pub phase: Phase,
 
-    /// When it was begun.
+    /// Start time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub started: Option<Time>,
 
-    /// When it ended.
+    /// End time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub finished: Option<Time>,
 
-    /// The backup that was read, by its name in the bucket.
+    /// ID of the restored backup in the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
 
-    /// The instant up to which mail was brought back, where spec.pointInTime asks for one. Without it everything is as in the backup.
+    /// The point in time that was restored, if spec.pointInTime is set. If absent, the backup was restored as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::time")]
     pub point_in_time: Option<Time>,
 
-    /// Newer backups that could not be read, each with the reason, when the newest was asked for.
+    /// Newer backups that were skipped as unreadable when the newest was requested, each with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
 
-    /// What was brought back.
+    /// Totals of the restored data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
 
-    /// Whether what was written was read back and has the content and date that the backup has.
+    /// Whether the restored messages were read back and their content and date match the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified: Option<bool>,
 
-    /// How long it took, as in `1m30s`.
+    /// Duration of the restore, such as `1m30s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duration: Option<String>,
 
-    /// How often it was begun: an operator that is replaced goes on with it.
+    /// Number of attempts. The restore resumes if the operator is replaced.
     #[serde(default)]
     pub attempts: u32,
 
-    /// Why it failed, and what to do.
+    /// Cause of the failure and its remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// What was brought back.
+/// Totals of the restored data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Restored {
-    /// Mailboxes.
+    /// Number of mailboxes.
     pub mailboxes: u64,
-    /// Messages that were written.
+    /// Number of messages written.
     pub messages: u64,
-    /// Sum of their sizes.
+    /// Total size of the messages, in bytes.
     pub bytes: u64,
-    /// Messages that were there already.
+    /// Number of messages that already existed.
     pub already_there: u64,
-    /// Messages that somebody has moved to another folder of their mailbox since, where they stay.
+    /// Number of messages that were moved to another folder of their mailbox after the backup, and stay there.
     #[serde(default)]
     pub elsewhere: u64,
-    /// Messages that stay deleted: they were deleted since, and scope.cluster restores what a cluster lost and not what people delete.
+    /// Number of messages that users deleted after the backup. They stay deleted, because scope.cluster restores only
+    /// data that the cluster lost.
     #[serde(default)]
     pub deleted_since: u64,
 }

@@ -6,7 +6,7 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
-        "description": "What was observed, one entry per condition type.",
+        "description": "Current conditions, one entry per type.",
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["type"],
         "items": {
@@ -14,12 +14,13 @@ pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
             "required": ["type", "status", "reason", "message", "lastTransitionTime"],
             "properties": {
                 "type": {"type": "string", "description":
-                    "Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that."},
-                "status": {"type": "string", "enum": ["True", "False", "Unknown"], "description": "Whether it holds."},
-                "reason": {"type": "string", "description": "Why, in one word for programs."},
-                "message": {"type": "string", "description": "Why, and what to do, for people."},
+                    "Condition type. On every kind, Stalled is present while the object does not match its spec and \
+                     needs manual intervention."},
+                "status": {"type": "string", "enum": ["True", "False", "Unknown"], "description": "Status of the condition."},
+                "reason": {"type": "string", "description": "Machine-readable reason for the status."},
+                "message": {"type": "string", "description": "Human-readable cause and remedy."},
                 "observedGeneration": {"type": "integer", "format": "int64",
-                    "description": "The metadata.generation that this was observed for."},
+                    "description": "The metadata.generation that this condition reflects."},
                 "lastTransitionTime": {"type": "string", "format": "date-time",
                     "description": "When the status last changed."},
             },
@@ -40,20 +41,20 @@ pub(crate) fn label_selector(_: &mut SchemaGenerator) -> Schema {
             "matchExpressions": {
                 "type": "array",
                 "maxItems": 32,
-                "description": "Further requirements; an object must meet all.",
+                "description": "Additional requirements; an object must meet all of them.",
                 "items": {
                     "type": "object",
                     "required": ["key", "operator"],
                     "x-kubernetes-validations": [{
                         "rule": "(self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)",
-                        "message": "In and NotIn must have values, and Exists and DoesNotExist none",
+                        "message": "In and NotIn require values; Exists and DoesNotExist must have none",
                     }],
                     "properties": {
                         "key": {"type": "string", "description": "Name of the label."},
                         "operator": {"type": "string", "enum": ["In", "NotIn", "Exists", "DoesNotExist"],
                             "description": "How its value is compared."},
                         "values": {"type": "array", "maxItems": 256, "items": {"type": "string"},
-                            "description": "For In and NotIn."},
+                            "description": "Values for In and NotIn."},
                     },
                 },
             },
@@ -81,8 +82,8 @@ pub(crate) fn resources(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
         "properties": {
-            "requests": quantities("What a pod is promised, as `cpu: 500m`, `memory: 512Mi`."),
-            "limits": quantities("What a pod may at most use."),
+            "requests": quantities("Resource requests of each pod, such as `cpu: 500m`, `memory: 512Mi`."),
+            "limits": quantities("Resource limits of each pod."),
         },
     })
 }

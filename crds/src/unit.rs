@@ -17,7 +17,7 @@ const INSTANT_PATTERN: &str =
     "^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[+-][0-9]{2}:[0-5][0-9])$";
 /// Longest text of an instant.
 const MAX_INSTANT: usize = 35;
-const POINT_FORM: &str = "an instant such as 2026-11-25T17:48:00Z, or latest";
+const POINT_FORM: &str = "a timestamp such as 2026-11-25T17:48:00Z, or latest";
 const LATEST: &str = "latest";
 
 macro_rules! size_form {

@@ -109,22 +109,22 @@ fn every_promised_rule_is_there_in_its_words() {
         serde_json::to_string(&crd).unwrap()
     };
     for (crd, message) in [
-        ("BackupPolicy", "retention must keep something"),
+        ("BackupPolicy", "retention must keep at least one backup"),
         ("BackupPolicy", "schedule must have five fields"),
         ("BackupPolicy", "clusterRef cannot be changed"),
-        ("BackupPolicy", "rehearsal.deadline must be longer than nothing"),
+        ("BackupPolicy", "rehearsal.deadline must be greater than zero"),
         ("BackupPolicy", "s3.endpoint must be a URL"),
         ("BackupPolicy", "target needs exactly one of s3 and volume"),
         ("BackupPolicy", "target cannot be changed from s3 to volume"),
         ("BackupPolicy", "volume needs exactly one of size and claimName"),
         ("BackupPolicy", "volume.storageClassName cannot be changed"),
-        ("MailBackup", "spec cannot be changed: make another MailBackup"),
-        ("MailRestore", "spec cannot be changed: make another MailRestore"),
+        ("MailBackup", "spec cannot be changed: create another MailBackup"),
+        ("MailRestore", "spec cannot be changed: create another MailRestore"),
         ("MailRestore", "source needs exactly one of backupRef, policyRef and s3"),
         ("MailRestore", "scope needs exactly one of cluster, domain, mailbox and folder"),
-        ("BackupPolicy", "continuous.keep must be longer than nothing"),
+        ("BackupPolicy", "continuous.keep must be greater than zero"),
         ("BackupPolicy", "continuous.maxLag must be between 2s and 24h"),
-        ("MailRestore", "pointInTime chooses the backup itself"),
+        ("MailRestore", "pointInTime selects the backup automatically"),
         ("MailRestore", "target.mailbox needs scope.mailbox or scope.folder"),
     ] {
         assert!(rules(crd).contains(message), "{crd} has no rule {message:?}");

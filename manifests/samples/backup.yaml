@@ -1,11 +1,11 @@
-# Backups of the MailCluster of quickstart.yaml, every night, and a mailbox brought back from the newest one.
-# Needs a bucket of any S3 service, and two Secrets that only you can make. docs/how-to/scheduled-backups.md says more.
+# Nightly backups of the MailCluster in quickstart.yaml, and a restore of one mailbox. Needs an S3-compatible bucket and
+# two Secrets that you create as follows. See docs/how-to/scheduled-backups.md.
 #
 #   kubectl -n mail create secret generic backup-credentials --from-literal=accessKeyId=... --from-literal=secretAccessKey=...
 #   head -c 32 /dev/urandom > backup.key
 #   kubectl -n mail create secret generic backup-key --from-file=key=backup.key
 #
-# Keep a copy of backup.key away from the cluster: without it nobody can read the backups.
+# Keep a copy of backup.key outside the cluster: the backups cannot be read without it.
 apiVersion: quorumail.io/v1alpha1
 kind: BackupPolicy
 metadata: {name: nightly, namespace: mail}
@@ -20,12 +20,12 @@ spec:
       credentialsSecretRef: {name: backup-credentials}
   encryptionKeySecretRef: {name: backup-key}
   retention: {last: 3, daily: 7, weekly: 5, monthly: 12, yearly: 5}
-  # Between backups too, so that any instant can be restored and at most a minute of mail is lost with everything else.
+  # Continuous archiving: allows point-in-time recovery and limits mail loss in a disaster to one minute.
   continuous: {maxLag: 1m}
-  # On the first of each month the newest backup is restored into a MailCluster that is made for it and thrown away again.
+  # On the first of each month, test the newest backup by restoring it into a temporary MailCluster.
   rehearsal: {schedule: "0 5 1 * *"}
 ---
-# To be applied when it is needed: alice's mail as it was in the newest backup, under the folder Restored.
+# Apply when needed: restores alice's mail into the folder Restored. Omit pointInTime to use the newest backup.
 # apiVersion: quorumail.io/v1alpha1
 # kind: MailRestore
 # metadata: {name: alice-again, namespace: mail}

@@ -1,5 +1,5 @@
-# A mail service whose certificate comes from Let's Encrypt by cert-manager. docs/how-to/certificates.md says more.
-# cert-manager has to be installed, and to be let into the zone of the hostname: here by RFC 2136.
+# A mail service with a Let's Encrypt certificate from cert-manager. See docs/how-to/certificates.md. cert-manager must
+# be installed and allowed to update the hostname's DNS zone, here through RFC 2136.
 apiVersion: v1
 kind: Namespace
 metadata: {name: mail}

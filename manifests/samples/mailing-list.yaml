@@ -1,4 +1,4 @@
-# A mailing list for the sample of quickstart.yaml: all its mailboxes, and somebody elsewhere.
+# A mailing list for quickstart.yaml, with all its mailboxes and one external member.
 apiVersion: quorumail.io/v1alpha1
 kind: MailingList
 metadata: {name: announce, namespace: mail}
@@ -7,7 +7,7 @@ spec:
   members:
     - {address: alice@example.org, role: Owner}
     - {address: someone@example.net}
-  # Every Mailbox of the namespace; `{matchLabels: {team: blue}}` would mean those with this label.
+  # Every Mailbox of the namespace; `{matchLabels: {team: blue}}` would select by label.
   memberSelector: {}
   posting: Members
   subjectPrefix: "[announce]"

@@ -1,5 +1,5 @@
 # A mail service of three nodes with one domain and two mailboxes.
-# Applied by `kubectl apply -f`, or without any Kubernetes by `quorumail dev -f`.
+# Apply it with `kubectl apply -f`, or run it without Kubernetes with `quorumail dev -f`.
 apiVersion: v1
 kind: Namespace
 metadata: {name: mail, labels: {pod-security.kubernetes.io/enforce: restricted}}
@@ -18,7 +18,7 @@ metadata: {name: example-org, namespace: mail}
 spec:
   domain: example.org
 ---
-# In real life this comes from your secret store. A value is a password, or its argon2, bcrypt or sha512-crypt hash.
+# In production this comes from your secret store. A value is a password, or its argon2, bcrypt or sha512-crypt hash.
 apiVersion: v1
 kind: Secret
 metadata: {name: people, namespace: mail}
@@ -35,7 +35,7 @@ spec:
   passwordSecretRef: {name: people, key: alice}
   quota: {storage: 1Gi}
 ---
-# No password is given: the operator makes one and keeps it in the Secret bob-credentials.
+# No password is set: the operator generates one and stores it in the Secret bob-credentials.
 apiVersion: quorumail.io/v1alpha1
 kind: Mailbox
 metadata: {name: bob, namespace: mail}

@@ -1,4 +1,4 @@
-# A MailCluster of one namespace that another one uses. docs/how-to/tenants.md says what each of them can do.
+# A MailCluster shared with a tenant namespace. See docs/how-to/tenants.md for what each side can do.
 apiVersion: v1
 kind: Namespace
 metadata: {name: mail}
@@ -22,7 +22,7 @@ spec:
   clusterRef: {name: mail, namespace: mail}
   domain: team-a.example
 ---
-# Its password is made by the operator, in Secret carol-credentials of namespace team-a.
+# The operator generates its password in Secret carol-credentials of namespace team-a.
 apiVersion: quorumail.io/v1alpha1
 kind: Mailbox
 metadata: {name: carol, namespace: team-a}

@@ -68,10 +68,10 @@ def told(*conditions, seen=1):
 
 SERVES = "Ready", "True", "Quorum"
 HEALTH = [
-    ({}, "Progressing", "not seen"),
-    ({"observedGeneration": -1}, "Progressing", "not seen"),
-    (told(), "Progressing", "no condition"),
-    (told(SERVES, seen=0), "Progressing", "not seen"),
+    ({}, "Progressing", "waiting for the operator"),
+    ({"observedGeneration": -1}, "Progressing", "waiting for the operator"),
+    (told(), "Progressing", "no Ready condition"),
+    (told(SERVES, seen=0), "Progressing", "waiting for the operator"),
     (told(SERVES), "Healthy", "Ready"),
     (told(("Ready", "Unknown", "NotYet")), "Progressing", "Ready"),
     (told(("Ready", "False", "DomainNotFound")), "Progressing", "Ready"),

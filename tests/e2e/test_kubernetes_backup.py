@@ -950,7 +950,7 @@ def test_a_wrong_resource_of_backups_is_refused_with_a_plain_message(service, s3
     service.apply(resource("MailRestore", "waits", waits))
     for text, word in [(policy(s3, "bad", schedule="daily"), "five fields"),
             (policy(s3, "bad", rehearsal={"schedule": "daily"}), "five fields"), (policy(s3, "bad", retention={
-            "last": 0, "daily": 0, "weekly": 0, "monthly": 0, "yearly": 0}), "keep something"),
+            "last": 0, "daily": 0, "weekly": 0, "monthly": 0, "yearly": 0}), "keep at least one backup"),
             (resource("MailRestore", "bad", no_source), "exactly one of backupRef"),
             (resource("MailRestore", "bad", two_scopes), "exactly one of cluster"),
             (resource("MailRestore", "waits", {**waits, "target": {"folderPrefix": "Other"}}), "cannot be changed")]:

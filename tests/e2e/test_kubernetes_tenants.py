@@ -156,7 +156,7 @@ def test_a_namespace_that_is_not_allowed_is_told_what_it_is_told_of_a_cluster_th
 
 
 def test_wrong_lists_of_namespaces_are_refused_with_a_plain_message(shared):
-    for wrong, words in [(["No Name"], "must be names of namespaces"), (["*", A], "list nothing beside it"), ([A, A], "uplicate")]:
+    for wrong, words in [(["No Name"], "must be namespace names"), (["*", A], "must be the only entry"), ([A, A], "uplicate")]:
         with pytest.raises(RuntimeError) as refused:
             allow(shared, *wrong)
         assert words in str(refused.value), refused.value

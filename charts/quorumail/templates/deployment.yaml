@@ -68,7 +68,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            # A restore keeps the index of the backup here while it runs; the mail itself is streamed.
+            # Holds the backup's index during a restore; the mail itself is streamed.
             - {name: scratch, mountPath: /tmp}
       volumes:
         - name: scratch

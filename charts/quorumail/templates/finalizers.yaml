@@ -1,12 +1,12 @@
 {{- with .Values.operator.finalizerPolicy }}
-# What the operator would write into each of them as its first act. It still does where this did not.
+# Adds the finalizer at admission, which saves the operator a write. The operator still adds it if it is missing.
 apiVersion: admissionregistration.k8s.io/{{ . }}
 kind: MutatingAdmissionPolicy
 metadata:
   name: {{ include "quorumail.name" $ }}
   labels: {{- include "quorumail.labels" $ | nindent 4 }}
 spec:
-  # Nothing is refused for it.
+  # A failure of this policy never rejects an object.
   failurePolicy: Ignore
   reinvocationPolicy: Never
   matchConstraints:
@@ -19,9 +19,9 @@ spec:
         operations: [CREATE]
         resources: [maildomains, mailboxes, mailinglists]
   matchConditions:
-    # In one expression: each costs as much as what it looks at, for every object that is made.
-    # The operator lets go of nothing that it is not to look at. Whether the MailCluster of another namespace allows this one is for the
-    # operator to say: before it does, nothing may hang on it.
+    # One expression, because each is evaluated for every new object at a cost proportional to its input. Paused objects
+    # are skipped: the operator would not remove their finalizer. So are objects that refer to another namespace: the
+    # operator must first check that the MailCluster allows them.
     - name: at-home-and-not-paused
       expression: >-
         !(has(object.metadata.finalizers) && 'quorumail.io/directory' in object.metadata.finalizers)

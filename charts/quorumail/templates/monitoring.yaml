@@ -1,6 +1,6 @@
 {{- $monitoring := .Values.monitoring }}
 {{- if $monitoring.serviceMonitors }}
-# By this Service Prometheus finds the operator's pods, ready or not.
+# Prometheus discovers the operator's pods, ready or not, through this Service.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,7 +28,7 @@ spec:
   selector:
     matchLabels: {{- include "quorumail.selector" . | nindent 6 }}
   endpoints:
-    # The namespace of a BackupPolicy is a label of its metrics, and stays.
+    # Keep the namespace label that BackupPolicy metrics already have.
     - {port: http, honorLabels: true}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -53,12 +53,12 @@ spec:
     matchExpressions:
       - {key: quorumail.io/cluster, operator: Exists}
   endpoints:
-    # Of the two Services of a MailCluster only that of its nodes has this port, and so each mailnode is scraped once, ready or not.
+    # Only a MailCluster's nodes Service has this port, so each mailnode is scraped once, ready or not.
     - port: http
       relabelings:
         - sourceLabels: [__meta_kubernetes_pod_label_quorumail_io_cluster]
           targetLabel: mailcluster
-        # Metrics on SMTP have a label of this name, which that of the Service would push aside.
+        # SMTP metrics have a label of this name, which the Service's label would override.
         - {action: labeldrop, regex: service}
 {{- end }}
 {{- if $monitoring.prometheusRule }}

@@ -10,7 +10,7 @@ spec:
   podSelector:
     matchLabels: {{- include "quorumail.selector" $ | nindent 6 }}
   policyTypes: [Ingress]
-  # Probes of the kubelet come from the pod's own node, which networks let in.
+  # Kubelet probes come from the pod's own node, which network plugins always allow.
   {{- if .metricsFrom }}
   ingress:
     - from:

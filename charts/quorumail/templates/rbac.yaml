@@ -9,7 +9,8 @@ metadata:
   {{- end }}
   labels: {{- include "quorumail.labels" . | nindent 4 }}
 rules:
-  # What people write. The operator adds finalizers and status; of these it makes and deletes none but those named below.
+  # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
+  # below.
   - apiGroups: [quorumail.io]
     resources: [mailclusters, maildomains, mailboxes, mailinglists, backuppolicies, mailbackups, mailrestores]
     verbs: [get, list, watch]
@@ -26,24 +27,26 @@ rules:
       - mailbackups/status
       - mailrestores/status
     verbs: [patch]
-  # A BackupPolicy makes a MailBackup at each instant of its schedule, and deletes those that say nothing any more.
+  # A BackupPolicy creates a MailBackup at each scheduled time and deletes obsolete ones.
   - apiGroups: [quorumail.io]
     resources: [mailbackups]
     verbs: [create, delete]
-  # A rehearsal restores into a MailCluster that the operator makes for it and deletes again, by name. Others it never deletes:
-  # Kubernetes cannot say so by label, the operator looks for its own label and the BackupPolicy as owner.
+  # A rehearsal restores into a temporary MailCluster that the operator creates and deletes. RBAC cannot restrict this
+  # by label, so the operator itself deletes a MailCluster only if it has the rehearsal label and is owned by the
+  # BackupPolicy.
   - apiGroups: [quorumail.io]
     resources: [mailclusters]
     verbs: [create, delete]
-  # To name a MailCluster, MailDomain, Mailbox or BackupPolicy as the owner of what is made for it.
+  # Needed to set a MailCluster, MailDomain, Mailbox or BackupPolicy as the owner of the objects created for it.
   - apiGroups: [quorumail.io]
     resources: [mailclusters/finalizers, maildomains/finalizers, mailboxes/finalizers, backuppolicies/finalizers]
     verbs: [update]
-  # What a MailCluster becomes. Deleted only to be made anew at once around the same pods, when volumes are to be larger.
+  # The mailnodes of a MailCluster. A StatefulSet is deleted only to recreate it immediately, keeping its pods, when
+  # volumes are expanded.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
-  # The template before an update, to put it back when the update fails.
+  # The previous pod template, for rolling back a failed update.
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get]
@@ -53,37 +56,38 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
-  # Made where spec.networkPolicy asks for it, and deleted when it does no more.
+  # Created when spec.networkPolicy is enabled, and deleted when it is disabled.
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
-  # What serves the volume of a BackupPolicy, and the volumes of mailnodes. Claims are made and made larger, and never deleted: mail and
-  # backups are on them.
+  # The S3 service for a BackupPolicy's volume, and the volumes of mailnodes. Claims are created and expanded but never
+  # deleted, because they hold mail and backups.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, create, patch]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, create, patch]
-  # Passwords that Mailboxes refer to, certificates, DKIM keys and generated credentials; read by name, also for backups with spec.includeSecrets.
+  # Mailbox passwords, certificates, DKIM keys and generated credentials. Read by name, also for backups with
+  # spec.includeSecrets.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
-  # Pods of MailClusters are replaced one by one when they are updated.
+  # Rolling updates replace the pods of a MailCluster one at a time.
   - apiGroups: [""]
     resources: [pods]
     verbs: [delete]
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # The DNS records of MailDomains, for external-dns where it is installed.
+  # The DNS records of MailDomains, for external-dns if it is installed.
   - apiGroups: [externaldns.k8s.io]
     resources: [dnsendpoints]
     verbs: [get, create, patch]
-  # The certificate of a MailCluster with spec.tls.issuerRef, from cert-manager where it is installed.
+  # The cert-manager Certificate of a MailCluster with spec.tls.issuerRef.
   - apiGroups: [cert-manager.io]
     resources: [certificates]
     verbs: [get, create, patch, delete]
@@ -109,9 +113,9 @@ subjects:
     namespace: {{ .Release.Namespace }}
 ---
 {{- if .Values.operator.readZones }}
-# In which zone a pod runs is told by a label of its Kubernetes node, which has no namespace. The operator reads the nodes that mailnodes
-# run on, by name: of all of them the metadata, and whether one is ready when the pod on it is not; and of one that a mailnode ran on
-# before, whether it takes pods again.
+# A pod's zone is a label on its Kubernetes node, which is cluster-scoped. The operator reads nodes by name: the
+# metadata of each node that runs a mailnode, its readiness when that pod is not ready, and whether a node that
+# previously ran a mailnode is schedulable again.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -137,7 +141,7 @@ subjects:
     namespace: {{ .Release.Namespace }}
 ---
 {{- end }}
-# The lease by which the replicas agree who works.
+# The Lease for leader election among the operator's replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

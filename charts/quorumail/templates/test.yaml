@@ -68,7 +68,7 @@ subjects:
     name: {{ $name }}
     namespace: {{ .Release.Namespace }}
 ---
-# Stays until the next test, for its logs.
+# Kept until the next test, so that its logs can be read.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,6 +1,6 @@
--- How healthy a resource of Quorumail is, for Argo CD: docs/how-to/gitops.md says where it goes.
--- Waiting for something that comes by itself, or that another file of the same commit may bring, is Progressing; what
--- people have to mend is Degraded.
+-- Argo CD health check for Quorumail resources; docs/how-to/gitops.md shows how to install it. A state that resolves on
+-- its own, or through another file of the same commit, is Progressing. A state that needs manual intervention is
+-- Degraded.
 local waits = {
   Pending = true, RollingOut = true, NoQuorum = true, MailnodesNotReachable = true, PartitionsLeaderless = true,
   ReplicasMoving = true, DomainNotFound = true, CatchAllNotFound = true, ForwardingNotFound = true, MemberNotFound = true,
@@ -9,8 +9,8 @@ local waits = {
 }
 -- Mail is served while a mailnode is replaced or catches up.
 local heals = { NodesNotReady = true, UnderReplicated = true }
--- Which status of a condition says that something is wrong. What the world thinks of a domain or an address, as DNS and block
--- lists, is not among them: a sync must not wait for records that are published after it.
+-- The status that indicates a problem, per condition type. DNS and block list conditions are excluded: a sync must not
+-- wait for records that are published after it.
 local wrong = {
   Ready = "False", Degraded = "True", CertificateReady = "False",
   LastBackupSucceeded = "False", ArchivingHealthy = "False", RehearsalSucceeded = "False",
@@ -21,7 +21,7 @@ if (metadata.annotations or {})["quorumail.io/paused"] == "true" then
   return { status = "Suspended", message = "paused by the annotation quorumail.io/paused" }
 end
 if spec.suspend then
-  return { status = "Suspended", message = "no backups are made while spec.suspend is true" }
+  return { status = "Suspended", message = "scheduled backups are suspended by spec.suspend" }
 end
 if status.phase == "Succeeded" then
   return { status = "Healthy", message = status.phase }
@@ -30,7 +30,7 @@ if status.phase == "Failed" then
   return { status = "Degraded", message = status.error or status.phase }
 end
 if status.observedGeneration == nil or status.observedGeneration < (metadata.generation or 0) then
-  return { status = "Progressing", message = "the operator has not seen it yet" }
+  return { status = "Progressing", message = "waiting for the operator to reconcile it" }
 end
 local ready, waiting
 for _, condition in ipairs(status.conditions or {}) do
@@ -47,7 +47,7 @@ for _, condition in ipairs(status.conditions or {}) do
   end
 end
 if ready == nil then
-  return { status = "Progressing", message = "there is no condition yet" }
+  return { status = "Progressing", message = "no Ready condition yet" }
 end
 if waiting or ready.status ~= "True" then
   return { status = "Progressing", message = (waiting or ready).message }

@@ -1,4 +1,5 @@
-# The mail of an organisation as a chart of its own, beside that of the operator: Argo CD, Flux and `helm install` take it as it is.
+# An organisation's mail resources as a chart, separate from the operator's. Works with Argo CD, Flux and `helm
+# install`.
 apiVersion: v2
 name: organisation
 description: Domain, mailboxes and mailing lists of an organisation

@@ -1,12 +1,12 @@
 domain: example.org
-# By the part of their address before the @. What is said of each is `spec` of its Mailbox, and may be nothing. Passwords do not belong
-# into Git: the operator makes those of who has no passwordSecretRef.
+# Keyed by the local part of the address. Each value is the Mailbox's `spec` and may be empty. Keep passwords out of
+# Git: the operator generates one for each Mailbox without passwordSecretRef.
 people:
   alice:
     displayName: Alice
     aliases: [postmaster@example.org]
   bob: {}
-# The same with MailingLists.
+# MailingLists, in the same format.
 lists:
   announce:
     members:

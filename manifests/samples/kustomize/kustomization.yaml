@@ -1,4 +1,4 @@
-# Mail as a directory of a Git repository: `kubectl apply -k`, Argo CD and Flux take it as it is.
+# Mail resources as a directory in a Git repository. Works with `kubectl apply -k`, Argo CD and Flux.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: mail
@@ -7,10 +7,10 @@ resources:
   - cluster.yaml
   - domain.yaml
   - people.yaml
-# Passwords do not belong into Git: keep hashes there, or leave passwordSecretRef out, and the operator makes Secrets.
+# Keep passwords out of Git: store hashes, or omit passwordSecretRef so that the operator generates Secrets.
 secretGenerator:
   - name: people
     envs: [people.env]
 generatorOptions:
-  # A name that changes with the content would change every Mailbox.
+  # A content hash in the Secret's name would change every Mailbox.
   disableNameSuffixHash: true

@@ -63,15 +63,17 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'Backups of a MailCluster by schedule: encrypted, to a bucket or a volume, and so many of them kept.'
+        description: Scheduled, encrypted backups of a MailCluster to a bucket or a volume, with a retention policy.
         properties:
           spec:
-            description: 'Backups of a MailCluster by schedule: encrypted, to a bucket or a volume, and so many of them kept.'
+            description: Scheduled, encrypted backups of a MailCluster to a bucket or a volume, with a retention policy.
             properties:
               bytesPerSecond:
                 description: |-
-                  Most bytes per second that the backup of each partition sends to the target, so that mail goes on undisturbed; a mailnode
-                  backs up two at a time at most. Without it there is no limit. While much mail comes in, backups take 1 % of a processor of each mailnode in any case, and twice as much once they gave way for three hours, and again after each half hour.
+                  Upload rate limit for the backup of each partition, in bytes per second, to protect mail traffic. A mailnode
+                  backs up at most two partitions at a time. Unlimited by default. Regardless of this limit, under heavy mail load
+                  backups are throttled to 1 % of a CPU on each mailnode; that share doubles after three hours of throttling, and
+                  again every half hour.
                 maxLength: 32
                 minLength: 1
                 nullable: true
@@ -82,7 +84,7 @@ spec:
                 - message: bytesPerSecond must be greater than zero, as in 20Mi
                   rule: self.matches('[1-9]')
               clusterRef:
-                description: The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -95,28 +97,29 @@ spec:
                 type: object
               continuous:
                 description: |-
-                  Ships what is committed to the target between backups, so that any instant can be restored (MailRestore.spec.pointInTime),
-                  as far back as `keep` says. It goes on while spec.suspend is true. Without it only backups can be restored.
+                  Continuously archives committed changes to the target between backups, for point-in-time recovery
+                  (MailRestore.spec.pointInTime) within the `keep` period. Archiving continues while spec.suspend is true. If
+                  unset, only backups can be restored.
                 nullable: true
                 properties:
                   keep:
                     default: 30d
                     description: |-
-                      How far back any instant can be restored; of older ones only the backups are left. Retention also leaves the backups that this
-                      takes, up to ten, and the archive in the target reaches back for up to a quarter longer.
+                      Length of the point-in-time recovery window; before it, only backups can be restored. Retention also keeps up to
+                      ten backups that the window depends on, and the archive in the target may reach back up to a quarter longer.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: must be a duration such as 90s, 1h30m or 5d
                       rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                    - message: continuous.keep must be longer than nothing, as in 30d
+                    - message: continuous.keep must be greater than zero, as in 30d
                       rule: self.matches('[1-9]')
                   maxLag:
                     default: 1m
                     description: |-
-                      Within what time what is committed is in the target: so much mail is lost at most with everything else (RPO). From 2s to
-                      24h.
+                      Maximum delay until a committed change is in the target: the recovery point objective (RPO) if the whole cluster
+                      is lost. From 2s to 24h.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -128,22 +131,22 @@ spec:
                 type: object
               deadline:
                 default: 6h
-                description: A backup that takes longer is ended, so that it does not hold up the next.
+                description: Time limit for a backup. A backup that exceeds it is cancelled, so that it does not block the next one.
                 maxLength: 32
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: must be a duration such as 90s, 1h30m or 5d
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                - message: deadline must be longer than nothing, as in 6h
+                - message: deadline must be greater than zero, as in 6h
                   rule: self.matches('[1-9]')
               encryptionKeySecretRef:
-                description: 'The key that backups are encrypted with. Without it nobody can read them: keep a copy away from this cluster.'
+                description: 'The backup encryption key. Backups cannot be read without it: keep a copy outside this cluster.'
                 properties:
                   key:
                     default: key
                     description: |-
-                      Key within the Secret. Its value is 32 random bytes, as they are or in base64 or hex, or a passphrase of at least 20
+                      Key within the Secret. Its value is 32 random bytes (raw, base64 or hex) or a passphrase of at least 20
                       characters.
                     maxLength: 253
                     minLength: 1
@@ -159,31 +162,35 @@ spec:
               includeSecrets:
                 default: false
                 description: |-
-                  Every backup holds the MailCluster and what belongs to it in all namespaces, so that it can be applied again. With
-                  true it holds the Secrets as well that this refers to, of each the keys that Quorumail reads: passwords, certificates,
-                  credentials of buckets, relays and registries; of other namespaces those alone that the operator made there. Never in it: keys that
-                  backups are encrypted with. Whoever has the bucket and the key can read all of it, and so can whoever may write a
-                  BackupPolicy with a bucket and key of their own.
+                  Also back up referenced Secrets. Every backup contains the MailCluster and its resources from all namespaces, so
+                  that they can be applied again. If true, it also contains the Secrets that they reference, limited to the keys
+                  that Quorumail reads: passwords, certificates, and bucket, relay and registry credentials. From other
+                  namespaces, only Secrets that the operator created are included. Backup encryption keys are never included.
+                  Anyone with the bucket and the key can read these Secrets, and so can anyone allowed to create a BackupPolicy
+                  with their own bucket and key.
                 type: boolean
               rehearsal:
-                description: Proves by schedule that the newest backup can be restored. Without it nothing is rehearsed.
+                description: Scheduled restore tests of the newest backup. Disabled if unset.
                 nullable: true
                 properties:
                   deadline:
                     default: 6h
-                    description: A rehearsal that takes longer is ended and has failed. What may be restored within this time is what it proves.
+                    description: |-
+                      Time limit for a rehearsal. A rehearsal that exceeds it is cancelled and fails, so success proves that a restore
+                      fits within this time.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: must be a duration such as 90s, 1h30m or 5d
                       rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                    - message: rehearsal.deadline must be longer than nothing, as in 6h
+                    - message: rehearsal.deadline must be greater than zero, as in 6h
                       rule: self.matches('[1-9]')
                   schedule:
                     description: |-
-                      When, as a cron expression like that of backups, in the same time zone. The first one is made as soon as there is a
-                      backup; one that failed is made again after an hour, then after two, four and so on up to sixteen.
+                      Rehearsal schedule as a cron expression, in the same format and time zone as the backup schedule. The first
+                      rehearsal starts as soon as a backup exists. A failed rehearsal is retried after one hour, then with exponential
+                      backoff up to sixteen hours.
                     maxLength: 128
                     minLength: 6
                     type: string
@@ -201,54 +208,54 @@ spec:
                   weekly: 5
                   yearly: 0
                 description: |-
-                  Which backups of this BackupPolicy are kept, those of MailBackups that people made for it among them; the others are
-                  deleted after each backup that succeeds, once a day and when this is changed. One that any of the fields wants is kept.
-                  While spec.suspend is true nothing is deleted but after a backup that a person makes.
+                  Which backups of this BackupPolicy to keep, including manual MailBackups. A backup is kept if any field selects
+                  it. The others are deleted after each successful backup, once a day, and when this field changes. While
+                  spec.suspend is true, backups are deleted only after a manual backup.
                 properties:
                   daily:
                     default: 7
-                    description: The last one of each of so many days that have one.
+                    description: 'Number of daily backups to keep: the last backup of each day that has one.'
                     format: uint32
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                   last:
                     default: 3
-                    description: The last so many.
+                    description: Number of most recent backups to keep.
                     format: uint32
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                   monthly:
                     default: 12
-                    description: Likewise of months.
+                    description: Number of monthly backups to keep.
                     format: uint32
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                   weekly:
                     default: 5
-                    description: Likewise of weeks, which begin on Monday.
+                    description: Number of weekly backups to keep. Weeks start on Monday.
                     format: uint32
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                   yearly:
                     default: 0
-                    description: Likewise of years.
+                    description: Number of yearly backups to keep.
                     format: uint32
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'retention must keep something: set one of its fields above 0'
+                - message: 'retention must keep at least one backup: set one of its fields above 0'
                   rule: self.last + self.daily + self.weekly + self.monthly + self.yearly > 0
               schedule:
                 description: |-
-                  When backups are made, as a cron expression: minute, hour, day of month, month, day of week, as in `0 3 * * *`, or
-                  one of `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. The first backup is made at once. One that was missed is
-                  made as soon as it can be, once. A run that is due while another one is under way waits for it.
+                  Backup schedule as a cron expression (minute, hour, day of month, month, day of week), such as `0 3 * * *`, or
+                  one of `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. The first backup starts immediately. A missed
+                  backup runs once, as soon as possible. A run that is due while another is in progress waits for it.
                 maxLength: 128
                 minLength: 6
                 type: string
@@ -257,17 +264,17 @@ spec:
                   rule: self.matches('^(@(hourly|daily|weekly|monthly|yearly)|[^ @]+( [^ ]+){4})$')
               suspend:
                 default: false
-                description: No backups are made and none are rehearsed by schedule while it is true. Those that exist are kept.
+                description: Suspends scheduled backups and rehearsals. Existing backups are kept.
                 type: boolean
               target:
-                description: Where backups are kept.
+                description: Where backups are stored.
                 properties:
                   s3:
-                    description: A bucket of any S3 service.
+                    description: A bucket on any S3-compatible service.
                     nullable: true
                     properties:
                       bucket:
-                        description: The bucket; it must exist.
+                        description: Name of an existing bucket.
                         maxLength: 255
                         minLength: 1
                         type: string
@@ -276,8 +283,8 @@ spec:
                           rule: self.matches('^[A-Za-z0-9][A-Za-z0-9._-]*$')
                       caSecretRef:
                         description: |-
-                          Secret with the key `ca.crt`: the authorities, in PEM, that sign the service's certificate. Without it those that the
-                          image knows.
+                          Secret whose key `ca.crt` holds the PEM CA bundle for the service's certificate. Defaults to the CAs that the
+                          image trusts.
                         nullable: true
                         properties:
                           name:
@@ -301,8 +308,8 @@ spec:
                         type: object
                       endpoint:
                         description: |-
-                          URL of the service, as in `https://s3.example.org`. Operator and mailnodes must reach it. Without https mail is still
-                          encrypted, and names of objects are not.
+                          URL of the service, such as `https://s3.example.org`. It must be reachable from the operator and the mailnodes.
+                          Over plain HTTP, mail is still encrypted but object names are not.
                         maxLength: 1024
                         minLength: 8
                         type: string
@@ -312,11 +319,11 @@ spec:
                       forcePathStyle:
                         default: true
                         description: |-
-                          Whether the bucket is part of the path (`https://s3.example.org/bucket`), as most services of one's own want it, or
-                          of the host name (`https://bucket.s3.example.org`).
+                          Use path-style URLs (`https://s3.example.org/bucket`), as most self-hosted services require, instead of
+                          virtual-hosted-style URLs (`https://bucket.s3.example.org`).
                         type: boolean
                       prefix:
-                        description: 'Before the names of all objects: several repositories may share a bucket. One prefix belongs to one MailCluster.'
+                        description: Prefix for all object names, so that several repositories can share a bucket. Use one prefix per MailCluster.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
@@ -324,7 +331,7 @@ spec:
                           rule: self == '' || self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*/?$') && !self.matches('(^|/)[.][.]?(/|$)')
                       region:
                         default: us-east-1
-                        description: Region; many services take any.
+                        description: Region. Many services accept any value.
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -335,22 +342,22 @@ spec:
                     type: object
                   volume:
                     description: |-
-                      A volume of this Kubernetes cluster, which the operator runs a small S3 service on. It goes with the cluster when that is
-                      lost: where there is a bucket elsewhere, use that.
+                      A volume in this Kubernetes cluster, served by a small S3 service that the operator runs. It is lost if the
+                      cluster is lost, so prefer an external bucket.
                     nullable: true
                     properties:
                       claimName:
                         description: |-
-                          A PersistentVolumeClaim in the same namespace that one pod can mount and write to, and that nothing else uses. Backups
-                          lie in its directory `backups`; those that are there already can be restored.
+                          An existing PersistentVolumeClaim in the same namespace that one pod can mount read-write and that nothing else
+                          uses. Backups are stored in its `backups` directory; backups already there can be restored.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       size:
                         description: |-
-                          Size of the claim that is made, named after the BackupPolicy with `-backup-volume` behind it; one that is there is taken
-                          over. It can be raised where the storage class lets claims grow.
+                          Size of the claim `<name>-backup-volume` that the operator creates, or adopts if it exists. Can be increased if
+                          the storage class allows volume expansion.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -361,7 +368,7 @@ spec:
                         - message: volume.size must be greater than zero, as in 50Gi
                           rule: self.matches('[1-9]')
                       storageClassName:
-                        description: StorageClass of the claim that is made; without it the cluster's default. Cannot be changed.
+                        description: StorageClass of the created claim. Defaults to the cluster's default class. Cannot be changed.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -370,26 +377,26 @@ spec:
                     x-kubernetes-validations:
                     - message: volume needs exactly one of size and claimName
                       rule: has(self.size) != has(self.claimName)
-                    - message: 'volume.storageClassName belongs to volume.size, since a claim that is there has its class: leave it out beside volume.claimName'
+                    - message: 'volume.storageClassName applies only with volume.size, since an existing claim already has a class: omit it when volume.claimName is set'
                       rule: '!has(self.storageClassName) || has(self.size)'
-                    - message: 'volume.storageClassName cannot be changed, since Kubernetes does not move volumes between classes: make another BackupPolicy'
+                    - message: 'volume.storageClassName cannot be changed, since Kubernetes does not move volumes between classes: create another BackupPolicy'
                       rule: '!has(self.size) || !has(oldSelf.size) || (has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName))'
                 type: object
                 x-kubernetes-validations:
                 - message: target needs exactly one of s3 and volume
                   rule: has(self.s3) != has(self.volume)
-                - message: 'target cannot be changed from s3 to volume or back: make another BackupPolicy, and delete this one once the other has backups enough'
+                - message: 'target cannot be changed from s3 to volume or back: create another BackupPolicy, and delete this one once the new one has enough backups'
                   rule: has(self.volume) == has(oldSelf.volume)
               timeZone:
                 default: UTC
                 description: |-
-                  Time zone of both schedules and of retention, as in `Europe/Berlin`. A time that the clocks jump over is made up for right
-                  after the jump; one that they pass twice counts once.
+                  Time zone for both schedules and for retention, such as `Europe/Berlin`. A time skipped by a daylight saving
+                  change runs right after the change; a repeated time runs once.
                 maxLength: 64
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: timeZone must be a name of the time zone database, as in Europe/Berlin
+                - message: timeZone must be an IANA time zone name, as in Europe/Berlin
                   rule: self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')
             required:
             - encryptionKeySecretRef
@@ -397,28 +404,30 @@ spec:
             - target
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: make another BackupPolicy, with a prefix of its own, for the other MailCluster'
+            - message: 'clusterRef cannot be changed: create another BackupPolicy, with its own prefix, for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef.name == oldSelf.clusterRef.name)
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a BackupPolicy.
+            description: Observed state of a BackupPolicy.
             nullable: true
             properties:
               active:
-                description: The MailBackup that is under way.
+                description: The MailBackup in progress.
                 nullable: true
                 type: string
               archiveBytes:
-                description: Bytes in the bucket that the continuous archive takes, as found at most five minutes ago. Only with spec.continuous.
+                description: |-
+                  Size of the continuous archive in the bucket, in bytes, refreshed at least every five minutes. Only with
+                  spec.continuous.
                 format: uint64
                 minimum: 0.0
                 nullable: true
                 type: integer
               archiveLag:
                 description: |-
-                  How old what is surely in the bucket is, as in `12s`: so much mail would be lost now with the MailCluster (RPO). Only with
-                  spec.continuous.
+                  Age of the newest data confirmed to be in the bucket, such as `12s`: the mail that would be lost if the
+                  MailCluster were lost now (RPO). Only with spec.continuous.
                 nullable: true
                 type: string
               backups:
@@ -429,10 +438,10 @@ spec:
                 type: integer
               conditions:
                 description: |-
-                  Ready: backups are made and removed as asked. LastBackupSucceeded: how the last run ended; Unknown before the first
-                  has. ArchivingHealthy: the continuous archive goes on and is in time; only with spec.continuous.
-                  RehearsalSucceeded: how the last rehearsal ended, and that none is overdue; only with spec.rehearsal. Paused: by
-                  annotation.
+                  Ready: backups are created and pruned as specified. LastBackupSucceeded: result of the last run; Unknown until
+                  the first one ends. ArchivingHealthy (only with spec.continuous): continuous archiving is running and within
+                  maxLag. RehearsalSucceeded (only with spec.rehearsal): the last rehearsal succeeded and none is overdue. Paused:
+                  reconciliation is paused by annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -440,24 +449,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -471,19 +480,19 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               lastRehearsedDuration:
-                description: 'How long that one took, as in `1m30s`: the time to recover (RTO) that is proven.'
+                description: 'Duration of the last successful rehearsal, such as `1m30s`: the proven recovery time (RTO).'
                 nullable: true
                 type: string
               lastRehearsedTime:
-                description: When the last rehearsal that succeeded was finished.
+                description: When the last successful rehearsal finished.
                 format: date-time
                 type: string
               lastScheduleTime:
-                description: The last instant of the schedule for which a backup was begun.
+                description: The most recent scheduled time for which a backup was started.
                 format: date-time
                 type: string
               lastSuccessfulTime:
-                description: 'When the last backup that succeeded was finished: it is in the bucket and was read back.'
+                description: When the last successful backup finished uploading and was verified.
                 format: date-time
                 type: string
               nextRehearsalTime:
@@ -495,22 +504,24 @@ spec:
                 format: date-time
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               recoveryWindow:
                 description: |-
-                  Between which instants there are backups, as found in the bucket; with spec.continuous, the newest stretch of time any
-                  instant of which can be restored, as found at most five minutes ago.
+                  Time range covered by the backups in the bucket. With spec.continuous, the most recent unbroken point-in-time
+                  recovery window, refreshed at least every five minutes.
                 nullable: true
                 properties:
                   earliest:
-                    description: 'Its beginning: when the oldest backup was begun, or from when on any instant can be restored.'
+                    description: 'Start of the window: the start time of the oldest backup, or the earliest point in time that can be restored.'
                     format: date-time
                     type: string
                   latest:
-                    description: 'Its end: when the newest backup was begun, or up to when everything is archived. Mail that came since is in neither.'
+                    description: |-
+                      End of the window: the start time of the newest backup, or the time up to which everything is archived. Later
+                      mail cannot be restored yet.
                     format: date-time
                     type: string
                 required:
@@ -518,72 +529,72 @@ spec:
                 - latest
                 type: object
               rehearsal:
-                description: The last rehearsal, or the one that is under way.
+                description: The current or most recent rehearsal.
                 nullable: true
                 properties:
                   attempts:
                     default: 0
-                    description: 'How often it was begun: an operator that is replaced begins it again.'
+                    description: Number of attempts. The rehearsal restarts if the operator is replaced.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   backup:
-                    description: The backup that is restored, by its name in the bucket.
+                    description: ID of the restored backup in the bucket.
                     nullable: true
                     type: string
                   bytes:
                     default: 0
-                    description: Sum of their sizes.
+                    description: Total size of the messages, in bytes.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   compared:
                     default: 0
-                    description: Messages that were read back and have the content, flags and date that the backup has.
+                    description: Number of messages read back whose content, flags and date match the backup.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   deliveryMillis:
                     description: |-
-                      Milliseconds until a message that was sent there could be read: one by submission, and one from outside where the MailCluster takes
-                      those by port 25; the longer time.
+                      Milliseconds until a test message could be read: the slower of one sent by submission and, if the MailCluster
+                      accepts it, one sent to port 25.
                     format: uint64
                     minimum: 0.0
                     nullable: true
                     type: integer
                   duration:
-                    description: 'How long it took from nothing to mail that is served again, as in `1m30s`: the time to recover (RTO), as measured.'
+                    description: Measured recovery time (RTO), from an empty cluster to serving mail, such as `1m30s`.
                     nullable: true
                     type: string
                   error:
-                    description: Why it failed, and what to do.
+                    description: Cause of the failure and its remedy.
                     nullable: true
                     type: string
                   failures:
                     default: 0
-                    description: Rehearsals that failed one after the other, this one among them.
+                    description: Number of consecutive failed rehearsals, including this one.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   finished:
-                    description: When it ended.
+                    description: End time.
                     format: date-time
                     type: string
                   mailboxes:
                     default: 0
-                    description: Mailboxes that were restored.
+                    description: Number of mailboxes restored.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   messages:
                     default: 0
-                    description: Messages that were restored.
+                    description: Number of messages restored.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   queued:
                     default: 0
-                    description: Messages that were queued, or on their way to a mailing list, and were restored and compared as well. They are held there.
+                    description: Number of queued messages and pending mailing list posts that were also restored and compared. They stay held.
                     format: uint64
                     minimum: 0.0
                     type: integer
@@ -596,64 +607,66 @@ spec:
                     - Failed
                     type: string
                   started:
-                    description: When it was begun.
+                    description: Start time.
                     format: date-time
                     type: string
                 required:
                 - result
                 type: object
               retention:
-                description: What retention did when it was last applied, and why it could not be applied since.
+                description: Result of the last retention run, and any failure since.
                 nullable: true
                 properties:
                   applied:
-                    description: When it was last applied.
+                    description: When retention was last applied.
                     format: date-time
                     type: string
                   deleted:
                     default: 0
-                    description: Backups that it deleted then.
+                    description: Number of backups deleted by that run.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   error:
-                    description: Why, and what to do.
+                    description: Cause of the failure and its remedy.
                     nullable: true
                     type: string
                   failures:
                     default: 0
-                    description: How often it was tried since and could not be applied.
+                    description: Number of failed attempts since the last successful run.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   freedBytes:
                     default: 0
-                    description: Bytes that were given back then.
+                    description: Bytes freed by that run.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   kept:
                     default: 0
-                    description: Backups that it kept then.
+                    description: Number of backups kept by that run.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   next:
-                    description: When it is applied again, unless a backup or a change of the BackupPolicy has it applied sooner; in the past while it waits.
+                    description: |-
+                      When retention runs next, unless a backup or a change to the BackupPolicy triggers it sooner. In the past while
+                      the run is waiting.
                     format: date-time
                     type: string
                   observedGeneration:
-                    description: The metadata.generation of the BackupPolicy that it was applied for, or tried for since.
+                    description: The metadata.generation of the BackupPolicy at the last retention run or attempt.
                     format: int64
                     nullable: true
                     type: integer
                   reason:
-                    description: Why, in one word for programs.
+                    description: Machine-readable reason for the status.
                     nullable: true
                     type: string
                 type: object
               storedBytes:
-                description: Bytes in the bucket that they refer to, as found then; without the continuous archive.
+                description: Bytes in the bucket that those backups referenced at that time, excluding the continuous archive.
                 format: uint64
                 minimum: 0.0
                 nullable: true
@@ -664,7 +677,7 @@ spec:
         title: BackupPolicy
         type: object
         x-kubernetes-validations:
-        - message: 'the name of a BackupPolicy becomes a label: at most 63 lower-case letters, digits and hyphens'
+        - message: 'the name of a BackupPolicy is used as a label value: at most 63 lower-case letters, digits and hyphens'
           rule: self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
     served: true
     storage: true

@@ -47,13 +47,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One backup. A BackupPolicy makes one at each instant of its schedule; one that a person makes is run at once. Deleting a MailBackup ends it when it is under way and takes nothing out of the bucket.
+        description: A single backup. A BackupPolicy creates one at each scheduled time; one created manually runs immediately. Deleting a MailBackup cancels it if it is running, and deletes nothing from the bucket.
         properties:
           spec:
-            description: One backup. A BackupPolicy makes one at each instant of its schedule; one that a person makes is run at once.
+            description: A single backup. A BackupPolicy creates one at each scheduled time; one created manually runs immediately.
             properties:
               policyRef:
-                description: The BackupPolicy that says which MailCluster is backed up, to where and with which key. Cannot be changed.
+                description: The BackupPolicy that defines the MailCluster, the target and the encryption key. Cannot be changed.
                 properties:
                   name:
                     description: Name of the BackupPolicy.
@@ -67,28 +67,28 @@ spec:
             - policyRef
             type: object
             x-kubernetes-validations:
-            - message: 'spec cannot be changed: make another MailBackup'
+            - message: 'spec cannot be changed: create another MailBackup'
               rule: self == oldSelf
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailBackup.
+            description: Observed state of a MailBackup.
             nullable: true
             properties:
               attempts:
                 default: 0
-                description: 'How often it was begun: an operator that is replaced begins the run again.'
+                description: Number of attempts. The run restarts if the operator is replaced.
                 format: uint32
                 minimum: 0.0
                 type: integer
               bytes:
-                description: Sum of their sizes.
+                description: Total size of the messages, in bytes.
                 format: uint64
                 minimum: 0.0
                 nullable: true
                 type: integer
               conditions:
-                description: 'Ready: the backup is in the bucket and can be restored. Paused: by annotation.'
+                description: 'Ready: the backup is in the bucket and can be restored. Paused: reconciliation is paused by annotation.'
                 items:
                   properties:
                     lastTransitionTime:
@@ -96,24 +96,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -127,37 +127,37 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               error:
-                description: Why it failed, and what to do.
+                description: Cause of the failure and its remedy.
                 nullable: true
                 type: string
               finished:
-                description: When it ended.
+                description: End time.
                 format: date-time
                 type: string
               id:
-                description: Its name in the bucket.
+                description: ID of the backup in the bucket.
                 nullable: true
                 type: string
               messages:
-                description: Messages in it.
+                description: Number of messages in the backup.
                 format: uint64
                 minimum: 0.0
                 nullable: true
                 type: integer
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               partitions:
-                description: Partitions in it; while it is under way, those that are done.
+                description: Number of partitions in the backup; while it is running, the number completed.
                 format: uint32
                 minimum: 0.0
                 nullable: true
                 type: integer
               phase:
                 default: Pending
-                description: How far it is.
+                description: Phase of the run.
                 enum:
                 - Pending
                 - Running
@@ -165,32 +165,32 @@ spec:
                 - Failed
                 type: string
               resources:
-                description: 'The Kubernetes resources in it: `quorumail backup show ID --resources` prints them.'
+                description: The Kubernetes resources in the backup. `quorumail backup show ID --resources` prints them.
                 nullable: true
                 properties:
                   leftOut:
-                    description: What should be in it and is not, and why.
+                    description: Resources that could not be included, and why.
                     nullable: true
                     type: string
                   objects:
                     default: 0
-                    description: The MailCluster and what belongs to it in all namespaces.
+                    description: 'Number of objects: the MailCluster and its resources in all namespaces.'
                     format: uint32
                     minimum: 0.0
                     type: integer
                   secrets:
                     default: 0
-                    description: Secrets that they refer to; none without spec.includeSecrets of the BackupPolicy.
+                    description: Number of referenced Secrets; zero unless the BackupPolicy sets spec.includeSecrets.
                     format: uint32
                     minimum: 0.0
                     type: integer
                 type: object
               started:
-                description: When it was begun.
+                description: Start time.
                 format: date-time
                 type: string
               uploadedBytes:
-                description: 'Bytes that had to be sent: what earlier backups hold is not sent again.'
+                description: Bytes uploaded. Data that earlier backups contain is not uploaded again.
                 format: uint64
                 minimum: 0.0
                 nullable: true

@@ -60,10 +60,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'An account: an address that receives mail, and a person or program that logs in with it.'
+        description: 'A mail account: an address that receives mail and that a user or program logs in with.'
         properties:
           spec:
-            description: 'An account: an address that receives mail, and a person or program that logs in with it.'
+            description: 'A mail account: an address that receives mail and that a user or program logs in with.'
             properties:
               address:
                 description: |-
@@ -75,10 +75,10 @@ spec:
                 x-kubernetes-validations:
                 - message: address must be local-part@domain in lower case and ASCII, as in alice@example.org, with an international domain as xn--bcher-kva.example
                   rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
-                - message: 'address cannot be changed: make a new Mailbox, or add an alias'
+                - message: 'address cannot be changed: create a new Mailbox, or add an alias'
                   rule: self == oldSelf
               aliases:
-                description: Other addresses in lower case, in domains of the same cluster, whose mail comes here.
+                description: Additional lower-case addresses, in domains of the same cluster, that deliver to this mailbox.
                 items:
                   maxLength: 318
                   minLength: 3
@@ -89,7 +89,7 @@ spec:
                 - message: every alias must be local-part@domain in lower case and ASCII, as in sales@example.org, with an international domain as xn--bcher-kva.example
                   rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
               clusterRef:
-                description: The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -98,7 +98,7 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: 'Its namespace, where that is another one: it must name the namespace of this object in spec.allowedNamespaces.'
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces must include this object's namespace.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -109,27 +109,27 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod; a Mailbox with the same
-                  address made in that time gets it back. Delete: it is purged at once.
+                  What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
+                  with the same address in that time recovers it. Delete: it is purged immediately.
                 enum:
                 - Retain
                 - Delete
                 type: string
               displayName:
-                description: Name of the person, for people.
+                description: Display name of the user.
                 maxLength: 256
                 nullable: true
                 type: string
               forwarding:
-                description: Sends the mail that arrives here on to others. Reports on mail that could not be delivered stay here.
+                description: Forwards incoming mail to other addresses. Bounces (DSNs) are not forwarded and stay in this mailbox.
                 nullable: true
                 properties:
                   keepCopy:
                     default: true
-                    description: Whether what is sent on stays in this mailbox as well.
+                    description: Whether to keep a copy of forwarded mail in this mailbox.
                     type: boolean
                   to:
-                    description: Addresses in lower case, here or elsewhere, each once.
+                    description: Local or remote addresses, in lower case, without duplicates.
                     items:
                       maxLength: 318
                       minLength: 3
@@ -140,7 +140,7 @@ spec:
                     x-kubernetes-validations:
                     - message: every address of forwarding.to must be local-part@domain in lower case and ASCII, as in carol@example.net, with an international domain as xn--bcher-kva.example
                       rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
-                    - message: forwarding.to must name each address once
+                    - message: forwarding.to must not contain duplicates
                       rule: self.all(a, self.exists_one(b, a == b))
                 required:
                 - to
@@ -156,8 +156,8 @@ spec:
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
               passwordSecretRef:
                 description: |-
-                  Secret with the password: as it is, or as an argon2, sha512-crypt or bcrypt hash. A changed Secret takes effect
-                  within seconds. Without it the operator makes Secret `<name>-credentials` with keys `address` and `password`.
+                  Secret with the password, in plain text or as an argon2, sha512-crypt or bcrypt hash. Changes take effect within
+                  seconds. If unset, the operator creates Secret `<name>-credentials` with keys `address` and `password`.
                 nullable: true
                 properties:
                   key:
@@ -179,34 +179,34 @@ spec:
                   login: true
                   receive: true
                   send: true
-                description: What the mailbox may do.
+                description: Permissions of the mailbox.
                 properties:
                   login:
                     default: true
-                    description: It may log in to read.
+                    description: Allow logging in to read mail.
                     type: boolean
                   receive:
                     default: true
-                    description: Mail for it is accepted.
+                    description: Allow receiving mail.
                     type: boolean
                   send:
                     default: true
-                    description: It may submit mail.
+                    description: Allow submitting mail.
                     type: boolean
                 type: object
               quota:
-                description: Limits; without them those of `defaultQuota` of the MailDomain, and `{}` means none.
+                description: Quota of the mailbox. Defaults to the MailDomain's `defaultQuota`; `{}` means unlimited.
                 nullable: true
                 properties:
                   messages:
-                    description: Number of messages.
+                    description: Maximum number of messages.
                     format: uint32
                     maximum: 4294967295.0
                     minimum: 1.0
                     nullable: true
                     type: integer
                   storage:
-                    description: Sum of the sizes of all messages.
+                    description: Maximum total size of all messages.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -214,33 +214,33 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a size such as 500M or 10Gi
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
-                    - message: quota.storage must be greater than zero, as in 1Gi; leave it out for no limit
+                    - message: quota.storage must be greater than zero, as in 1Gi; omit it for no limit
                       rule: self.matches('[1-9]')
                 type: object
               suspended:
                 default: false
-                description: A suspended mailbox keeps receiving mail; nobody can log in to it or send from it.
+                description: A suspended mailbox still receives mail, but cannot log in or send.
                 type: boolean
             required:
             - address
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: delete the Mailbox and make it anew at the other MailCluster'
+            - message: 'clusterRef cannot be changed: delete the Mailbox and recreate it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
-            - message: 'an address cannot be its own alias: leave it out of aliases'
+            - message: 'an address cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.address in self.aliases)'
-            - message: 'a mailbox cannot forward to itself: leave its address out of forwarding.to, and set forwarding.keepCopy to keep its mail'
+            - message: 'a mailbox cannot forward to itself: remove its address from forwarding.to, and set forwarding.keepCopy to keep its mail'
               rule: '!has(self.forwarding) || !(self.address in self.forwarding.to)'
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a Mailbox.
+            description: Observed state of a Mailbox.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Ready: the mailnodes confirmed the account as it is asked. NearQuota: more than nine tenths of the quota are used.
-                  Degraded: there while `forwarding` names an address of the cluster's own that nobody has. Paused: by annotation.
+                  Ready: the mailnodes have applied the spec. NearQuota: more than 90 % of the quota is used. Degraded: present
+                  while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -248,24 +248,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -279,26 +279,26 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               credentialsSecret:
-                description: Secret that the operator made for the password; absent once passwordSecretRef has taken its place.
+                description: Secret with the password that the operator generated; absent once passwordSecretRef replaces it.
                 nullable: true
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               partition:
-                description: Partition that its mail lives in.
+                description: Partition that stores the mailbox.
                 format: uint32
                 minimum: 0.0
                 nullable: true
                 type: integer
               usage:
-                description: What the mailbox uses, as last told by the mailnodes.
+                description: Usage of the mailbox, as last reported by the mailnodes.
                 nullable: true
                 properties:
                   bytes:
-                    description: Sum of the sizes of all messages.
+                    description: Total size of all messages, in bytes.
                     format: uint64
                     minimum: 0.0
                     type: integer

@@ -52,16 +52,16 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A cluster of mailnodes that replicate the mail of its domains among themselves.
+        description: A cluster of mailnodes that store and replicate the mail of its domains.
         properties:
           spec:
-            description: A cluster of mailnodes that replicate the mail of its domains among themselves.
+            description: A cluster of mailnodes that store and replicate the mail of its domains.
             properties:
               allowedNamespaces:
                 description: |-
-                  Namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster, besides its own; `"*"` alone means every
-                  namespace. What a namespace has stays as it is when it is taken off, and no wish of it is carried out any more but
-                  deletion.
+                  Other namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster; a single `"*"` allows
+                  all. When a namespace is removed from the list, its existing domains, mailboxes and lists stay unchanged, and
+                  only its deletions are reconciled.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -70,19 +70,19 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
                 x-kubernetes-validations:
-                - message: allowedNamespaces must be names of namespaces, or "*" for every namespace
+                - message: allowedNamespaces must be namespace names, or "*" for every namespace
                   rule: self.all(n, n == '*' || n.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'))
-                - message: 'allowedNamespaces: "*" means every namespace; list nothing beside it'
+                - message: 'allowedNamespaces: "*" means every namespace and must be the only entry'
                   rule: '!(''*'' in self) || self.size() == 1'
               deletedMail:
-                description: 'For how long deleted mail can be brought back with `quorumail mailbox undelete`. Without it: 14 days.'
+                description: How long deleted mail can be recovered with `quorumail mailbox undelete`. Defaults to 14 days.
                 nullable: true
                 properties:
                   keep:
                     description: |-
-                      A message that a client expunged, or that went with its folder, is kept for so long, as in 14d; of one mailbox at most
-                      100,000 messages and 16Gi, which count towards no quota. 0s: deleted mail is gone within seconds. A change restarts
-                      the mailnodes one by one.
+                      How long messages are kept after they are expunged or their folder is deleted, such as 14d. Limited to 100,000
+                      messages and 16Gi per mailbox, which do not count towards the quota. With 0s, deleted mail is purged within
+                      seconds. A change triggers a rolling restart.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -94,8 +94,9 @@ spec:
                 type: object
               hostname:
                 description: |-
-                  The name that the mailnodes greet with and that clients connect to, as in `mail.example.org`. Without it:
-                  `<name>.<namespace>.svc`, which others do not find: no DNS record of a domain names a host then.
+                  Public host name that the mailnodes announce and that clients connect to, such as `mail.example.org`. Defaults
+                  to `<name>.<namespace>.svc`, which does not resolve outside Kubernetes; DNS records that point to a host are
+                  then omitted.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -104,15 +105,15 @@ spec:
                 - message: hostname must be a host name in lower case, as in mail.example.org
                   rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
               image:
-                description: Container image of the mailnodes. Without it the operator's own version is used.
+                description: Container image of the mailnodes. Defaults to the operator's own version.
                 maxLength: 512
                 minLength: 1
                 nullable: true
                 type: string
               imagePullSecrets:
                 description: |-
-                  Secrets of type kubernetes.io/dockerconfigjson in the same namespace, with which images are pulled from a private registry: for
-                  the mailnodes, and for the pods that serve volumes with their backups.
+                  Secrets of type kubernetes.io/dockerconfigjson in the same namespace, for pulling images from a private
+                  registry. Used by the mailnodes and by the pods that serve their backup volumes.
                 items:
                   description: A Secret in the same namespace.
                   properties:
@@ -127,17 +128,17 @@ spec:
                 maxItems: 16
                 type: array
               monitoring:
-                description: What else the operator looks at.
+                description: Additional checks that the operator runs.
                 nullable: true
                 properties:
                   blockLists:
                     description: |-
-                      DNS block lists (RFC 5782) that are asked once an hour whether the addresses that mail leaves from stand on them. What they
-                      say is the condition BlockListed, a metric and an alert. Without it nobody is asked.
+                      DNS block lists (DNSBL, RFC 5782) to check hourly for the outbound IP addresses. Results appear in the
+                      BlockListed condition, a metric and an alert. Disabled if unset.
                     nullable: true
                     properties:
                       addresses:
-                        description: Addresses that mail leaves from. Without them those of `hostname` are meant.
+                        description: Outbound IP addresses. Defaults to the addresses of `hostname`.
                         items:
                           maxLength: 45
                           minLength: 2
@@ -148,7 +149,9 @@ spec:
                         - message: every address must be an IP address, as in 192.0.2.25 or 2001:db8::25
                           rule: self.all(a, isIP(a))
                       lists:
-                        description: Their zones, as in `zen.spamhaus.org`. Read their terms; many do not answer the name servers of large providers.
+                        description: |-
+                          DNS zones of the lists, such as `zen.spamhaus.org`. Check their terms of use; many refuse queries from large
+                          public resolvers.
                         items:
                           maxLength: 190
                           minLength: 1
@@ -164,16 +167,16 @@ spec:
                     type: object
                 type: object
               networkPolicy:
-                description: Who reaches the mailnodes through the network.
+                description: Restricts network access to the mailnodes.
                 nullable: true
                 properties:
                   adminFrom:
                     description: |-
-                      Namespaces, by their labels, whose pods reach the port of administration as well; whoever does still needs a certificate. Not
-                      needed for `quorumail` through the API server.
+                      Labels of namespaces whose pods may also reach the admin port. A client certificate is still required. Not
+                      needed when `quorumail` connects through the API server.
                     properties:
                       matchExpressions:
-                        description: Further requirements; an object must meet all.
+                        description: Additional requirements; an object must meet all of them.
                         items:
                           properties:
                             key:
@@ -188,7 +191,7 @@ spec:
                               - DoesNotExist
                               type: string
                             values:
-                              description: For In and NotIn.
+                              description: Values for In and NotIn.
                               items:
                                 type: string
                               maxItems: 256
@@ -198,7 +201,7 @@ spec:
                           - operator
                           type: object
                           x-kubernetes-validations:
-                          - message: In and NotIn must have values, and Exists and DoesNotExist none
+                          - message: In and NotIn require values; Exists and DoesNotExist must have none
                             rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
                         maxItems: 32
                         type: array
@@ -211,14 +214,16 @@ spec:
                   enabled:
                     default: false
                     description: |-
-                      The operator makes a NetworkPolicy: everybody reaches the ports for mail and HTTPS, the cluster's own pods those of their
-                      peers, the operator that of administration. Needs a network that enforces NetworkPolicies.
+                      Create a NetworkPolicy that opens the mail and HTTPS ports to everyone, the peer ports to the cluster's own
+                      pods, and the admin port to the operator. Requires a network plugin that enforces NetworkPolicies.
                     type: boolean
                   metricsFrom:
-                    description: 'Namespaces, by their labels, whose pods reach the metrics as well, as `kubernetes.io/metadata.name: monitoring`; `{}` means all.'
+                    description: |-
+                      Labels of namespaces whose pods may also reach the metrics port, such as
+                      `kubernetes.io/metadata.name: monitoring`; `{}` selects all.
                     properties:
                       matchExpressions:
-                        description: Further requirements; an object must meet all.
+                        description: Additional requirements; an object must meet all of them.
                         items:
                           properties:
                             key:
@@ -233,7 +238,7 @@ spec:
                               - DoesNotExist
                               type: string
                             values:
-                              description: For In and NotIn.
+                              description: Values for In and NotIn.
                               items:
                                 type: string
                               maxItems: 256
@@ -243,7 +248,7 @@ spec:
                           - operator
                           type: object
                           x-kubernetes-validations:
-                          - message: In and NotIn must have values, and Exists and DoesNotExist none
+                          - message: In and NotIn require values; Exists and DoesNotExist must have none
                             rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
                         maxItems: 32
                         type: array
@@ -257,14 +262,14 @@ spec:
               nodes:
                 default: 3
                 description: |-
-                  Number of mailnodes: 1, 3, 5, 7 or 9. Every message is on a majority of the three replicas of its partition before
-                  it is acknowledged. It can be changed at any time: replicas move while mail flows, and nodes that are not wanted any
-                  more go when nothing is left on them. Their volumes are kept or deleted by storage.deletionPolicy.
+                  Number of mailnodes: 1, 3, 5, 7 or 9. Every message is stored on a majority of its partition's three replicas
+                  before it is acknowledged. Can be changed at any time: replicas move without downtime, and surplus nodes are
+                  removed once they are empty. Their volumes are kept or deleted according to storage.deletionPolicy.
                 format: uint32
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'nodes must be 1, 3, 5, 7 or 9: an even number survives no more losses than the odd number below it'
+                - message: 'nodes must be 1, 3, 5, 7 or 9: an even number tolerates no more failures than the odd number below it'
                   rule: self in [1, 3, 5, 7, 9]
               partitions:
                 default: 16
@@ -275,27 +280,27 @@ spec:
                 x-kubernetes-validations:
                 - message: partitions must be between 1 and 256
                   rule: self >= 1 && self <= 256
-                - message: 'partitions cannot be changed yet: make a new MailCluster with the other number'
+                - message: 'partitions cannot be changed yet: create a new MailCluster with the other number'
                   rule: self == oldSelf
               resources:
-                description: CPU and memory of each mailnode. Without requests, 100m CPU and 256Mi memory are requested.
+                description: CPU and memory of each mailnode. Requests default to 100m CPU and 256Mi memory.
                 properties:
                   limits:
                     additionalProperties:
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
-                    description: What a pod may at most use.
+                    description: Resource limits of each pod.
                     type: object
                   requests:
                     additionalProperties:
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
-                    description: 'What a pod is promised, as `cpu: 500m`, `memory: 512Mi`.'
+                    description: 'Resource requests of each pod, such as `cpu: 500m`, `memory: 512Mi`.'
                     type: object
                 type: object
               scheduling:
                 default: {}
-                description: Where mailnodes run.
+                description: Scheduling constraints for the mailnodes.
                 properties:
                   nodeSelector:
                     additionalProperties:
@@ -304,8 +309,9 @@ spec:
                     type: object
                   spread:
                     description: |-
-                      Label of Kubernetes nodes, as `kubernetes.io/hostname`, over whose values mailnodes must be spread evenly: a pod
-                      that cannot be placed so waits. Without it they are spread over hosts and zones as well as it goes.
+                      Node label (topology key), such as `kubernetes.io/hostname`, across whose values mailnodes must be spread
+                      evenly; a pod that cannot be placed stays pending. By default, they are spread across hosts and zones on a
+                      best-effort basis.
                     maxLength: 317
                     minLength: 1
                     nullable: true
@@ -352,7 +358,7 @@ spec:
                     description: Annotations of the Service, for load balancers and DNS controllers.
                     type: object
                   externalTrafficPolicy:
-                    description: Where traffic from outside may go.
+                    description: How external traffic is routed.
                     enum:
                     - Cluster
                     - Local
@@ -374,14 +380,14 @@ spec:
                 default:
                   dmarc: Monitor
                   maxMessageSize: 25Mi
-                description: How mail is accepted and sent on.
+                description: SMTP settings for inbound and outbound mail.
                 properties:
                   dmarc:
                     default: Monitor
                     description: |-
-                      Whether mail from other systems is checked with SPF, DKIM and DMARC, which is told in Authentication-Results, and what is
-                      done when it fails DMARC although the domain of its author asks for refusal (`p=reject`). Needs name servers that
-                      answer; while they do not, mail is taken. A change restarts the mailnodes one by one.
+                      Whether inbound mail is checked with SPF, DKIM and DMARC, and what happens to mail that fails DMARC when the
+                      author's domain publishes `p=reject`. Results are recorded in Authentication-Results. Requires working DNS; mail
+                      is accepted while lookups fail. A change triggers a rolling restart.
                     enum:
                     - None
                     - Monitor
@@ -389,7 +395,7 @@ spec:
                     type: string
                   maxMessageSize:
                     default: 25Mi
-                    description: 'Larger messages are refused. At most 64Mi: a message is held in memory while it is taken in.'
+                    description: Larger messages are rejected. At most 64Mi, because a message is buffered in memory while it is received.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -399,7 +405,7 @@ spec:
                     - message: smtp.maxMessageSize must be between 64Ki and 64Mi
                       rule: '!isQuantity(self) || (quantity(self).compareTo(quantity(''64Ki'')) >= 0 && quantity(self).compareTo(quantity(''64Mi'')) <= 0)'
                   relay:
-                    description: Sends all mail for other systems through this server. Without it mail goes to the recipients' MX hosts.
+                    description: Relay (smart host) for all outbound mail. By default, mail is delivered to the recipients' MX hosts.
                     nullable: true
                     properties:
                       host:
@@ -408,7 +414,7 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: smtp.relay.host must be a host name or an IP address, as in relay.example.org; its port has a field of its own
+                        - message: smtp.relay.host must be a host name or an IP address, as in relay.example.org; set the port in smtp.relay.port
                           rule: isIP(self) || self.lowerAscii().matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                       port:
                         default: 25
@@ -431,7 +437,7 @@ spec:
                         type: object
                       tls:
                         default: Opportunistic
-                        description: Whether STARTTLS is used. With secretRef, the password is sent only once TLS is on.
+                        description: Whether STARTTLS is used. With secretRef, the password is sent only over TLS.
                         enum:
                         - Opportunistic
                         - Required
@@ -444,11 +450,11 @@ spec:
                     - message: 'smtp.relay.secretRef needs tls Opportunistic or Required: a password is never sent in the clear'
                       rule: '!has(self.secretRef) || self.tls != ''None'''
                   retry:
-                    description: How long and how often delivery is tried.
+                    description: Retry schedule for outbound delivery.
                     nullable: true
                     properties:
                       giveUpAfter:
-                        description: 'A message that could not be delivered for this long is returned to its sender. Without it: 5d.'
+                        description: A message that is still undelivered after this time is bounced to its sender. Defaults to 5d.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -457,7 +463,7 @@ spec:
                         - message: must be a duration such as 90s, 1h30m or 5d
                           rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                       initial:
-                        description: 'Time until the second attempt; later waits double. Without it: 1m.'
+                        description: Delay before the second attempt; each later delay doubles. Defaults to 1m.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -466,7 +472,7 @@ spec:
                         - message: must be a duration such as 90s, 1h30m or 5d
                           rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                       max:
-                        description: 'Longest wait between attempts. Without it: 1h.'
+                        description: Maximum delay between attempts. Defaults to 1h.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -484,14 +490,16 @@ spec:
                 properties:
                   deletionPolicy:
                     default: Retain
-                    description: Whether the volumes outlive the MailCluster (Retain) or go with it, and all mail with them (Delete).
+                    description: Whether the volumes are kept when the MailCluster is deleted (Retain), or deleted with all their mail (Delete).
                     enum:
                     - Retain
                     - Delete
                     type: string
                   size:
                     default: 10Gi
-                    description: Size of each node's volume. It can grow, in place where the StorageClass allows it, and never shrinks.
+                    description: |-
+                      Size of each node's volume. Can be increased, in place if the StorageClass allows volume expansion, but not
+                      decreased.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -500,45 +508,45 @@ spec:
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
                     - message: storage.size must be greater than zero, as in 10Gi
                       rule: self.matches('[1-9]')
-                    - message: 'storage.size cannot shrink, since Kubernetes makes no volume smaller: make a new MailCluster with the other size, and bring the mail there by a backup'
+                    - message: 'storage.size cannot shrink, since Kubernetes does not shrink volumes: create a new MailCluster with the smaller size and restore a backup into it'
                       rule: '!isQuantity(self) || !isQuantity(oldSelf) || quantity(self).compareTo(quantity(oldSelf)) >= 0'
                   storageClassName:
-                    description: StorageClass of the volumes; without it the cluster's default. Cannot be changed.
+                    description: StorageClass of the volumes. Defaults to the cluster's default class. Cannot be changed.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: 'storageClassName cannot be changed, since Kubernetes does not move volumes between classes: make a new MailCluster, and bring the mail there by a backup'
+                    - message: 'storageClassName cannot be changed, since Kubernetes does not move volumes between classes: create a new MailCluster and restore a backup into it'
                       rule: self == oldSelf
                 type: object
                 x-kubernetes-validations:
-                - message: 'storageClassName cannot be changed, since Kubernetes does not move volumes between classes: make a new MailCluster, and bring the mail there by a backup'
+                - message: 'storageClassName cannot be changed, since Kubernetes does not move volumes between classes: create a new MailCluster and restore a backup into it'
                   rule: has(self.storageClassName) == has(oldSelf.storageClassName)
               tls:
-                description: 'The certificate for SMTP and IMAP clients. Without it: `selfSigned`.'
+                description: The TLS certificate for SMTP and IMAP. Defaults to `selfSigned`.
                 properties:
                   issuerRef:
                     description: |-
-                      This issuer of cert-manager makes and renews the certificate: the operator asks for it with a Certificate `<name>-tls`, and
-                      it is in the Secret of that name. It is for `hostname`; without one, for the names of the Service. A renewed certificate is
-                      taken up without a restart.
+                      The cert-manager issuer that issues and renews the certificate. The operator creates Certificate `<name>-tls`,
+                      stored in the Secret of the same name. It covers `hostname`, or the Service's names if that is unset. A renewed
+                      certificate is reloaded without a restart.
                     nullable: true
                     properties:
                       group:
                         default: cert-manager.io
-                        description: API group of its kind; another one for an external issuer.
+                        description: API group of the issuer. Change it for an external issuer.
                         maxLength: 253
                         minLength: 1
                         type: string
                       kind:
                         default: Issuer
-                        description: Issuer, in the same namespace, or ClusterIssuer. External issuers have kinds of their own.
+                        description: Issuer (in the same namespace), ClusterIssuer, or the kind of an external issuer.
                         maxLength: 63
                         minLength: 1
                         type: string
                       name:
-                        description: Its name.
+                        description: Name of the issuer.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -549,27 +557,27 @@ spec:
                     - message: issuerRef.kind must be Issuer or ClusterIssuer; an external issuer needs its group as well
                       rule: self.group != 'cert-manager.io' || self.kind in ['Issuer', 'ClusterIssuer']
                   secretName:
-                    description: A Secret of type kubernetes.io/tls in the same namespace. A renewed certificate is taken up without a restart.
+                    description: A Secret of type kubernetes.io/tls in the same namespace. A renewed certificate is reloaded without a restart.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   selfSigned:
-                    description: The operator makes and renews a self-signed certificate for the hostname in Secret `<name>-tls`.
+                    description: The operator creates and renews a self-signed certificate for the hostname in Secret `<name>-tls`.
                     nullable: true
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: tls needs exactly one of secretName, selfSigned and issuerRef; write null for the one that was there before
+                - message: tls needs exactly one of secretName, selfSigned and issuerRef; set the previous one to null
                   rule: '[has(self.secretName), has(self.selfSigned), has(self.issuerRef)].filter(given, given).size() == 1'
               update:
-                description: How mailnodes are replaced when their image, resources or configuration change.
+                description: Rolling update settings, used when the image, resources or configuration of the mailnodes change.
                 nullable: true
                 properties:
                   progressDeadline:
                     description: |-
-                      A new pod that is not ready after so long is given up: the pods go back to what they were before. At least 10s; without
-                      it: 10m. Pulling the image and reading the journal must fit in.
+                      If a new pod is not ready within this time, the update is rolled back. Allow for pulling the image and replaying
+                      the journal. At least 10s; defaults to 10m.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -582,16 +590,17 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailCluster.
+            description: Observed state of a MailCluster.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Ready: a majority of mailnodes answers and every partition has a leader. Progressing: pods are being made or
-                  replaced; UpdatePaused says what an update waits for. Degraded: less redundancy than asked, an update that failed
-                  (UpdateFailed), or a change that cannot be made, as without a Secret that the spec names. ReplicasApart: no partition has
-                  most of its replicas on one Kubernetes node, whose loss would stop it. CertificateReady, with tls.issuerRef: what
-                  cert-manager says of the certificate. Paused: by annotation.
+                  Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or
+                  replaced; reason UpdatePaused shows what an update is waiting for. Degraded: redundancy is reduced, an update
+                  failed (UpdateFailed), or a change cannot be applied, for example because a referenced Secret is missing.
+                  ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
+                  CertificateReady (only with tls.issuerRef): the certificate's status in cert-manager. Paused: reconciliation is
+                  paused by annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -599,24 +608,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -630,22 +639,22 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoints:
-                description: Where clients connect.
+                description: Client endpoints.
                 nullable: true
                 properties:
                   external:
-                    description: Addresses that a load balancer gave to the Service.
+                    description: Addresses that a load balancer assigned to the Service.
                     items:
                       type: string
                     type: array
                   imaps:
-                    description: IMAP with TLS from the start.
+                    description: IMAP over implicit TLS.
                     type: string
                   smtp:
                     description: SMTP for other mail servers.
                     type: string
                   submissions:
-                    description: Submission with TLS from the start.
+                    description: Submission over implicit TLS.
                     type: string
                 required:
                 - imaps
@@ -653,13 +662,13 @@ spec:
                 - submissions
                 type: object
               nodes:
-                description: Each mailnode.
+                description: Status of each mailnode.
                 items:
                   description: One mailnode.
                   properties:
                     leaving:
                       default: false
-                      description: Whether its replicas are moving to other nodes, for it to be taken out.
+                      description: Whether its replicas are moving to other nodes so that it can be removed.
                       type: boolean
                     name:
                       description: Name of its pod.
@@ -669,22 +678,22 @@ spec:
                       nullable: true
                       type: string
                     ready:
-                      description: Whether the mailnode says that it is ready.
+                      description: Whether the mailnode reports ready.
                       type: boolean
                     replicas:
                       default: 0
-                      description: Partitions of which it holds a replica.
+                      description: Number of partitions that it holds a replica of.
                       format: uint32
                       minimum: 0.0
                       type: integer
                     targetReplicas:
                       default: 0
-                      description: Partitions of which it is to hold one.
+                      description: Number of partitions that it should hold a replica of.
                       format: uint32
                       minimum: 0.0
                       type: integer
                     version:
-                      description: Its version.
+                      description: Version of the mailnode.
                       nullable: true
                       type: string
                     zone:
@@ -697,37 +706,37 @@ spec:
                   type: object
                 type: array
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               partitions:
-                description: The partitions, as told by the mailnodes.
+                description: Partition counts, as reported by the mailnodes.
                 nullable: true
                 properties:
                   available:
-                    description: 'With a leader: mail can be read and written.'
+                    description: Partitions with a leader; their mail can be read and written.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   leaderless:
-                    description: 'Without a leader: mail in them can be neither read nor written for now.'
+                    description: Partitions without a leader; their mail is temporarily unavailable.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   moving:
                     default: 0
-                    description: Groups whose members are being changed, or are to be, because the number of nodes was.
+                    description: Raft groups with a membership change in progress or pending because the number of nodes changed.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   total:
-                    description: All of them.
+                    description: Total number of partitions.
                     format: uint32
                     minimum: 0.0
                     type: integer
                   underReplicated:
-                    description: With fewer replicas in step than they should have.
+                    description: Partitions with too few in-sync replicas.
                     format: uint32
                     minimum: 0.0
                     type: integer
@@ -739,22 +748,24 @@ spec:
                 type: object
               readyNodes:
                 default: 0
-                description: Number of mailnodes that say they are ready.
+                description: Number of mailnodes that report ready.
                 format: uint32
                 minimum: 0.0
                 type: integer
               restoredTime:
-                description: When everything had come back from a backup for the first time. Later restores leave passwords alone that were made since.
+                description: |-
+                  When the first full restore from a backup completed. Later restores do not overwrite passwords generated since
+                  then.
                 format: date-time
                 type: string
               updatedNodes:
                 default: 0
-                description: Number of pods that are as the spec asks; after an update was taken back, of those before it.
+                description: Number of pods that match the spec or, after a rollback, the previous revision.
                 format: uint32
                 minimum: 0.0
                 type: integer
               version:
-                description: Version of the mailnodes; the lowest where they differ.
+                description: Version of the mailnodes; the lowest if they differ.
                 nullable: true
                 type: string
             type: object
@@ -763,7 +774,7 @@ spec:
         title: MailCluster
         type: object
         x-kubernetes-validations:
-        - message: 'the name of a MailCluster becomes the name of Services: at most 40 lower-case letters, digits and hyphens, starting with a letter'
+        - message: 'the name of a MailCluster is used in Service names: at most 40 lower-case letters, digits and hyphens, starting with a letter'
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([a-z0-9-]*[a-z0-9])?$')
     served: true
     storage: true

@@ -47,8 +47,8 @@ spec:
             properties:
               aliases:
                 description: |-
-                  Other domains whose addresses mean the same mailboxes: with alias `example.com`, mail for `alice@example.com`
-                  reaches `alice@example.org`.
+                  Alias domains that share this domain's mailboxes: with alias `example.com`, mail for `alice@example.com` is
+                  delivered to `alice@example.org`.
                 items:
                   maxLength: 253
                   minLength: 1
@@ -60,8 +60,8 @@ spec:
                   rule: self.all(a, a.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
               catchAll:
                 description: |-
-                  Address of a mailbox that takes the mail for unknown addresses of the domain. Without it, and as long as there is no such
-                  mailbox, they are refused.
+                  Address of the mailbox that receives mail for unknown addresses in the domain. If unset, or while that mailbox
+                  does not exist, such mail is rejected.
                 maxLength: 318
                 minLength: 3
                 nullable: true
@@ -70,7 +70,7 @@ spec:
                 - message: catchAll must be an address in lower case, as in alice@example.org
                   rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
               clusterRef:
-                description: The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -79,7 +79,7 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: 'Its namespace, where that is another one: it must name the namespace of this object in spec.allowedNamespaces.'
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces must include this object's namespace.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -88,18 +88,18 @@ spec:
                 - name
                 type: object
               defaultQuota:
-                description: Limits of each mailbox of the domain whose Mailbox has no `quota` of its own. Without them there are none.
+                description: Quota for mailboxes in the domain that set no `quota` of their own. Unlimited by default.
                 nullable: true
                 properties:
                   messages:
-                    description: Number of messages.
+                    description: Maximum number of messages.
                     format: uint32
                     maximum: 4294967295.0
                     minimum: 1.0
                     nullable: true
                     type: integer
                   storage:
-                    description: Sum of the sizes of all messages.
+                    description: Maximum total size of all messages.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -107,7 +107,7 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a size such as 500M or 10Gi
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
-                    - message: quota.storage must be greater than zero, as in 1Gi; leave it out for no limit
+                    - message: quota.storage must be greater than zero, as in 1Gi; omit it for no limit
                       rule: self.matches('[1-9]')
                 type: object
               deletionPolicy:
@@ -127,16 +127,16 @@ spec:
                   overlap: 7d
                   rotation: 180d
                 description: |-
-                  Keys that the domain's mail is signed with. The operator makes them, keeps them in Secret `<name>-dkim`, and gives them
-                  to the mailnodes.
+                  DKIM signing settings. The operator generates the keys, stores them in Secret `<name>-dkim`, and distributes
+                  them to the mailnodes.
                 properties:
                   algorithms:
                     default:
                     - Rsa2048
                     - Ed25519
-                    description: 'Every message is signed with a key of each. Empty: mail is not signed.'
+                    description: Every message is signed with one key per algorithm. An empty list disables signing.
                     items:
-                      description: How a DKIM key signs.
+                      description: DKIM signing algorithm.
                       enum:
                       - Rsa2048
                       - Ed25519
@@ -144,13 +144,13 @@ spec:
                     maxItems: 2
                     type: array
                     x-kubernetes-validations:
-                    - message: dkim.algorithms must name each algorithm once
+                    - message: dkim.algorithms must not contain duplicates
                       rule: self.all(a, self.exists_one(b, a == b))
                   overlap:
                     default: 7d
                     description: |-
-                      The record of a replaced key stays for so long, for mail that is under way. While seven of an algorithm stay, none is
-                      replaced.
+                      How long the DNS record of a retired key is kept, for mail in transit. Rotation pauses while an algorithm has
+                      seven retired keys.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -160,8 +160,8 @@ spec:
                   rotation:
                     default: 180d
                     description: |-
-                      A key is replaced when it is so old, as in 180d; 0s: never. The new key signs once its DNS record is seen, at the domain and
-                      at all of its aliases.
+                      Age at which a key is rotated, such as 180d; 0s disables rotation. The new key is used once its DNS record is
+                      published for the domain and all its aliases.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -172,18 +172,18 @@ spec:
               dmarc:
                 default:
                   policy: None
-                description: 'The DMARC record: what others do with mail that is not shown to be the domain''s own.'
+                description: The DMARC record, which tells receivers how to handle mail that fails authentication.
                 properties:
                   policy:
                     default: None
-                    description: What is asked of others.
+                    description: Policy that receivers should apply to mail that fails DMARC.
                     enum:
                     - None
                     - Quarantine
                     - Reject
                     type: string
                   rua:
-                    description: Address for reports.
+                    description: Address that receives the reports.
                     maxLength: 318
                     minLength: 3
                     nullable: true
@@ -200,18 +200,18 @@ spec:
                 x-kubernetes-validations:
                 - message: domain must be a host name in lower case, as in example.org, or xn--bcher-kva.example for bücher.example
                   rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
-                - message: 'domain cannot be changed: make a MailDomain for the other domain'
+                - message: 'domain cannot be changed: create a MailDomain for the other domain'
                   rule: self == oldSelf
               mtaSts:
                 description: |-
-                  The MTA-STS record (RFC 8461): others send mail for the domain only under TLS with a certificate that is checked.
-                  Without it there is none.
+                  The MTA-STS record (RFC 8461), which requires senders to use TLS with a verified certificate. No record if
+                  unset.
                 nullable: true
                 properties:
                   mode:
                     default: Testing
                     description: |-
-                      What others do when TLS fails. The policy itself, `status.mtaStsPolicy`, is served by the mailnodes as
+                      How senders handle TLS failures. The mailnodes serve the policy (`status.mtaStsPolicy`) at
                       `https://mta-sts.<domain>/.well-known/mta-sts.txt`.
                     enum:
                     - Testing
@@ -221,12 +221,12 @@ spec:
               spf:
                 default:
                   others: SoftFail
-                description: 'The SPF record: which hosts send mail of the domain. Those of its MX always do.'
+                description: The SPF record, which lists the hosts allowed to send mail for the domain. The MX hosts are always included.
                 properties:
                   addresses:
                     description: |-
-                      Addresses and networks that mail leaves from where they are not those of the MX: of Kubernetes nodes, a NAT gateway, or a relay
-                      without an SPF record. As in 192.0.2.25 or 2001:db8::/64.
+                      Outbound IP addresses and networks other than those of the MX: Kubernetes nodes, a NAT gateway, or a relay
+                      without an SPF record. For example 192.0.2.25 or 2001:db8::/64.
                     items:
                       maxLength: 49
                       minLength: 2
@@ -237,7 +237,7 @@ spec:
                     - message: spf.addresses must be IP addresses or networks, as in 192.0.2.25 or 2001:db8::/64
                       rule: self.all(a, isIP(a) || isCIDR(a))
                   include:
-                    description: Domains whose SPF records name further hosts that send for the domain, as a relay's.
+                    description: Domains whose SPF records list additional sending hosts, such as a relay's.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -245,11 +245,11 @@ spec:
                     maxItems: 8
                     type: array
                     x-kubernetes-validations:
-                    - message: spf.include must be names of domains in lower case, as in _spf.example.com
+                    - message: spf.include must be domain names in lower case, as in _spf.example.com
                       rule: self.all(a, a.matches('^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
                   others:
                     default: SoftFail
-                    description: What is said of all other hosts.
+                    description: SPF result for all other hosts.
                     enum:
                     - SoftFail
                     - Fail
@@ -257,11 +257,11 @@ spec:
                     type: string
                 type: object
               tlsRpt:
-                description: 'The TLS-RPT record (RFC 8460): where others report TLS that failed. Without it there is none.'
+                description: The TLS-RPT record (RFC 8460), which tells senders where to report TLS failures. No record if unset.
                 nullable: true
                 properties:
                   rua:
-                    description: Address for reports.
+                    description: Address that receives the reports.
                     maxLength: 318
                     minLength: 3
                     type: string
@@ -275,22 +275,23 @@ spec:
             - domain
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: delete the MailDomain and make it anew at the other MailCluster'
+            - message: 'clusterRef cannot be changed: delete the MailDomain and recreate it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
-            - message: 'a domain cannot be its own alias: leave it out of aliases'
+            - message: 'a domain cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.domain in self.aliases)'
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailDomain.
+            description: Observed state of a MailDomain.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Ready: the mailnodes confirmed that they serve the domain. DkimReady: its mail is signed, and the records of the keys
-                  that sign are seen. DnsVerified: all records are seen as they should be and lead to an address. Probed: messages that the operator sends in it every
-                  minute come back. Degraded: there while the domain is served and `catchAll` is no mailbox. Paused: by annotation. Contested:
-                  there while another namespace claims the domain, or an alias of it, as well; this MailDomain has it.
+                  Ready: the mailnodes serve the domain. DkimReady: mail is signed and the records of the signing keys are
+                  published. DnsVerified: all records are published correctly and resolve to an address. Probed: the probe
+                  messages that the operator sends every minute are delivered. Degraded: present while the domain is served but
+                  `catchAll` is not a mailbox. Paused: reconciliation is paused by annotation. Contested: present while another
+                  namespace also claims the domain or one of its aliases; this MailDomain keeps it.
                 items:
                   properties:
                     lastTransitionTime:
@@ -298,24 +299,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -329,24 +330,28 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               dnsRecords:
-                description: The DNS records that the domain and its aliases need, and what was found of each.
+                description: The DNS records that the domain and its aliases require, with the lookup result for each.
                 items:
-                  description: A DNS record that the domain needs, and what was found.
+                  description: A DNS record that the domain requires, and its lookup result.
                   properties:
                     checkedAt:
-                      description: When it was first found so. It is looked up every quarter of an hour, and every minute as long as records are missing.
+                      description: |-
+                        When this result was first observed. Records are checked every 15 minutes, and every minute while any is
+                        missing.
                       format: date-time
                       type: string
                     found:
-                      description: What stands there instead of it, or why nothing is known; of an MX record that is there, all of them where mail goes elsewhere first.
+                      description: |-
+                        The value found instead, or the reason why the lookup failed. For an MX record that is present, all MX records
+                        if another host takes priority.
                       nullable: true
                       type: string
                     name:
-                      description: Fully qualified, without the final dot.
+                      description: Fully qualified name, without the trailing dot.
                       type: string
                     state:
                       default: Unknown
-                      description: What was found.
+                      description: Lookup result.
                       enum:
                       - Present
                       - Missing
@@ -357,7 +362,7 @@ spec:
                       description: MX, TXT, SRV or CNAME.
                       type: string
                     value:
-                      description: As it is written in a zone file; a TXT record as one text without quotes.
+                      description: Value in zone file syntax; for TXT records, a single unquoted string.
                       type: string
                   required:
                   - name
@@ -367,16 +372,16 @@ spec:
                 type: array
               mailboxes:
                 default: 0
-                description: Number of mailboxes in the domain, as told by the mailnodes.
+                description: Number of mailboxes in the domain, as reported by the mailnodes.
                 format: uint32
                 minimum: 0.0
                 type: integer
               mtaStsPolicy:
-                description: The policy to be served where `spec.mtaSts` is set. RFC 8461 3.2.
+                description: The MTA-STS policy to serve if `spec.mtaSts` is set (RFC 8461 3.2).
                 nullable: true
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer

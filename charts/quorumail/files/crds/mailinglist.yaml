@@ -56,37 +56,37 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: An address whose mail goes to many.
+        description: 'A mailing list: an address whose mail is distributed to its members.'
         properties:
           spec:
-            description: An address whose mail goes to many.
+            description: 'A mailing list: an address whose mail is distributed to its members.'
             properties:
               address:
                 description: |-
-                  Where messages to the list are sent, in lower case. Its domain must be a MailDomain of the same cluster. With `-owner`,
-                  `-join`, `-leave`, `-bounces`, `-confirm` and `-moderate` after the local part it has other addresses of its own. Cannot
-                  be changed.
+                  Posting address of the list, in lower case. Its domain must be a MailDomain of the same cluster. The list also
+                  owns the addresses with `-owner`, `-join`, `-leave`, `-bounces`, `-confirm` and `-moderate` appended to the
+                  local part. Cannot be changed.
                 maxLength: 286
                 minLength: 3
                 type: string
                 x-kubernetes-validations:
                 - message: address must be local-part@domain in lower case and ASCII, as in announce@example.org, with an international domain as xn--bcher-kva.example
                   rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
-                - message: 'the local part of a list''s address may have at most 32 characters, since its other addresses are longer: make it shorter'
+                - message: 'the local part of a list''s address may have at most 32 characters, since its other addresses are longer: shorten it'
                   rule: self.indexOf('@') <= 32
-                - message: 'address cannot be changed: make a new MailingList'
+                - message: 'address cannot be changed: create a new MailingList'
                   rule: self == oldSelf
               archive:
                 default: None
                 description: |-
-                  Who may read later what went to the members, over IMAP in the folder `#lists/` with the list's address. None: nobody, it
-                  is not kept. Members: members, moderators and owners. What is kept stays until the list is deleted.
+                  Who can read the list archive, in the IMAP folder `#lists/` followed by the list's address. None: no archive is
+                  kept. Members: members, moderators and owners. The archive is kept until the list is deleted.
                 enum:
                 - None
                 - Members
                 type: string
               clusterRef:
-                description: The MailCluster; may be left out where the namespace has exactly one. Cannot be changed.
+                description: The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
                 nullable: true
                 properties:
                   name:
@@ -95,7 +95,7 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: 'Its namespace, where that is another one: it must name the namespace of this object in spec.allowedNamespaces.'
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces must include this object's namespace.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -106,14 +106,15 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the archive, and to who joined or left by mail, when this MailingList is deleted. Retain: it is kept for 30
-                  days; a MailingList with the same address made in that time has it. Delete: it is purged within a week.
+                  What happens to the archive and to subscription changes made by mail when this MailingList is deleted. Retain:
+                  they are kept for 30 days, and a MailingList created with the same address in that time recovers them. Delete:
+                  they are purged within a week.
                 enum:
                 - Retain
                 - Delete
                 type: string
               maxMessageSize:
-                description: Larger messages wait for a moderator, and are refused where there is none; without it none is too large.
+                description: Larger messages are held for moderation, or rejected if the list has no moderator. Unlimited by default.
                 maxLength: 32
                 minLength: 1
                 nullable: true
@@ -121,13 +122,15 @@ spec:
                 x-kubernetes-validations:
                 - message: must be a size such as 500M or 10Gi
                   rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
-                - message: maxMessageSize must be greater than zero, as in 1Mi; leave it out for no limit
+                - message: maxMessageSize must be greater than zero, as in 1Mi; omit it for no limit
                   rule: self.matches('[1-9]')
               memberSelector:
-                description: Mailboxes in the same namespace and of the same MailCluster that are members too, by their labels; `{}` means all.
+                description: |-
+                  Label selector for additional members among the Mailboxes in the same namespace and MailCluster; `{}` selects
+                  all.
                 properties:
                   matchExpressions:
-                    description: Further requirements; an object must meet all.
+                    description: Additional requirements; an object must meet all of them.
                     items:
                       properties:
                         key:
@@ -142,7 +145,7 @@ spec:
                           - DoesNotExist
                           type: string
                         values:
-                          description: For In and NotIn.
+                          description: Values for In and NotIn.
                           items:
                             type: string
                           maxItems: 256
@@ -152,7 +155,7 @@ spec:
                       - operator
                       type: object
                       x-kubernetes-validations:
-                      - message: In and NotIn must have values, and Exists and DoesNotExist none
+                      - message: In and NotIn require values; Exists and DoesNotExist must have none
                         rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
                     maxItems: 32
                     type: array
@@ -163,9 +166,9 @@ spec:
                     type: object
                 type: object
               members:
-                description: To whom messages go, here or elsewhere. A list may be a member of another.
+                description: Local or remote members of the list. A list can be a member of another list.
                 items:
-                  description: Somebody to whom a list goes.
+                  description: A member of a mailing list.
                   properties:
                     address:
                       description: The address in lower case.
@@ -175,7 +178,9 @@ spec:
                       type: string
                     role:
                       default: Member
-                      description: 'Member: gets messages. Moderator: decides on those that wait as well. Owner: gets the mail for `-owner` as well.'
+                      description: |-
+                        Member: receives posts. Moderator: also moderates held posts. Owner: also receives mail for the `-owner`
+                        address.
                       enum:
                       - Member
                       - Moderator
@@ -189,9 +194,8 @@ spec:
               posting:
                 default: Members
                 description: |-
-                  Whose messages go to the members at once. Members: those of members. Moderated: those of moderators and owners.
-                  Owners: those of owners. Anyone: all. Others' wait for a moderator; with Owners, and where there is no moderator, they are
-                  refused.
+                  Who can post without moderation. Members: members. Moderated: moderators and owners. Owners: owners. Anyone:
+                  everyone. Other posts are held for moderation; with Owners, or if the list has no moderator, they are rejected.
                 enum:
                 - Members
                 - Moderated
@@ -200,13 +204,13 @@ spec:
                 type: string
               replyTo:
                 default: Sender
-                description: 'Where answers go. Sender: to the author. List: to the list.'
+                description: 'Where replies go. Sender: to the author. List: to the list.'
                 enum:
                 - Sender
                 - List
                 type: string
               subjectPrefix:
-                description: Put before each subject that does not have it yet, as in `[announce]`.
+                description: Prefix added to each subject that does not already have it, such as `[announce]`.
                 maxLength: 60
                 minLength: 1
                 nullable: true
@@ -217,8 +221,8 @@ spec:
               subscription:
                 default: Closed
                 description: |-
-                  Who becomes a member by mail to the address with `-join`. Open: whoever asks; people from elsewhere confirm. Confirm:
-                  whoever asks and confirms. Approve: as Confirm, and a moderator says yes. Closed: nobody.
+                  Who can subscribe by writing to the `-join` address. Open: anyone; remote addresses must confirm. Confirm:
+                  anyone who confirms. Approve: anyone who confirms and is approved by a moderator. Closed: nobody.
                 enum:
                 - Open
                 - Confirm
@@ -229,23 +233,24 @@ spec:
             - address
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot be changed: delete the MailingList and make it anew at the other MailCluster'
+            - message: 'clusterRef cannot be changed: delete the MailingList and recreate it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailingList.
+            description: Observed state of a MailingList.
             nullable: true
             properties:
               bouncing:
-                description: Members that get nothing because their mail comes back for good; the first 100.
+                description: Members suspended because their mail bounces permanently (the first 100).
                 items:
                   type: string
                 type: array
               conditions:
                 description: |-
-                  Ready: the mailnodes confirmed the list as it is asked. Degraded: there while `members` names an address of the cluster's own
-                  that nobody has, or the list needs or names moderators and none can be reached. Paused: by annotation.
+                  Ready: the mailnodes have applied the spec. Degraded: present while `members` names a local address that does
+                  not exist, or the list needs or names moderators and none is reachable. Paused: reconciliation is paused by
+                  annotation.
                 items:
                   properties:
                     lastTransitionTime:
@@ -253,24 +258,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -284,19 +289,21 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               held:
-                description: Messages that wait for a moderator.
+                description: Number of posts held for moderation.
                 format: uint32
                 minimum: 0.0
                 nullable: true
                 type: integer
               members:
-                description: 'To how many a message goes now: with those who joined by mail, without those who left or are suspended.'
+                description: |-
+                  Current number of recipients, including those who subscribed by mail and excluding those who unsubscribed or are
+                  suspended.
                 format: uint32
                 minimum: 0.0
                 nullable: true
                 type: integer
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer

@@ -43,36 +43,36 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Brings mail back from a backup, once. What is there is never overwritten; a restore that was interrupted goes on, and one that is made a second time makes no duplicates.
+        description: A one-time restore of mail from a backup. Existing mail is never overwritten, an interrupted restore resumes, and repeating a restore creates no duplicates.
         properties:
           spec:
             description: |-
-              Brings mail back from a backup, once. What is there is never overwritten; a restore that was interrupted goes on, and
-              one that is made a second time makes no duplicates.
+              A one-time restore of mail from a backup. Existing mail is never overwritten, an interrupted restore resumes, and
+              repeating a restore creates no duplicates.
             properties:
               pointInTime:
                 description: |-
-                  Brings back what was there at this instant, in RFC 3339 as in `2026-11-25T17:48:00Z`: from the newest backup before it and
-                  the continuous archive since then. `latest`, for who has lost everything, is the newest that can be restored: the end of the
-                  archive, or the newest backup where no archive leads on from it. Without pointInTime everything is as in the backup. An instant
-                  that cannot be restored fails with a message that names those that can.
+                  Restores the state at this time (RFC 3339, such as `2026-11-25T17:48:00Z`) from the newest earlier backup and
+                  the continuous archive. For disaster recovery, `latest` selects the newest restorable state: the end of the
+                  archive, or the newest backup if no archive continues from it. If unset, the backup is restored as it is. A time
+                  that cannot be restored fails with a message that lists the restorable ranges.
                 maxLength: 35
                 nullable: true
                 type: string
                 x-kubernetes-validations:
-                - message: must be an instant such as 2026-11-25T17:48:00Z, or latest
+                - message: must be a timestamp such as 2026-11-25T17:48:00Z, or latest
                   rule: self == 'latest' || self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]{1,9})?(Z|[+-][0-9]{2}:[0-5][0-9])$') && timestamp(self) < timestamp('9999-01-01T00:00:00Z')
               scope:
-                description: What is brought back.
+                description: What to restore.
                 properties:
                   cluster:
                     description: |-
-                      Every mailbox in the backup, as `cluster: {}`: for a MailCluster that was lost. Domains and mailboxes that are not there
-                      are made with their passwords, and queued mail comes back held.
+                      Restore every mailbox in the backup (`cluster: {}`), for disaster recovery. Missing domains and mailboxes are
+                      created with their passwords, and queued mail is restored on hold.
                     nullable: true
                     type: object
                   domain:
-                    description: Every mailbox of this domain. Those that do not exist in the target are left out, and named in status.error.
+                    description: Every mailbox of this domain. Mailboxes that do not exist in the target are skipped and listed in status.error.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -81,7 +81,7 @@ spec:
                     - message: scope.domain must be a host name in lower case, as in example.org
                       rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                   folder:
-                    description: One folder of a mailbox, and the folders inside it.
+                    description: One folder of a mailbox, with its subfolders.
                     nullable: true
                     properties:
                       mailbox:
@@ -93,7 +93,7 @@ spec:
                         - message: scope.folder.mailbox must be an address in lower case, as in alice@example.org
                           rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
                       name:
-                        description: The folder as mail clients name it, as in `INBOX` or `Projects/2026`.
+                        description: Folder name as shown in mail clients, such as `INBOX` or `Projects/2026`.
                         maxLength: 1024
                         minLength: 1
                         type: string
@@ -115,10 +115,10 @@ spec:
                 - message: scope needs exactly one of cluster, domain, mailbox and folder
                   rule: '[has(self.cluster), has(self.domain), has(self.mailbox), has(self.folder)].filter(x, x).size() == 1'
               source:
-                description: The backup that mail is brought back from.
+                description: The backup to restore from.
                 properties:
                   backupRef:
-                    description: This MailBackup.
+                    description: A specific MailBackup.
                     nullable: true
                     properties:
                       name:
@@ -131,21 +131,21 @@ spec:
                     type: object
                   cluster:
                     description: |-
-                      The MailCluster whose backups are meant, by the name or uid that `quorumail backup list -o json` shows: where source.s3 has
-                      backups of several, or source.policyRef has those of one that is no more. One that was lost and the new one of its name have
-                      different uids. Without it that of the BackupPolicy.
+                      The MailCluster whose backups to use, by the name or uid shown by `quorumail backup list -o json`. Needed if
+                      source.s3 has backups of several clusters, or source.policyRef has those of a cluster that no longer exists. A
+                      lost cluster and its replacement of the same name have different uids. Defaults to the BackupPolicy's cluster.
                     maxLength: 317
                     minLength: 1
                     nullable: true
                     type: string
                   encryptionKeySecretRef:
-                    description: The key that the backups in source.s3 are encrypted with.
+                    description: The encryption key of the backups in source.s3.
                     nullable: true
                     properties:
                       key:
                         default: key
                         description: |-
-                          Key within the Secret. Its value is 32 random bytes, as they are or in base64 or hex, or a passphrase of at least 20
+                          Key within the Secret. Its value is 32 random bytes (raw, base64 or hex) or a passphrase of at least 20
                           characters.
                         maxLength: 253
                         minLength: 1
@@ -159,13 +159,13 @@ spec:
                     - name
                     type: object
                   id:
-                    description: This backup in source.s3, by its name in the bucket. Without it the newest, where all are of one MailCluster.
+                    description: ID of a backup in source.s3. Defaults to the newest, if all backups are from one MailCluster.
                     maxLength: 64
                     minLength: 1
                     nullable: true
                     type: string
                   policyRef:
-                    description: The newest backup of this BackupPolicy; with pointInTime, the one that leads there.
+                    description: The newest backup of this BackupPolicy; with pointInTime, the backup that recovery to that time starts from.
                     nullable: true
                     properties:
                       name:
@@ -177,11 +177,11 @@ spec:
                     - name
                     type: object
                   s3:
-                    description: A bucket with backups, also of a MailCluster that is no more.
+                    description: A bucket with backups, which may be from a MailCluster that no longer exists.
                     nullable: true
                     properties:
                       bucket:
-                        description: The bucket; it must exist.
+                        description: Name of an existing bucket.
                         maxLength: 255
                         minLength: 1
                         type: string
@@ -190,8 +190,8 @@ spec:
                           rule: self.matches('^[A-Za-z0-9][A-Za-z0-9._-]*$')
                       caSecretRef:
                         description: |-
-                          Secret with the key `ca.crt`: the authorities, in PEM, that sign the service's certificate. Without it those that the
-                          image knows.
+                          Secret whose key `ca.crt` holds the PEM CA bundle for the service's certificate. Defaults to the CAs that the
+                          image trusts.
                         nullable: true
                         properties:
                           name:
@@ -215,8 +215,8 @@ spec:
                         type: object
                       endpoint:
                         description: |-
-                          URL of the service, as in `https://s3.example.org`. Operator and mailnodes must reach it. Without https mail is still
-                          encrypted, and names of objects are not.
+                          URL of the service, such as `https://s3.example.org`. It must be reachable from the operator and the mailnodes.
+                          Over plain HTTP, mail is still encrypted but object names are not.
                         maxLength: 1024
                         minLength: 8
                         type: string
@@ -226,11 +226,11 @@ spec:
                       forcePathStyle:
                         default: true
                         description: |-
-                          Whether the bucket is part of the path (`https://s3.example.org/bucket`), as most services of one's own want it, or
-                          of the host name (`https://bucket.s3.example.org`).
+                          Use path-style URLs (`https://s3.example.org/bucket`), as most self-hosted services require, instead of
+                          virtual-hosted-style URLs (`https://bucket.s3.example.org`).
                         type: boolean
                       prefix:
-                        description: 'Before the names of all objects: several repositories may share a bucket. One prefix belongs to one MailCluster.'
+                        description: Prefix for all object names, so that several repositories can share a bucket. Use one prefix per MailCluster.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
@@ -238,7 +238,7 @@ spec:
                           rule: self == '' || self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*/?$') && !self.matches('(^|/)[.][.]?(/|$)')
                       region:
                         default: us-east-1
-                        description: Region; many services take any.
+                        description: Region. Many services accept any value.
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -251,18 +251,18 @@ spec:
                 x-kubernetes-validations:
                 - message: source needs exactly one of backupRef, policyRef and s3
                   rule: '[has(self.backupRef), has(self.policyRef), has(self.s3)].filter(x, x).size() == 1'
-                - message: 'source.encryptionKeySecretRef belongs to source.s3: set both or neither'
+                - message: 'source.encryptionKeySecretRef and source.s3 go together: set both or neither'
                   rule: has(self.s3) == has(self.encryptionKeySecretRef)
-                - message: 'source.cluster chooses among backups: leave it out with source.backupRef and source.id, which name one'
+                - message: 'source.cluster selects among backups: omit it with source.backupRef or source.id, which name one backup'
                   rule: '!has(self.cluster) || !(has(self.backupRef) || has(self.id))'
-                - message: 'source.id belongs to source.s3: leave it out, and name a MailBackup by source.backupRef'
+                - message: 'source.id applies only to source.s3: omit it, and name a MailBackup in source.backupRef'
                   rule: '!has(self.id) || has(self.s3)'
               target:
                 default: {}
-                description: Where it goes.
+                description: Where to restore to.
                 properties:
                   clusterRef:
-                    description: The MailCluster; without it that of the BackupPolicy, or the only one in the namespace.
+                    description: The MailCluster to restore into. Defaults to the BackupPolicy's cluster, or the only one in the namespace.
                     nullable: true
                     properties:
                       name:
@@ -275,17 +275,18 @@ spec:
                     type: object
                   folderPrefix:
                     description: |-
-                      Folder under which the restored folders are put, as in `Restored`. Without it folders come back under their own names. What a
-                      living folder holds is left as it is, and messages that were deleted from it come back as new ones.
+                      Parent folder for the restored folders, such as `Restored`. By default, folders are restored under their
+                      original names. Messages in an existing folder are left unchanged, and messages deleted from it are restored as
+                      new messages.
                     maxLength: 200
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: target.folderPrefix must be the name of a folder, as in Restored, without / at its ends
+                    - message: target.folderPrefix must be a folder name, as in Restored, without a leading or trailing /
                       rule: '!self.startsWith(''/'') && !self.endsWith(''/'') && !self.matches(''//'')'
                   mailbox:
-                    description: Address of the mailbox that takes the mail; without it the one it was in.
+                    description: Address of the mailbox to restore into. Defaults to the original mailbox.
                     maxLength: 318
                     minLength: 3
                     nullable: true
@@ -299,30 +300,30 @@ spec:
             - source
             type: object
             x-kubernetes-validations:
-            - message: 'spec cannot be changed: make another MailRestore'
+            - message: 'spec cannot be changed: create another MailRestore'
               rule: self == oldSelf
-            - message: 'pointInTime chooses the backup itself: leave out source.backupRef and source.id, and use source.policyRef or source.s3'
+            - message: 'pointInTime selects the backup automatically: omit source.backupRef and source.id, and use source.policyRef or source.s3'
               rule: '!has(self.pointInTime) || !(has(self.source.backupRef) || has(self.source.id))'
             - message: target.mailbox needs scope.mailbox or scope.folder
               rule: '!has(self.target.mailbox) || has(self.scope.mailbox) || has(self.scope.folder)'
           status:
             default:
               observedGeneration: -1
-            description: What was observed of a MailRestore.
+            description: Observed state of a MailRestore.
             nullable: true
             properties:
               attempts:
                 default: 0
-                description: 'How often it was begun: an operator that is replaced goes on with it.'
+                description: Number of attempts. The restore resumes if the operator is replaced.
                 format: uint32
                 minimum: 0.0
                 type: integer
               backup:
-                description: The backup that was read, by its name in the bucket.
+                description: ID of the restored backup in the bucket.
                 nullable: true
                 type: string
               conditions:
-                description: 'Ready: the mail is back, and what was written was read again. Paused: by annotation.'
+                description: 'Ready: the mail was restored and verified by reading it back. Paused: reconciliation is paused by annotation.'
                 items:
                   properties:
                     lastTransitionTime:
@@ -330,24 +331,24 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, and what to do, for people.
+                      description: Human-readable cause and remedy.
                       type: string
                     observedGeneration:
-                      description: The metadata.generation that this was observed for.
+                      description: The metadata.generation that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: Status of the condition.
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                       type: string
                     type:
-                      description: Which condition. In every kind Stalled is there while the object is not as asked and only people can mend that.
+                      description: Condition type. On every kind, Stalled is present while the object does not match its spec and needs manual intervention.
                       type: string
                   required:
                   - lastTransitionTime
@@ -361,25 +362,25 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               duration:
-                description: How long it took, as in `1m30s`.
+                description: Duration of the restore, such as `1m30s`.
                 nullable: true
                 type: string
               error:
-                description: Why it failed, and what to do.
+                description: Cause of the failure and its remedy.
                 nullable: true
                 type: string
               finished:
-                description: When it ended.
+                description: End time.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The metadata.generation that the status was observed for.
+                description: The metadata.generation that this status reflects.
                 format: int64
                 nullable: true
                 type: integer
               phase:
                 default: Pending
-                description: How far it is.
+                description: Phase of the run.
                 enum:
                 - Pending
                 - Running
@@ -387,42 +388,44 @@ spec:
                 - Failed
                 type: string
               pointInTime:
-                description: The instant up to which mail was brought back, where spec.pointInTime asks for one. Without it everything is as in the backup.
+                description: The point in time that was restored, if spec.pointInTime is set. If absent, the backup was restored as it is.
                 format: date-time
                 type: string
               restored:
-                description: What was brought back.
+                description: Totals of the restored data.
                 nullable: true
                 properties:
                   alreadyThere:
-                    description: Messages that were there already.
+                    description: Number of messages that already existed.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   bytes:
-                    description: Sum of their sizes.
+                    description: Total size of the messages, in bytes.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   deletedSince:
                     default: 0
-                    description: 'Messages that stay deleted: they were deleted since, and scope.cluster restores what a cluster lost and not what people delete.'
+                    description: |-
+                      Number of messages that users deleted after the backup. They stay deleted, because scope.cluster restores only
+                      data that the cluster lost.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   elsewhere:
                     default: 0
-                    description: Messages that somebody has moved to another folder of their mailbox since, where they stay.
+                    description: Number of messages that were moved to another folder of their mailbox after the backup, and stay there.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   mailboxes:
-                    description: Mailboxes.
+                    description: Number of mailboxes.
                     format: uint64
                     minimum: 0.0
                     type: integer
                   messages:
-                    description: Messages that were written.
+                    description: Number of messages written.
                     format: uint64
                     minimum: 0.0
                     type: integer
@@ -433,16 +436,16 @@ spec:
                 - messages
                 type: object
               skipped:
-                description: Newer backups that could not be read, each with the reason, when the newest was asked for.
+                description: Newer backups that were skipped as unreadable when the newest was requested, each with the reason.
                 items:
                   type: string
                 type: array
               started:
-                description: When it was begun.
+                description: Start time.
                 format: date-time
                 type: string
               verified:
-                description: Whether what was written was read back and has the content and date that the backup has.
+                description: Whether the restored messages were read back and their content and date match the backup.
                 nullable: true
                 type: boolean
             type: object
