@@ -12,16 +12,16 @@ NAMED = re.compile(r'"([a-z]\w*)",\s*"[A-Z1]')
 def named(*paths):
     for path in paths:
         text = path.read_text()
-        # What sessions count is named after its protocol.
-        protocol = re.search(r'protocol: "(\w+)"', text)
+        # Registered metrics are named after their subsystem, one for each file.
+        protocol = re.search(r'Registrar::new\(registry, "(\w+)"', text)
         yield from (f"{protocol[1]}_{name}" if protocol else name for name in NAMED.findall(text))
 
 
 def main():
     known = set(re.findall(r"^\| `(\w+)`", (ROOT / "docs/reference/metrics.md").read_text(), re.M))
-    sampled = named(*(ROOT / "mailnode/server/src/metrics").glob("*.rs"))
+    sampled = named(*ROOT.glob("mailnode/*/src/**/metrics.rs"), *ROOT.glob("mailnode/*/src/**/metrics/*.rs"))
     there = {name if name.startswith("process_") else f"quorumail_{name}" for name in sampled}
-    whole = named(*(ROOT / "operator/src").rglob("*.rs"), *(ROOT / "mailnode/logging/src").glob("*.rs"))
+    whole = named(*ROOT.glob("operator/**/src/**/*.rs"), *ROOT.glob("mailnode/*/src/**/*.rs"))
     there |= {name for name in whole if name.startswith("quorumail_")}
     for name in sorted(there - known):
         print(f"{name} is missing in docs/reference/metrics.md", file=sys.stderr)

@@ -9,13 +9,11 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
+pub use quorumail_admin::Readiness;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
-
-/// Whether the node can serve mail, and if not why.
-pub type Readiness = Result<(), String>;
 
 #[derive(Clone)]
 struct Shared {

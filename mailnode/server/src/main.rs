@@ -4,10 +4,8 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::Context as _;
 use clap::Parser;
-use quorumail_server::{
-    config::Config,
-    node::{self, Node},
-};
+use quorumail_config::Config;
+use quorumail_server::node::{self, Node};
 use tokio_util::sync::CancellationToken;
 
 /// Threads at least: consensus must go on while another thread is busy.

@@ -16,44 +16,46 @@ use std::{
 };
 
 use anyhow::Context as _;
+use quorumail_access::{
+    auth::Authenticator,
+    disk::{Disk, Room},
+    groups::Groups,
+    mailbox::Mailboxes,
+    signer::Signer,
+    watch::Watchers,
+};
+use quorumail_admin::{AdminService, backup::Backups};
 use quorumail_authentication::Checker;
+use quorumail_config::{Config, Port};
 use quorumail_consensus::{Consensus, LEVELS, Topology, Writes, command_index, open_log};
 use quorumail_delivery::Worker;
 use quorumail_journal::{Journal, Options};
+use quorumail_lists::Lists;
+use quorumail_maintenance::{
+    archiver::Archiver, compactor::Compaction, janitor, mail_load::MailLoad, repairer::Repairer,
+    scrubber::Scrubbing,
+};
+use quorumail_net::{
+    channels::{self, PeerConnector},
+    identity::Role,
+    tls::{self, InternalTls, PublicTls},
+    topology,
+};
+use quorumail_pipeline::{Checks, Pipeline, queue::DeliveryQueue};
 use quorumail_replica::{Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
+use quorumail_web::{discovery::Public, unsubscribe::Links};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admin::{AdminService, backup::Backups},
-    archiver::Archiver,
-    auth::Authenticator,
-    channels::{self, PeerConnector},
-    compactor::Compaction,
-    config::{Config, Port},
     data_dir::DataDir,
-    delivery_queue::DeliveryQueue,
-    disk::{Disk, Room},
-    groups::Groups,
     http::{self, Readiness},
-    identity::Role,
-    imap_backend::{ImapBackend, ImapDigests},
-    janitor,
-    listeners::Listeners,
-    lists::{self, Lists, link::Links},
-    mail_load::MailLoad,
+    imap::{ImapAdapter, ImapDigests},
+    mail_listeners::MailListeners,
     metrics::{Metrics, sampled::Sources},
-    public::Public,
-    repairer::Repairer,
-    scrubber::Scrubbing,
-    signer::Signer,
-    smtp_backend::{Checks, SmtpBackend},
-    tls::{self, InternalTls, PublicTls},
-    topology,
+    smtp::SmtpAdapter,
     transport::{Outgoing, delivery_config},
-    watch::Watchers,
-    web,
 };
 
 /// How often it is looked whether the node is ready.
@@ -163,8 +165,11 @@ impl Node {
         );
         let links = Arc::<Links>::default();
         let pages = public.routes().merge(Arc::clone(&links).routes());
-        spawn("web", web::serve(web, None, public.routes(), rest.clone()));
-        spawn("https", web::serve(https, Some(public_tls.server_config()), pages, rest.clone()));
+        spawn("web", quorumail_web::listener::serve(web, None, public.routes(), rest.clone()));
+        spawn(
+            "https",
+            quorumail_web::listener::serve(https, Some(public_tls.server_config()), pages, rest.clone()),
+        );
         tokio::spawn(tls::watch(Arc::clone(&public_tls), Arc::clone(&internal_tls), rest.clone()));
 
         let (journal, groups) = start_groups(&config, &data, &internal_tls, peer, &rest).await?;
@@ -242,7 +247,7 @@ impl Node {
             public_tls: Arc::clone(&public_tls),
             repairer,
             scrub,
-            metrics: Arc::clone(&metrics),
+            metrics: Arc::clone(&metrics.delivery),
             stop: rest.clone(),
         };
         let admins = channels::incoming(admin, internal_tls, &[Role::Node, Role::Operator], rest.clone());
@@ -388,7 +393,7 @@ impl Mail {
         rest: &CancellationToken,
     ) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        let (groups, metrics) = (Arc::clone(&self.groups), Arc::clone(&self.metrics));
+        let (groups, metrics) = (Arc::clone(&self.groups), self.metrics.deleted_mail.clone());
         tasks.spawn(janitor::run(groups, self.config.deleted_mail.keep, metrics, stop.clone()));
         let watchers = Watchers::start(&self.groups.store, rest.clone());
         let queue = Arc::new(DeliveryQueue::new(
@@ -399,24 +404,24 @@ impl Mail {
             Arc::clone(&watchers),
         ));
         let transport = Arc::new(Outgoing::new(&self.config));
-        let observer = Arc::clone(&self.metrics);
+        let observer = Arc::clone(&self.metrics.delivery);
         let worker = Worker::new(self.delivery, queue, Arc::new(self.dns), transport, observer);
         let until = stop.clone();
         tasks.spawn(async move { worker.run(until).await });
-        tasks.spawn(lists::worker::run(Arc::clone(&self.lists), watchers.queue(), stop.clone()));
-        let smtp = SmtpBackend {
-            auth: Arc::clone(&self.auth),
+        tasks.spawn(quorumail_lists::worker::run(Arc::clone(&self.lists), watchers.queue(), stop.clone()));
+        let pipeline = Pipeline {
             groups: Arc::clone(&self.groups),
             hostname: self.config.hostname.clone(),
             disk: Arc::clone(&self.disk),
             checks: self.checks,
             signer: self.signer,
             lists: self.lists,
-            metrics: Arc::clone(&self.metrics),
+            metrics: self.metrics.authentication.clone(),
         };
-        let imap =
-            ImapBackend { auth: self.auth, groups: Arc::clone(&self.groups), watchers, disk: self.disk };
-        let listeners = Listeners {
+        let smtp = SmtpAdapter { auth: Arc::clone(&self.auth), pipeline: Arc::new(pipeline) };
+        let mailboxes = Mailboxes { groups: Arc::clone(&self.groups), watchers, disk: self.disk };
+        let imap = ImapAdapter { auth: self.auth, mailboxes };
+        let listeners = MailListeners {
             config: self.config,
             tls: self.public_tls.server_config(),
             smtp: Arc::new(smtp),
@@ -456,7 +461,7 @@ async fn follow_room(groups: Arc<Groups>, disk: Arc<Disk>, stop: CancellationTok
 /// Serves mail once the directory here is current: before that every recipient would be unknown.
 async fn serve_mail(
     groups: Arc<Groups>,
-    listeners: Listeners,
+    listeners: MailListeners<SmtpAdapter, ImapAdapter>,
     sockets: Vec<(Port, TcpListener)>,
     served: Arc<AtomicBool>,
     stop: CancellationToken,

@@ -8,14 +8,13 @@ use std::{
 use anyhow::Context as _;
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorumail_config::{self as config, RelayTls};
 use quorumail_delivery::{
     ConnectFailure, Credentials, Host, RecipientResult, RemoteEnvelope, SmtpTransport, Tls, Transport,
 };
 use quorumail_message::Domain;
 use quorumail_smtp::client;
 use rustls::RootCertStore;
-
-use crate::config::{self, RelayTls};
 
 /// The SMTP client, which logs in to the relay with the password that stands in its file now: Kubernetes replaces the file when
 /// the Secret changes.

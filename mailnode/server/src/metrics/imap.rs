@@ -2,8 +2,9 @@
 
 use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
 use quorumail_imap::{Event, LoginFailure, Observer};
+use quorumail_metrics::Registrar;
 
-use super::{Maker, Metrics, label};
+use super::{Metrics, label};
 
 /// Upper bounds of the time that commands take, in seconds.
 const COMMAND_SECONDS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.0, 10.0];
@@ -25,28 +26,28 @@ pub(super) struct Imap {
 
 impl Imap {
     pub(super) fn new(registry: &Registry) -> Self {
-        let make = Maker { registry, protocol: "imap" };
+        let register = Registrar::new(registry, "imap");
         Self {
-            connections: make
+            connections: register
                 .counter("connections_total", "Connections taken.", &[])
                 .with_label_values::<&str>(&[]),
-            sessions: make.gauge("sessions", "Sessions open now.", &[]).with_label_values::<&str>(&[]),
-            closed: make.counter("sessions_closed_total", "Sessions ended, by how.", &["how"]),
-            tls: make
+            sessions: register.gauge("sessions", "Sessions open now.", &[]).with_label_values::<&str>(&[]),
+            closed: register.counter("sessions_closed_total", "Sessions ended, by how.", &["how"]),
+            tls: register
                 .counter("tls_handshakes_total", "TLS handshakes that ended well.", &[])
                 .with_label_values::<&str>(&[]),
-            commands: make.counter("commands_total", "Commands answered.", &["command", "status"]),
-            seconds: make.histogram(
+            commands: register.counter("commands_total", "Commands answered.", &["command", "status"]),
+            seconds: register.histogram(
                 "command_seconds",
                 "Time of commands but IDLE.",
                 &["command"],
                 &COMMAND_SECONDS,
             ),
-            protocol_errors: make
+            protocol_errors: register
                 .counter("protocol_errors_total", "Violations of the protocol.", &[])
                 .with_label_values::<&str>(&[]),
-            limits: make.counter("limits_total", "Limits hit.", &["limit"]),
-            logins: make.counter("logins_total", "Log-ins, by outcome.", &["outcome"]),
+            limits: register.counter("limits_total", "Limits hit.", &["limit"]),
+            logins: register.counter("logins_total", "Log-ins, by outcome.", &["outcome"]),
         }
     }
 }

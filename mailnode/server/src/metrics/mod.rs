@@ -1,25 +1,20 @@
-//! Numbers for Prometheus: what sessions and the delivery worker count as it happens (here), and what is sampled from
-//! the other rooms when it is asked for ([`sampled`]).
+//! Collects the Prometheus metrics of a node: those that each crate registers, those of the protocol sessions, and
+//! those that are [`sampled`] at each scrape.
 //!
-//! No label has values without bound: no addresses, no message ids.
+//! Labels must have a bounded set of values: no addresses, no message ids.
 
-mod authentication;
-mod deleted;
-mod delivery;
 mod imap;
-mod lists;
 pub mod sampled;
 mod smtp;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use prometheus::{
-    Encoder as _, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
-};
-
-pub use delivery::Outgoing;
-pub use lists::PostOutcome;
-use quorumail_store::QueueClass;
+use prometheus::{Encoder as _, Registry, TextEncoder};
+use quorumail_lists::metrics::ListMetrics;
+pub use quorumail_lists::metrics::PostOutcome;
+use quorumail_maintenance::metrics::DeletedMailMetrics;
+pub use quorumail_pipeline::metrics::Outgoing;
+use quorumail_pipeline::metrics::{AuthenticationMetrics, DeliveryMetrics};
 use sampled::Sources;
 
 /// All numbers of the node.
@@ -27,42 +22,11 @@ pub struct Metrics {
     registry: Registry,
     smtp: smtp::Smtp,
     imap: imap::Imap,
-    deleted: deleted::Deleted,
-    delivery: delivery::Delivery,
-    lists: lists::Lists,
-    authentication: authentication::Authentication,
+    pub(crate) deleted_mail: DeletedMailMetrics,
+    pub(crate) delivery: Arc<DeliveryMetrics>,
+    pub(crate) lists: ListMetrics,
+    pub(crate) authentication: AuthenticationMetrics,
     sources: OnceLock<Sources>,
-}
-
-/// Makes and registers vectors of one protocol.
-struct Maker<'a> {
-    registry: &'a Registry,
-    protocol: &'static str,
-}
-
-impl Maker<'_> {
-    fn counter(&self, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-        let vec = IntCounterVec::new(self.opts(name, help), labels).expect("names of metrics are valid");
-        self.registry.register(Box::new(vec.clone())).expect("each metric is registered once");
-        vec
-    }
-
-    fn gauge(&self, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-        let vec = IntGaugeVec::new(self.opts(name, help), labels).expect("names of metrics are valid");
-        self.registry.register(Box::new(vec.clone())).expect("each metric is registered once");
-        vec
-    }
-
-    fn histogram(&self, name: &str, help: &str, labels: &[&str], bounds: &[f64]) -> HistogramVec {
-        let opts = HistogramOpts::from(self.opts(name, help)).buckets(bounds.to_vec());
-        let vec = HistogramVec::new(opts, labels).expect("names of metrics are valid");
-        self.registry.register(Box::new(vec.clone())).expect("each metric is registered once");
-        vec
-    }
-
-    fn opts(&self, name: &str, help: &str) -> Opts {
-        Opts::new(format!("{}_{name}", self.protocol), help).namespace("quorumail")
-    }
 }
 
 impl Default for Metrics {
@@ -70,11 +34,17 @@ impl Default for Metrics {
         let registry = Registry::new();
         quorumail_logging::register(&registry).expect("each metric is registered once");
         let (smtp, imap) = (smtp::Smtp::new(&registry), imap::Imap::new(&registry));
-        let deleted = deleted::Deleted::new(&registry);
-        let delivery = delivery::Delivery::new(&registry);
-        let lists = lists::Lists::new(&registry);
-        let authentication = authentication::Authentication::new(&registry);
-        Self { registry, smtp, imap, deleted, delivery, lists, authentication, sources: OnceLock::new() }
+        let deleted_mail = DeletedMailMetrics::new(&registry);
+        let delivery = Arc::new(DeliveryMetrics::new(&registry));
+        let lists = ListMetrics::new(&registry);
+        let authentication = AuthenticationMetrics::new(&registry);
+        Self { registry, smtp, imap, deleted_mail, delivery, lists, authentication, sources: OnceLock::new() }
+    }
+}
+
+impl AsRef<ListMetrics> for Metrics {
+    fn as_ref(&self) -> &ListMetrics {
+        &self.lists
     }
 }
 
@@ -109,14 +79,4 @@ fn label(name: &impl std::fmt::Debug) -> String {
         label.push(c.to_ascii_lowercase());
     }
     label
-}
-
-/// A class of the queue as a label.
-fn class_name(class: QueueClass) -> &'static str {
-    match class {
-        QueueClass::Local => "local",
-        QueueClass::Remote => "remote",
-        QueueClass::Bad => "bad",
-        QueueClass::Held => "held",
-    }
 }

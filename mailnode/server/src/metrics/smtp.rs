@@ -1,9 +1,10 @@
 //! What SMTP sessions count.
 
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
+use quorumail_metrics::Registrar;
 use quorumail_smtp::{AuthFailure, Event, Observer, Service};
 
-use super::{Maker, Metrics, label};
+use super::{Metrics, label};
 
 /// By listener.
 pub(super) struct Smtp {
@@ -23,28 +24,28 @@ pub(super) struct Smtp {
 
 impl Smtp {
     pub(super) fn new(registry: &Registry) -> Self {
-        let make = Maker { registry, protocol: "smtp" };
+        let register = Registrar::new(registry, "smtp");
         Self {
-            connections: make.counter("connections_total", "Connections taken.", &["service"]),
-            sessions: make.gauge("sessions", "Sessions open now.", &["service"]),
-            closed: make.counter("sessions_closed_total", "Sessions ended, by how.", &["service", "how"]),
-            tls: make.counter("tls_handshakes_total", "TLS handshakes that ended well.", &["service"]),
-            replies: make.counter("replies_total", "Replies, by first digit.", &["service", "class"]),
-            messages: make.counter("messages_accepted_total", "Messages accepted.", &["service"]),
-            bytes: make.counter("accepted_bytes_total", "Bytes of accepted messages.", &["service"]),
-            recipients: make.counter(
+            connections: register.counter("connections_total", "Connections taken.", &["service"]),
+            sessions: register.gauge("sessions", "Sessions open now.", &["service"]),
+            closed: register.counter("sessions_closed_total", "Sessions ended, by how.", &["service", "how"]),
+            tls: register.counter("tls_handshakes_total", "TLS handshakes that ended well.", &["service"]),
+            replies: register.counter("replies_total", "Replies, by first digit.", &["service", "class"]),
+            messages: register.counter("messages_accepted_total", "Messages accepted.", &["service"]),
+            bytes: register.counter("accepted_bytes_total", "Bytes of accepted messages.", &["service"]),
+            recipients: register.counter(
                 "recipients_accepted_total",
                 "Recipients of accepted messages.",
                 &["service"],
             ),
-            protocol_errors: make.counter(
+            protocol_errors: register.counter(
                 "protocol_errors_total",
                 "Violations of the protocol.",
                 &["service", "kind"],
             ),
-            limits: make.counter("limits_total", "Limits hit.", &["service", "limit"]),
-            logins: make.counter("logins_total", "Log-ins, by outcome.", &["service", "outcome"]),
-            rejected: make.counter(
+            limits: register.counter("limits_total", "Limits hit.", &["service", "limit"]),
+            logins: register.counter("logins_total", "Log-ins, by outcome.", &["service", "outcome"]),
+            rejected: register.counter(
                 "rejected_total",
                 "Senders, recipients and messages refused.",
                 &["service"],

@@ -1,0 +1,17 @@
+//! Protocol-neutral access to mail: login, the operations on a user's [`mailbox`], change notification and DKIM
+//! signing.
+//!
+//! Every change is a command proposed to a Raft group and every read is a query of one; [`groups`] is the only place
+//! that encodes them. Protocol adapters in `quorumail-server` convert their types to those of this crate. Accepting and
+//! delivering new mail is left to `quorumail-pipeline`.
+
+pub mod auth;
+pub mod disk;
+pub mod groups;
+pub mod mailbox;
+pub mod membership;
+pub mod metrics;
+pub mod password;
+pub mod signer;
+pub mod throttle;
+pub mod watch;

@@ -1,0 +1,438 @@
+//! The operations on a user's folders and messages, for any protocol.
+//!
+//! A session runs on the node that took its connection; the mailbox's partition may be led by, or be held only on,
+//! other nodes. Reads go through consensus, so they see everything that was acknowledged before them on any node.
+//! Changes return once a majority has them on disk.
+
+mod archives;
+mod types;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use quorumail_consensus::GroupId;
+use quorumail_store::{
+    Applied, Flags, FolderId, FolderUids, FoundMessage, MailboxId, MailboxRecord, ModSeq, Octets, Op, Query,
+    Refusal, Reply, SpecialUse, StoreFlags, Timestamp, Uid, UidValidity,
+};
+
+use self::archives::{Place, is_shared, own};
+pub use self::{
+    archives::SHARED_NAMESPACE,
+    types::{Changes, Folder, FolderKey, MailboxError, Selection, Since, Stored},
+};
+use crate::{
+    disk::Disk,
+    groups::{self, CommandFailure, Groups, INBOX, QueryFailure},
+    watch::Watchers,
+};
+
+/// For a change; the client waits this long for its result.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// For a read.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Octets of messages read in one step, unless a single one is longer: bounds the memory of a FETCH of many messages.
+const OCTETS_AT_ONCE: u32 = 1024 * 1024;
+/// Changed messages told in one step.
+const CHANGES_AT_ONCE: u32 = 1000;
+/// Messages that one step of a RENAME of INBOX moves.
+const MOVED_AT_ONCE: usize = 1000;
+/// How often a partition that this node does not hold is asked for changes while a client idles.
+const POLL: Duration = Duration::from_millis(500);
+/// How often a waiter looks at the folder although nothing was announced.
+const LOOK_AGAIN: Duration = Duration::from_secs(30);
+
+/// Opens mailboxes.
+#[derive(Clone)]
+pub struct Mailboxes {
+    /// The cluster's Raft groups.
+    pub groups: Arc<Groups>,
+    /// Change notifications.
+    pub watchers: Arc<Watchers>,
+    /// Free space for new mail.
+    pub disk: Arc<Disk>,
+}
+
+/// The mailbox of one user. Reads and changes fail with [`MailboxError::Unavailable`] once the account is deleted or
+/// suspended, or may no longer log in.
+pub struct Mailbox {
+    groups: Arc<Groups>,
+    watchers: Arc<Watchers>,
+    disk: Arc<Disk>,
+    id: MailboxId,
+    group: GroupId,
+}
+
+impl Mailboxes {
+    /// Opens the mailbox of an account that the caller has authenticated, and creates its default folders at first use.
+    pub async fn open(&self, account: &MailboxRecord) -> Result<Mailbox, MailboxError> {
+        let Self { groups, watchers, disk } = self.clone();
+        let mailbox =
+            Mailbox { groups, watchers, disk, id: account.id, group: Groups::group(account.partition) };
+        mailbox.create_default_folders().await?;
+        Ok(mailbox)
+    }
+}
+
+impl Mailbox {
+    /// All folders, sorted by name, including the list archives that the user may read. INBOX is always there.
+    pub async fn folders(&self) -> Result<Vec<Folder>, MailboxError> {
+        let own = self.query(self.group, Query::Folders(self.id));
+        let (own, archives) = tokio::join!(own, self.archives());
+        match own? {
+            Reply::Folders(folders) => {
+                let own = folders.into_iter().filter(|folder| !is_shared(&folder.name)).map(Folder::from);
+                let mut all: Vec<Folder> = own.chain(archives).collect();
+                all.sort_by(|a, b| a.name.cmp(&b.name));
+                Ok(all)
+            }
+            _ => unexpected("Folders"),
+        }
+    }
+
+    /// One folder by name.
+    pub async fn folder(&self, name: &str) -> Result<Folder, MailboxError> {
+        let (place, name) = self.named(name).await?;
+        self.folder_in(&place, name).await
+    }
+
+    /// A folder with its UIDs and keywords. Cheap, whatever the size of the folder.
+    pub async fn select(&self, name: &str) -> Result<Selection, MailboxError> {
+        let (place, name) = self.named(name).await?;
+        let query = Query::Select { mailbox: place.mailbox, name: name.to_owned() };
+        match self.query(place.group, query).await? {
+            Reply::Selected(selection) => {
+                let selection = selection.ok_or(MailboxError::NonExistent)?;
+                Ok(Selection {
+                    uids: uid_ranges(&selection.uids)?,
+                    keywords: selection.keywords,
+                    folder: place.shown(selection.folder),
+                })
+            }
+            _ => unexpected("Select"),
+        }
+    }
+
+    /// The next page of changes in a folder.
+    pub async fn changes(&self, folder: FolderKey, since: Since) -> Result<Changes, MailboxError> {
+        let (place, folder) = self.place(folder)?;
+        self.may_read(&place).await?;
+        let query = Query::Changes {
+            mailbox: place.mailbox,
+            folder,
+            since: since.mod_seq,
+            after: since.after,
+            uids_from: since.uid_next,
+            limit: CHANGES_AT_ONCE,
+        };
+        match self.query(place.group, query).await? {
+            Reply::Changes(Some(changes)) => Ok(Changes {
+                uids: uid_ranges(&changes.uids)?,
+                folder: place.shown(changes.folder),
+                vanished: changes.vanished,
+                changed: changes.changed,
+                more: changes.more,
+            }),
+            Reply::Changes(None) => Err(MailboxError::NonExistent),
+            _ => unexpected("Changes"),
+        }
+    }
+
+    /// Messages by UID, in the order asked, with the stored digests of the given kinds; `None` for a message that is
+    /// gone. May return fewer than asked, but at least one: ask again for the rest.
+    ///
+    /// Fails with [`MailboxError::Unreadable`] if one of them cannot be read.
+    pub async fn messages(
+        &self,
+        folder: FolderKey,
+        uids: &[Uid],
+        octets: Octets,
+        digests: Vec<u8>,
+    ) -> Result<Vec<Option<FoundMessage>>, MailboxError> {
+        let (place, folder) = self.place(folder)?;
+        let query = Query::Messages {
+            mailbox: place.mailbox,
+            folder,
+            uids: uids.to_vec(),
+            octets,
+            digests,
+            max_bytes: OCTETS_AT_ONCE,
+        };
+        match self.query(place.group, query).await? {
+            Reply::Messages(found) => Ok(found),
+            _ => unexpected("Messages"),
+        }
+    }
+
+    /// Adds a message to a folder, dated now unless `date` is given. Returns UIDVALIDITY and UID (RFC 4315 3).
+    pub async fn append(
+        &self,
+        folder: &str,
+        flags: Flags,
+        date: Option<Timestamp>,
+        body: Bytes,
+    ) -> Result<(UidValidity, Uid), MailboxError> {
+        self.writable(folder).await?;
+        self.room_for_mail()?;
+        let op = Op::Append {
+            mailbox: self.id,
+            folder: folder.to_owned(),
+            flags,
+            internal_date: date.unwrap_or_else(groups::now),
+            quota: self.record()?.quota,
+        };
+        match self.propose(op, body).await? {
+            Applied::Appended { uid_validity, uid, .. } => Ok((uid_validity, uid)),
+            _ => unexpected("Append"),
+        }
+    }
+
+    /// Creates a folder and its missing parents.
+    pub async fn create(&self, folder: &str, special_use: Option<SpecialUse>) -> Result<(), MailboxError> {
+        if is_shared(folder) {
+            return Err(MailboxError::ReadOnly);
+        }
+        let op = Op::CreateFolder { mailbox: self.id, folder: folder.to_owned(), special_use };
+        self.propose(op, Bytes::new()).await.map(drop)
+    }
+
+    /// Deletes a folder and its messages.
+    pub async fn delete(&self, folder: &str) -> Result<(), MailboxError> {
+        self.writable(folder).await?;
+        let mut begun = false;
+        loop {
+            let op = Op::DeleteFolder { mailbox: self.id, folder: folder.to_owned() };
+            match self.propose(op, Bytes::new()).await {
+                Ok(Applied::More) => begun = true,
+                // Somebody else has brought it to its end.
+                Err(MailboxError::NonExistent) if begun => return Ok(()),
+                other => return other.map(drop),
+            }
+        }
+    }
+
+    /// Renames a folder and its children. Renaming INBOX moves its messages instead.
+    pub async fn rename(&self, from: &str, to: &str) -> Result<(), MailboxError> {
+        if is_shared(to) {
+            return Err(MailboxError::ReadOnly);
+        }
+        self.writable(from).await?;
+        let op = Op::RenameFolder { mailbox: self.id, from: from.to_owned(), to: to.to_owned() };
+        match self.propose(op, Bytes::new()).await? {
+            Applied::More => self.move_rest_of_inbox(to).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Subscribes to a folder or unsubscribes from it.
+    pub async fn subscribe(&self, folder: &str, subscribed: bool) -> Result<(), MailboxError> {
+        if is_shared(folder) {
+            return self.subscribe_archive(folder, subscribed).await;
+        }
+        let op = Op::Subscribe { mailbox: self.id, folder: folder.to_owned(), subscribed };
+        self.propose(op, Bytes::new()).await.map(drop)
+    }
+
+    /// Changes the flags of all given messages or, on failure, of none. Messages that were modified after
+    /// `unchanged_since` are skipped (RFC 7162 3.1.3).
+    pub async fn store(
+        &self,
+        folder: FolderKey,
+        uids: &[Uid],
+        mode: StoreFlags,
+        flags: Flags,
+        unchanged_since: Option<ModSeq>,
+    ) -> Result<Stored, MailboxError> {
+        let op = Op::StoreFlags {
+            mailbox: self.id,
+            folder: own(folder)?,
+            uids: uids.to_vec(),
+            mode,
+            flags,
+            unchanged_since,
+        };
+        match self.propose(op, Bytes::new()).await? {
+            Applied::Stored { mod_seq, changed, modified } => {
+                Ok(Stored { mod_seq, messages: changed, modified })
+            }
+            _ => unexpected("StoreFlags"),
+        }
+    }
+
+    /// Copies messages to the folder `to`, or moves them if `remove` is set: all or, on failure, none. Returns the
+    /// UIDVALIDITY of the target and the pairs of source and target UID, ascending.
+    pub async fn copy(
+        &self,
+        folder: FolderKey,
+        uids: &[Uid],
+        to: &str,
+        remove: bool,
+    ) -> Result<(UidValidity, Vec<(Uid, Uid)>), MailboxError> {
+        self.writable(to).await?;
+        if !remove {
+            self.room_for_mail()?;
+        }
+        let (place, from) = self.place(folder)?;
+        match (place.is_archive(), remove) {
+            (true, true) => return Err(MailboxError::ReadOnly),
+            (true, false) => return self.copy_out(folder, uids, to).await,
+            (false, _) => {}
+        }
+        let op = Op::Copy {
+            mailbox: self.id,
+            folder: from,
+            uids: uids.to_vec(),
+            to: to.to_owned(),
+            remove,
+            quota: self.record()?.quota,
+        };
+        match self.propose(op, Bytes::new()).await? {
+            Applied::Copied { uid_validity, uids } => Ok((uid_validity, uids)),
+            _ => unexpected("Copy"),
+        }
+    }
+
+    /// Expunges the messages flagged `\Deleted`, only among `uids` if given, and returns their UIDs. Without `uids` it
+    /// may expunge only some: call again until it returns none.
+    pub async fn expunge(&self, folder: FolderKey, uids: Option<&[Uid]>) -> Result<Vec<Uid>, MailboxError> {
+        let op = Op::Expunge { mailbox: self.id, folder: own(folder)?, uids: uids.map(<[Uid]>::to_vec) };
+        match self.propose(op, Bytes::new()).await? {
+            Applied::Expunged(uids) => Ok(uids),
+            _ => unexpected("Expunge"),
+        }
+    }
+
+    /// Returns when the folder may have changed after `since`, through any node, or after `at_most`.
+    pub async fn wait(&self, folder: FolderKey, since: ModSeq, at_most: Duration) {
+        let Ok((place, folder)) = self.place(folder) else { return };
+        let news = async {
+            if self.groups.consensus.holds(place.group) {
+                self.wait_here(&place, folder, since).await;
+            } else {
+                self.wait_elsewhere(&place, folder, since).await;
+            }
+        };
+        // Either way the caller looks at the folder next.
+        let _ = tokio::time::timeout(at_most, news).await;
+    }
+
+    /// Creates INBOX and the special-use folders unless they exist.
+    async fn create_default_folders(&self) -> Result<(), MailboxError> {
+        match self.query(self.group, Query::Folder { mailbox: self.id, name: INBOX.to_owned() }).await? {
+            Reply::Folder(Some(_)) => Ok(()),
+            _ => self.propose(Op::OpenMailbox(self.id), Bytes::new()).await.map(drop),
+        }
+    }
+
+    /// The account as the directory has it now: sessions live longer than accounts.
+    fn record(&self) -> Result<Arc<MailboxRecord>, MailboxError> {
+        let record = self.groups.directory().mailbox(self.id);
+        record.filter(|r| !r.suspended && r.permissions.login).ok_or(MailboxError::Unavailable)
+    }
+
+    /// Refuses what adds mail while the disk here is nearly full.
+    fn room_for_mail(&self) -> Result<(), MailboxError> {
+        if self.disk.is_nearly_full() { Err(MailboxError::Unavailable) } else { Ok(()) }
+    }
+
+    async fn propose(&self, op: Op, body: Bytes) -> Result<Applied, MailboxError> {
+        self.record()?;
+        let applied =
+            self.groups.propose(self.group, groups::random_command(), op, body, WRITE_TIMEOUT).await;
+        applied.map_err(|failure| match failure {
+            CommandFailure::Refused(Refusal::NotFound(_)) => MailboxError::NonExistent,
+            CommandFailure::Refused(Refusal::AlreadyExists(_)) => MailboxError::AlreadyExists,
+            CommandFailure::Refused(Refusal::OverQuota) => MailboxError::OverQuota,
+            CommandFailure::Refused(Refusal::Conflict(text) | Refusal::Invalid(text)) => {
+                MailboxError::Cannot(text)
+            }
+            CommandFailure::Refused(Refusal::Incomplete) => MailboxError::Unavailable,
+            CommandFailure::Unavailable(reason) => {
+                tracing::warn!(group = self.group.0, reason, "an IMAP command got no answer");
+                MailboxError::Unavailable
+            }
+        })
+    }
+
+    async fn query(&self, group: GroupId, query: Query) -> Result<Reply, MailboxError> {
+        self.record()?;
+        self.groups.query(group, &query, READ_TIMEOUT).await.map_err(|error| {
+            tracing::warn!(group = group.0, %error, "an IMAP read got no answer");
+            match error {
+                QueryFailure::Unavailable(_) => MailboxError::Unavailable,
+                QueryFailure::Unreadable(_) => MailboxError::Unreadable,
+            }
+        })
+    }
+
+    /// Goes on with a RENAME of INBOX that has moved the first messages: those that are there now follow, step by step. What
+    /// arrives later stays, so that it ends. Wherever it breaks off, each message is in one of both folders.
+    async fn move_rest_of_inbox(&self, to: &str) -> Result<(), MailboxError> {
+        let inbox = self.select(INBOX).await?;
+        let mut left = inbox.uids.into_iter().flat_map(|(first, last)| first.0..=last.0);
+        loop {
+            let step: Vec<Uid> = left.by_ref().take(MOVED_AT_ONCE).map(Uid).collect();
+            if step.is_empty() {
+                return Ok(());
+            }
+            self.copy(inbox.folder.id, &step, to, true).await?;
+        }
+    }
+
+    /// Whether the folder has a change after `since`, or is gone.
+    fn has_news(reply: &Reply, since: ModSeq) -> bool {
+        let Reply::Folder(folder) = reply else { return false };
+        folder.as_ref().is_none_or(|folder| folder.highest_mod_seq > since)
+    }
+
+    async fn folder_in(&self, place: &Place, name: &str) -> Result<Folder, MailboxError> {
+        match self.query(place.group, Query::Folder { mailbox: place.mailbox, name: name.to_owned() }).await?
+        {
+            Reply::Folder(folder) => {
+                folder.map(|folder| place.shown(folder)).ok_or(MailboxError::NonExistent)
+            }
+            _ => unexpected("Folder"),
+        }
+    }
+
+    /// Waits with a replica on this node.
+    async fn wait_here(&self, place: &Place, folder: FolderId, since: ModSeq) {
+        let mut watcher = self.watchers.watch(place.group.0, place.mailbox);
+        loop {
+            let query = Query::FolderNumber { mailbox: place.mailbox, folder };
+            let (store, group) = (self.groups.store.clone(), place.group.0);
+            let reply = tokio::task::spawn_blocking(move || store.query(group, &query)).await;
+            if reply.is_ok_and(|reply| Self::has_news(&reply, since)) {
+                return;
+            }
+            // The pause bounds what a lost announcement could cost.
+            let _ = tokio::time::timeout(LOOK_AGAIN, watcher.changed()).await;
+        }
+    }
+
+    /// Waits without one.
+    async fn wait_elsewhere(&self, place: &Place, folder: FolderId, since: ModSeq) {
+        loop {
+            let query = Query::FolderNumber { mailbox: place.mailbox, folder };
+            if let Ok(reply) = self.query(place.group, query).await
+                && Self::has_news(&reply, since)
+            {
+                return;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
+
+/// The partition answered with something else than what was asked: a bug, told to the client as a delay.
+fn unexpected<T>(what: &str) -> Result<T, MailboxError> {
+    tracing::error!(what, "a partition gave an answer of the wrong kind");
+    Err(MailboxError::Unavailable)
+}
+
+fn uid_ranges(uids: &FolderUids) -> Result<Vec<(Uid, Uid)>, MailboxError> {
+    uids.ranges().map_err(|error| {
+        tracing::error!(%error, "a partition told UIDs that cannot be read");
+        MailboxError::Unavailable
+    })
+}

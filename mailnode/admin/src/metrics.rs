@@ -1,0 +1,18 @@
+//! Metrics of the backups that this node makes, sampled at each scrape.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use quorumail_metrics::Exposition;
+
+use crate::backup::Backups;
+
+/// Writes the metrics of backups.
+pub fn sample_backups(text: &mut Exposition, backups: &Backups) {
+    let totals = backups.totals();
+    text.gauge("backup_groups_running", "Groups that this node backs up now.").value(backups.running());
+    text.counter("backup_groups_total", "Backups of groups that this node was asked for, by outcome.")
+        .labelled("outcome", "ok", totals.succeeded.load(Relaxed))
+        .labelled("outcome", "failed", totals.failed.load(Relaxed));
+    text.counter("backup_uploaded_bytes_total", "Bytes uploaded for finished backups of groups.")
+        .value(totals.uploaded_bytes.load(Relaxed));
+}

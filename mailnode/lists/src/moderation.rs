@@ -1,0 +1,211 @@
+//! Messages that wait for a moderator: who learns of them, and what becomes of them.
+
+use bytes::Bytes;
+use mail_parser::MessageParser;
+use quorumail_access::groups::{self, CommandFailure, Groups, QueryFailure};
+use quorumail_authentication as authentication;
+use quorumail_message::{Address, list};
+use quorumail_store::{ListPost, ListRecord, Op, PostState, Query, QueueId, Refusal, Reply, Resolution};
+
+use crate::{Incoming, ListFailure, Lists, TIMEOUT, entry_id, failed, refused, token, worker};
+
+/// What becomes of a post that waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decision {
+    /// It goes to the members.
+    Approve,
+    /// It goes away, as a moderator says.
+    Refuse,
+    /// It goes away, since no moderator said anything.
+    Expire,
+}
+
+impl Lists {
+    /// What a moderator says: the first word of the text decides.
+    pub(crate) async fn moderated(
+        &self,
+        record: &ListRecord,
+        token: &str,
+        incoming: &Incoming<'_>,
+    ) -> Result<(), ListFailure> {
+        let Some(approve) = decision(&incoming.body) else {
+            let text = "begin the text with the word approve or the word refuse";
+            return Err(refused(550, "5.6.0", text));
+        };
+        let gone = || refused(550, "5.7.1", "nothing waits under this address any more");
+        let held =
+            self.posts(record).await?.into_iter().filter(|post| matches!(post.state, PostState::Held(_)));
+        if let Some(post) = held.into_iter().find(|post| token::of_post(record, post.id) == token) {
+            let decision = if approve { Decision::Approve } else { Decision::Refuse };
+            return match self.decide(record, post.id, decision).await {
+                Err(CommandFailure::Refused(Refusal::NotFound(_))) => Err(gone()),
+                Err(error) => Err(failed(error)),
+                Ok(()) => Ok(()),
+            };
+        }
+        let remembered = self.subscribers(record).await?;
+        let asker = remembered.iter().find(|subscriber| {
+            subscriber.asked.is_some() && token::of_asker(record, &subscriber.address) == token
+        });
+        let asker = asker.ok_or_else(gone)?;
+        self.answer_asker(record, &asker.address, approve, incoming.id).await
+    }
+
+    /// Whether anybody learns of what waits. Another list does not: it takes no notices. It is not known
+    /// while somebody who would may be on their way back.
+    pub(crate) async fn has_moderator(&self, record: &ListRecord) -> Result<bool, ListFailure> {
+        let directory = self.groups.directory();
+        let moderators = |record: &ListRecord| -> Vec<(Resolution, bool)> {
+            record.moderators().map(|address| directory.resolve_at(address, groups::now())).collect()
+        };
+        let learns =
+            |(found, _): &(Resolution, bool)| matches!(found, Resolution::Mailbox(_) | Resolution::NotLocal);
+        if moderators(record).iter().any(learns) {
+            return Ok(true);
+        }
+        // A refusal is for good, and the replica here may lag behind.
+        let current = self.groups.directory_is_current().await;
+        current.map_err(|error| ListFailure::Unavailable(error.to_string()))?;
+        let found = directory.list(record.id).map(|record| moderators(&record)).unwrap_or_default();
+        let somebody = found.iter().any(learns);
+        if !somebody && found.iter().any(|(_, may_come)| *may_come) {
+            let text = format!("who decides on messages to {} may be on their way back", record.address);
+            return Err(ListFailure::Unavailable(text));
+        }
+        Ok(somebody)
+    }
+
+    /// Moderators are told; a failure is logged, for the message is safe and can be seen with the command.
+    pub(crate) async fn notify_moderators(&self, record: &ListRecord, post: &ListPost) {
+        let moderators: Vec<&Address> = record.moderators().collect();
+        if moderators.is_empty() {
+            return;
+        }
+        let PostState::Held(why) = &post.state else { return };
+        let answer = list::part(&record.address, "moderate", &token::of_post(record, post.id));
+        let author = if post.author.is_empty() { "somebody" } else { &post.author };
+        let text = format!(
+            "A message to the mailing list {} waits for you: {why}.\r\n\r\n  From:    {author}\r\n  Subject: {}\r\n  Id:      {}\r\n\r\n\
+             Answer this message. When the first word of your answer is approve, the\r\nmessage goes to the members; when it is refuse, it goes \
+             away. Without an\r\nanswer it goes away after {} days.\r\n",
+            record.address,
+            post.subject,
+            post.id,
+            worker::HELD_DAYS,
+        );
+        let id = entry_id(record, "held", post.id, "");
+        let subject = format!("A message to {} waits", record.address);
+        if let Err(error) = self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await {
+            tracing::warn!(post = %post.id, ?error, "moderators could not be told of a held message");
+        }
+    }
+
+    /// Lets a held post go to the members, or away; of the latter its author learns.
+    pub async fn decide(
+        &self,
+        record: &ListRecord,
+        post: QueueId,
+        decision: Decision,
+    ) -> Result<(), CommandFailure> {
+        if decision != Decision::Approve {
+            // First, so that none goes away in silence whatever fails in between. It is told once, however often this is tried.
+            self.notify_author(record, post, decision).await?;
+        }
+        let op = Op::DecidePost { list: record.id, post, approve: decision == Decision::Approve };
+        let group = Groups::group(record.partition);
+        self.groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await.map(|_| ())
+    }
+
+    /// Tells the author of a held post that it goes away, if that is somebody who logged in: all others may be named falsely.
+    async fn notify_author(
+        &self,
+        record: &ListRecord,
+        post: QueueId,
+        decision: Decision,
+    ) -> Result<(), CommandFailure> {
+        let query = Query::ListPost { list: record.id, post };
+        let (post, body) = match self.groups.query(Groups::group(record.partition), &query, TIMEOUT).await {
+            Ok(Reply::ListPost(Some(found))) => found,
+            // Whose it is cannot be read: it goes all the same.
+            Ok(_) | Err(QueryFailure::Unreadable(_)) => return Ok(()),
+            Err(error) => return Err(CommandFailure::Unavailable(error.to_string())),
+        };
+        let author = known_author(&body).filter(|_| matches!(post.state, PostState::Held(_)));
+        let Some(author) = author else { return Ok(()) };
+        let why = match decision {
+            Decision::Expire => {
+                format!(
+                    "waited for a moderator for {} days, and nobody decided: it went away",
+                    worker::HELD_DAYS
+                )
+            }
+            Decision::Approve | Decision::Refuse => "was refused by a moderator".to_owned(),
+        };
+        let text = format!(
+            "Your message to the mailing list {}\r\n{why}.\r\n\r\n  Subject: {}\r\n",
+            record.address, post.subject
+        );
+        let id = entry_id(record, "refused", post.id, "");
+        let subject = format!("Your message to {} did not pass", record.address);
+        let told = self.send_notice(record, id, &[&author], &subject, &text, None).await;
+        told.map_err(|failure| match failure {
+            ListFailure::Refused(_, _, text) | ListFailure::Full(text) | ListFailure::Unavailable(text) => {
+                CommandFailure::Unavailable(text)
+            }
+        })
+    }
+}
+
+/// The author of a held message, as it was rewritten, when they logged in here.
+fn known_author(rewritten: &[u8]) -> Option<Address> {
+    let author = authentication::author(rewritten).filter(|_| list::names_its_author(rewritten));
+    author.and_then(|author| author.parse().ok())
+}
+
+/// The first word of a message's text, where it decides something.
+fn decision(message: &[u8]) -> Option<bool> {
+    let parsed = MessageParser::default().parse(message)?;
+    let text = parsed.body_text(0)?;
+    let word = text.split(|c: char| !c.is_alphabetic()).find(|word| !word.is_empty())?.to_lowercase();
+    match word.as_str() {
+        "approve" => Some(true),
+        "refuse" => Some(false),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testkit;
+
+    #[test]
+    fn only_who_logged_in_learns_what_became_of_a_message() {
+        let (list, eve): (_, Address) = (testkit::list(), "eve@example.net".parse().unwrap());
+        let told = |hidden_author| {
+            let rewriting = list::Rewriting {
+                list: &list.address,
+                prefix: "",
+                reply_to_list: false,
+                takes_posts: true,
+                takes_members: false,
+                archive: None,
+                subject: "hello",
+                hidden_author,
+            };
+            known_author(&list::rewrite(b"From: Bob <bob@example.org>\r\nSubject: hello\r\n\r\n", &rewriting))
+        };
+        assert_eq!(told(None), Some("bob@example.org".parse().unwrap()));
+        assert_eq!(told(Some((&eve, ""))), None);
+    }
+
+    #[test]
+    fn a_moderator_decides_with_the_first_word() {
+        let says = |text: &str| decision(format!("Subject: Re: x\r\n\r\n{text}").as_bytes());
+        assert_eq!(says("approve\r\n> quoted"), Some(true));
+        assert_eq!(says("\r\n  Refuse, please\r\n"), Some(false));
+        assert_eq!(says("I am away and cannot approve"), None);
+        assert_eq!((says(""), decision(b"")), (None, None));
+        assert_eq!(says("approved"), None);
+    }
+}

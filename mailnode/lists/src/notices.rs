@@ -1,0 +1,88 @@
+//! Mail that a list itself sends, and how it is queued.
+
+use bytes::Bytes;
+use quorumail_access::groups::{self, CommandFailure, Groups};
+use quorumail_message::{Address, headers, list, rfc5322_date};
+use quorumail_store::{
+    CommandId, ListRecord, Op, QueueClass, QueueEntry, QueueId, QueueRecipient, Refusal, Resolution,
+    Timestamp,
+};
+
+use crate::{ListFailure, Lists, TIMEOUT, derive, failed};
+
+impl Lists {
+    /// A mail of the list itself. It says that a program wrote it, and reports on it come back to the list, which takes no notice of them:
+    /// nothing comes of it but what a person answers. With the null reverse-path it would stay in mailboxes that forward, and what is for
+    /// nobody, since anybody may be named as the author of mail from elsewhere, would wait in the queue for a person to look.
+    pub(crate) async fn send_notice(
+        &self,
+        record: &ListRecord,
+        id: QueueId,
+        to: &[&Address],
+        subject: &str,
+        text: &str,
+        reply_to: Option<&Address>,
+    ) -> Result<(), ListFailure> {
+        let now = groups::now();
+        let from = list::part(&record.address, "owner", "");
+        let all = to.iter().map(|address| format!("<{address}>")).collect::<Vec<_>>().join(",\r\n ");
+        let reply_to = reply_to.map(|address| format!("Reply-To: <{address}>\r\n")).unwrap_or_default();
+        // RFC 6532: text and subject may have characters beyond ASCII only in what strangers wrote, which goes as 8BITMIME.
+        let header = format!(
+            "From: {} <{from}>\r\nTo: {all}\r\n{reply_to}Subject: {subject}\r\nDate: {}\r\nMessage-ID: <{id}@{}>\r\n\
+             Auto-Submitted: auto-generated\r\nX-Loop: {}\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
+             Content-Transfer-Encoding: 8bit\r\n\r\n",
+            list::phrase(record.address.local()),
+            rfc5322_date(now.0),
+            self.hostname,
+            record.address.key(),
+        );
+        let body: Bytes = [header.as_bytes(), text.as_bytes()].concat().into();
+        let directory = self.groups.directory();
+        let signed =
+            self.signer.sign_as(&directory, record.address.domain(), &body, now.0.div_euclid(1000)).await;
+        let reports = list::part(&record.address, "bounces", "");
+        self.enqueue(record, id, Some(&reports), to, headers::prepend(&signed, &body)).await
+    }
+
+    pub(crate) async fn enqueue(
+        &self,
+        record: &ListRecord,
+        id: QueueId,
+        reverse_path: Option<&Address>,
+        to: &[&Address],
+        body: Bytes,
+    ) -> Result<(), ListFailure> {
+        let now = groups::now();
+        let recipients = to.iter().map(|address| self.queued(address, now)).collect();
+        let entry = QueueEntry {
+            id,
+            reverse_path: reverse_path.cloned(),
+            recipients,
+            arrived: now,
+            size: u32::try_from(body.len()).unwrap_or(u32::MAX),
+            eight_bit: !body.is_ascii(),
+        };
+        let command = CommandId(derive("enqueue", id, ""));
+        let group = Groups::group(record.partition);
+        match self.groups.propose(group, command, Op::Enqueue(entry), body, TIMEOUT).await {
+            Ok(_) | Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => Ok(()),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    /// A recipient that was never tried.
+    pub fn queued(&self, address: &Address, now: Timestamp) -> QueueRecipient {
+        let class = match self.groups.directory().resolve(address) {
+            Resolution::NotLocal => QueueClass::Remote,
+            _ => QueueClass::Local,
+        };
+        QueueRecipient {
+            address: address.clone(),
+            class,
+            attempts: 0,
+            next_attempt: now,
+            last_error: String::new(),
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Posts to a list and mail to its owners: whether they are accepted, and how they are rewritten and stored.
+
+use bytes::Bytes;
+use mail_parser::MessageParser;
+use quorumail_access::{
+    groups::{self, CommandFailure},
+    mailbox::SHARED_NAMESPACE,
+};
+use quorumail_authentication as authentication;
+use quorumail_message::{Address, headers, list};
+use quorumail_store::{CommandId, ListPost, ListRecord, ListRole, Op, PostState, Refusal, Subscription};
+
+use crate::{
+    Incoming, LOOP, ListFailure, Lists, derive, entry_id, failed, link,
+    metrics::PostOutcome,
+    policy::{self, Judgement, Standing},
+    refused, token,
+};
+
+/// Characters of a subject that are kept for people.
+const SUBJECT_CHARS: usize = 200;
+
+impl Lists {
+    /// What happens with a post of this author, without keeping it.
+    pub async fn judged(
+        &self,
+        record: &ListRecord,
+        incoming: &Incoming<'_>,
+    ) -> Result<Judgement, ListFailure> {
+        let judged = self.judge(record, incoming).await;
+        if matches!(judged, Err(ListFailure::Refused(..))) {
+            self.metrics.count_post(PostOutcome::Refused);
+        }
+        judged
+    }
+
+    async fn judge(&self, record: &ListRecord, incoming: &Incoming<'_>) -> Result<Judgement, ListFailure> {
+        if list::has_passed(&incoming.body, &record.address) {
+            return Err(refused(
+                554,
+                LOOP,
+                format!("the message has been through list {} already", record.address),
+            ));
+        }
+        // Lists that have each other for moderators, here or in two clusters, would tell each other of their notices without end.
+        let is_notice = |author: &Address| list::is_notice(&incoming.body, author);
+        if incoming.reverse_path.is_none()
+            || list::is_automatic_answer(&incoming.body)
+            || incoming.author.address.as_ref().is_some_and(is_notice)
+        {
+            return Err(refused(550, "5.7.1", "answers by programs do not go to a mailing list"));
+        }
+        let standing = match incoming.author.address.as_ref().filter(|_| incoming.author.is_shown) {
+            // The other list has decided, and nobody would learn of a refusal.
+            _ if incoming.author.has_passed => Standing::Member(ListRole::Owner),
+            Some(author) => {
+                let (names, remembered) = self.known_as(record, author).await?;
+                policy::standing(record, &names, &remembered)
+            }
+            None => Standing::Stranger,
+        };
+        // RFC 3463 3.8: mailing list expansion prohibited.
+        let prohibited = |text: String| Err(refused(550, "5.7.2", text));
+        match policy::judge(record, standing, incoming.body.len()) {
+            Judgement::Relay => Ok(Judgement::Relay),
+            Judgement::Refuse => prohibited(format!("only owners may write to list {}", record.address)),
+            Judgement::Hold(why) => {
+                if self.has_moderator(record).await? {
+                    return Ok(Judgement::Hold(why));
+                }
+                prohibited(format!("{why}, and nobody decides on messages to list {}", record.address))
+            }
+        }
+    }
+
+    pub(crate) async fn post(&self, record: &ListRecord, incoming: &Incoming<'_>) -> Result<(), ListFailure> {
+        let (id, state) = match self.judged(record, incoming).await? {
+            Judgement::Hold(why) => (token::held_id(incoming.id), PostState::Held(why)),
+            _ => (incoming.id, PostState::Expanding(None)),
+        };
+        let (body, subject) = self.rewritten(record, incoming);
+        let post = ListPost {
+            id,
+            list: record.id,
+            state,
+            author: incoming.author.address.as_ref().map(Address::to_string).unwrap_or_default(),
+            subject,
+            arrived: groups::now(),
+            size: 0,
+            eight_bit: incoming.eight_bit,
+        };
+        let held = matches!(post.state, PostState::Held(_)).then(|| post.clone());
+        let command = CommandId(derive("post", id, &record.id.to_string()));
+        match self.once(record, command, Op::PostToList(post), body).await {
+            Ok(()) | Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => {}
+            Err(error) => return Err(failed(error)),
+        }
+        if let Some(post) = held {
+            self.metrics.count_post(PostOutcome::Held);
+            self.notify_moderators(record, &post).await;
+        }
+        Ok(())
+    }
+
+    /// Keeps a post out of a backup in the list's home. It comes back once.
+    pub async fn bring_back(
+        &self,
+        record: &ListRecord,
+        post: ListPost,
+        body: Bytes,
+    ) -> Result<(), CommandFailure> {
+        let op = Op::BringBack(Box::new(Op::PostToList(post)));
+        self.once(record, groups::random_command(), op, body).await
+    }
+
+    /// The message as all members get it, and its subject.
+    fn rewritten(&self, record: &ListRecord, incoming: &Incoming<'_>) -> (Bytes, String) {
+        let header = MessageParser::default().parse_headers(incoming.body.as_ref());
+        let subject = header.as_ref().and_then(|header| header.subject()).unwrap_or_default();
+        let name = header.as_ref().and_then(|header| header.from()?.first()?.name()).unwrap_or_default();
+        // Their domain may ask that mail be refused which it did not sign, and what a list changes breaks its signature. For
+        // people of our own domains we sign again, where they have keys; a list of the same domain speaks for it by SPF as well.
+        let is_ours = |author: &&Address| {
+            let domain = author.domain();
+            incoming.author.is_ours
+                && incoming.author.is_shown
+                && (domain == record.address.domain() || self.groups.directory().dkim_keys(domain).is_some())
+        };
+        let unknown = record.address.clone();
+        let author = authentication::author(&incoming.body).and_then(|author| author.parse::<Address>().ok());
+        let author = author.as_ref();
+        let hidden = match author.filter(is_ours) {
+            Some(_) => None,
+            None => Some((author.or(incoming.reverse_path).unwrap_or(&unknown), name)),
+        };
+        let archive = self.archive(record);
+        let rewriting = list::Rewriting {
+            list: &record.address,
+            prefix: &record.subject_prefix,
+            reply_to_list: record.reply_to_list,
+            takes_posts: record.posting != quorumail_store::Posting::Owners,
+            takes_members: record.subscription != Subscription::Closed,
+            archive: archive.as_deref(),
+            subject,
+            hidden_author: hidden,
+        };
+        let shown =
+            subject.chars().map(|c| if c.is_control() { ' ' } else { c }).take(SUBJECT_CHARS).collect();
+        (list::rewrite(&incoming.body, &rewriting), shown)
+    }
+
+    /// Where mail programs find the archive of a list: none where it has none, or others do not know this host. Without `;AUTH=*` they would
+    /// log in as anonymous (RFC 5092 3.2).
+    fn archive(&self, record: &ListRecord) -> Option<String> {
+        let has_one = link::is_public(&self.hostname) && self.groups.directory().has_archive(record.id);
+        has_one.then(|| {
+            let (folder, address) = (list::percent(SHARED_NAMESPACE.trim_end_matches('/')), &record.address);
+            format!("imap://;AUTH=*@{}/{folder}/{}", self.hostname, list::uri(address))
+        })
+    }
+
+    pub(crate) async fn to_owners(
+        &self,
+        record: &ListRecord,
+        incoming: &Incoming<'_>,
+    ) -> Result<(), ListFailure> {
+        if list::has_passed(&incoming.body, &list::part(&record.address, "owner", "")) {
+            return Err(refused(554, LOOP, "the message has been to the owners already"));
+        }
+        let owners = record.members.iter().filter(|member| member.role == ListRole::Owner);
+        let owners: Vec<&Address> = owners.map(|member| &member.address).collect();
+        if owners.is_empty() {
+            return Err(refused(550, "5.1.1", format!("list {} has no owners", record.address)));
+        }
+        let loops = format!("X-Loop: {}\r\n", list::part(&record.address, "owner", "").key());
+        let body = headers::prepend(&loops, &incoming.body);
+        let id = entry_id(record, "owners", incoming.id, "");
+        self.enqueue(record, id, incoming.reverse_path, &owners, body).await
+    }
+}

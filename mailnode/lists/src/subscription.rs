@@ -1,0 +1,223 @@
+//! Joining and leaving a list: requests, confirmations and approvals.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorumail_access::groups;
+use quorumail_message::{Address, list};
+use quorumail_store::{CommandId, ListRecord, Op, QueueId, SubscriberChange, Subscription};
+
+use crate::{
+    Incoming, ListFailure, Lists, derive, entry_id, failed, policy, refused,
+    token::{self, Asked},
+};
+
+/// Between two mails of the same purpose to one address, which somebody else may have named.
+const ASK_AGAIN: Duration = Duration::from_secs(600);
+
+/// Addresses of which this is remembered; with more, all are forgotten.
+const MAX_ASKED: usize = 10_000;
+
+impl Lists {
+    /// Whether somebody may become a member by mail. Who left a closed list could never be one again otherwise.
+    fn may_join(&self, record: &ListRecord, who: &Address) -> bool {
+        record.subscription != Subscription::Closed
+            || policy::listed(record, &self.groups.directory().names(who)).is_some()
+    }
+
+    /// Somebody wants to come or go.
+    pub(crate) async fn asked(
+        &self,
+        record: &ListRecord,
+        asked: Asked,
+        incoming: &Incoming<'_>,
+    ) -> Result<(), ListFailure> {
+        let Some(who) = incoming.author.address.as_ref() else { return Ok(()) };
+        let is_known = incoming.author.is_ours && incoming.author.is_shown;
+        // Others learn it when they confirm: whoever writes in somebody's name must not be told here whether that is a member.
+        if asked == Asked::Join && is_known && !self.may_join(record, who) {
+            return Err(refused(550, "5.7.1", format!("nobody joins list {} by mail", record.address)));
+        }
+        if asked == Asked::Join
+            && record.subscription == Subscription::Approve
+            && !self.has_moderator(record).await?
+        {
+            let text = format!("nobody decides on who joins list {}", record.address);
+            return Err(refused(550, "5.7.1", text));
+        }
+        let at_once = match asked {
+            Asked::Join => record.subscription == Subscription::Open,
+            Asked::Leave => true,
+        };
+        if is_known && at_once {
+            return self.carry_out(record, asked, who, incoming.id).await;
+        }
+        let question = format!("{} {asked:?} {}", record.id, who.key());
+        if !self.may_ask(&question) {
+            return Ok(());
+        }
+        let token = token::confirmation(record, asked, who, groups::now());
+        let confirm = list::part(&record.address, "confirm", &token);
+        let (verb, subject) = match asked {
+            Asked::Join => ("receive the messages of", "Confirm that you want to join"),
+            Asked::Leave => ("receive no more messages of", "Confirm that you want to leave"),
+        };
+        let text = format!(
+            "Somebody, perhaps you, asked that {who}\r\n{verb} the mailing list {}.\r\n\r\nIf that is what you want, answer this \
+             message as it is, within three days.\r\nOtherwise do nothing.\r\n",
+            record.address
+        );
+        let id = entry_id(record, "confirm", incoming.id, &who.key());
+        let subject = format!("{subject} {}", record.address);
+        let told = self.send_notice(record, id, &[who], &subject, &text, Some(&confirm)).await;
+        if told.is_err() {
+            // The sender tries again, and must not be taken for one who was asked already.
+            self.asked.lock().remove(&question);
+        }
+        told
+    }
+
+    pub(crate) async fn confirmed(
+        &self,
+        record: &ListRecord,
+        token: &str,
+        incoming: &Incoming<'_>,
+    ) -> Result<(), ListFailure> {
+        let author = incoming.author.address.as_ref();
+        let who = [author, incoming.reverse_path].into_iter().flatten();
+        let now = groups::now();
+        let found = who.map(|who| (who, token::confirmed(record, token, who, now)));
+        let Some((who, asked)) = found.into_iter().find_map(|(who, asked)| Some((who, asked?))) else {
+            return Err(refused(550, "5.7.1", "this is not for you to confirm, or no more"));
+        };
+        if asked == Asked::Join && !self.may_join(record, who) {
+            return Err(refused(550, "5.7.1", format!("nobody joins list {} by mail", record.address)));
+        }
+        if asked == Asked::Join && record.subscription == Subscription::Approve {
+            self.change(record, incoming.id, who, SubscriberChange::Ask).await?;
+            return self.notify_of_join_request(record, who, incoming.id).await;
+        }
+        self.carry_out(record, asked, who, incoming.id).await
+    }
+
+    /// Somebody comes or goes, and is told so.
+    async fn carry_out(
+        &self,
+        record: &ListRecord,
+        asked: Asked,
+        who: &Address,
+        id: QueueId,
+    ) -> Result<(), ListFailure> {
+        let done = match asked {
+            Asked::Join => {
+                let names = self.groups.directory().names(who);
+                if let Some(name) = policy::listed(record, &names) {
+                    self.change(record, id, name, SubscriberChange::Join { listed: true }).await?;
+                    // Perhaps they asked by another of their addresses.
+                    self.change(record, id, who, SubscriberChange::Refuse).await?;
+                } else {
+                    self.change(record, id, who, SubscriberChange::Join { listed: false }).await?;
+                }
+                "is now a member of"
+            }
+            Asked::Leave => {
+                self.take_out(record, who, id).await?;
+                "is no member any more of"
+            }
+        };
+        let text = format!("{who} {done} the mailing list {}.\r\n", record.address);
+        let notice = entry_id(record, "welcome", id, &who.key());
+        let subject = format!("Your membership of {}", record.address);
+        self.send_notice(record, notice, &[who], &subject, &text, None).await
+    }
+
+    /// Somebody is a member no more, by whichever of their addresses they were; whether they were one.
+    pub async fn take_out(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        id: QueueId,
+    ) -> Result<bool, ListFailure> {
+        let (names, remembered) = self.known_as(record, who).await?;
+        let leaving = policy::leaving(record, &names, &remembered);
+        for (name, listed) in &leaving {
+            self.change(record, id, name, SubscriberChange::Leave { listed: *listed }).await?;
+        }
+        Ok(!leaving.is_empty())
+    }
+
+    /// A member leaves with the link of a copy. Whether the link is right; when they left before, nothing happens.
+    pub async fn leave(&self, list: &Address, who: &Address, token: &str) -> Result<bool, ListFailure> {
+        if self.groups.directory_is_current().await.is_err() {
+            return Err(ListFailure::Unavailable("the directory cannot be read".to_owned()));
+        }
+        let record = self.groups.directory().list_named(list);
+        let Some(record) = record.filter(|record| token::is_of_leaving(record, who, token)) else {
+            return Ok(false);
+        };
+        self.take_out(&record, who, groups::random_queue_id()).await?;
+        Ok(true)
+    }
+
+    /// What a moderator says to somebody who asked to become a member.
+    pub async fn answer_asker(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        approve: bool,
+        id: QueueId,
+    ) -> Result<(), ListFailure> {
+        if approve {
+            return self.carry_out(record, Asked::Join, who, id).await;
+        }
+        self.change(record, id, who, SubscriberChange::Refuse).await
+    }
+
+    /// Changes what is remembered of an address; once for one `id`.
+    pub async fn change(
+        &self,
+        record: &ListRecord,
+        id: QueueId,
+        who: &Address,
+        change: SubscriberChange,
+    ) -> Result<(), ListFailure> {
+        let command = CommandId(derive("change", id, &format!("{} {} {change:?}", record.id, who.key())));
+        let op = Op::ChangeSubscriber { list: record.id, address: who.clone(), change };
+        self.once(record, command, op, Bytes::new()).await.map_err(failed)
+    }
+
+    async fn notify_of_join_request(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        id: QueueId,
+    ) -> Result<(), ListFailure> {
+        let moderators: Vec<&Address> = record.moderators().collect();
+        if moderators.is_empty() {
+            return Ok(());
+        }
+        let answer = list::part(&record.address, "moderate", &token::of_asker(record, who));
+        let text = format!(
+            "{who} wants to become a member of the mailing list {}.\r\n\r\nAnswer this message. When the first word of your answer is \
+             approve, it does; when\r\nit is refuse, it does not.\r\n",
+            record.address
+        );
+        let id = entry_id(record, "asker", id, &who.key());
+        let subject = format!("Somebody wants to join {}", record.address);
+        self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await
+    }
+
+    /// Whether enough time has passed since an address was last asked: somebody else may have named it.
+    fn may_ask(&self, what: &str) -> bool {
+        let now = std::time::Instant::now();
+        let mut asked = self.asked.lock();
+        if asked.get(what).is_some_and(|last| now.duration_since(*last) < ASK_AGAIN) {
+            return false;
+        }
+        if asked.len() >= MAX_ASKED {
+            asked.clear();
+        }
+        asked.insert(what.to_owned(), now);
+        true
+    }
+}

@@ -1,0 +1,187 @@
+//! Removes what nobody wants any more: the mail of deleted mailboxes once their grace period is over, deleted mailing lists likewise,
+//! deleted messages whose time in the vault is over, chunks of messages whose command never came, and bounces of members of
+//! lists that are long past.
+//!
+//! The leader of the directory does the first, in two steps that may each be repeated: the partition purges what the
+//! mailbox held, then the directory forgets the mailbox. It forgets lists as well; what these had goes with
+//! [`quorumail_lists::worker`]. The leader of a partition does the others.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
+use quorumail_consensus::GroupId;
+use quorumail_lists::{policy::BOUNCES_ADD_UP_MILLIS, worker::HELD_DAYS};
+use quorumail_store::{Applied, Op, Store, StoreError, SubscriberChange};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::metrics::DeletedMailMetrics;
+
+/// How often deleted mailboxes are looked at.
+const LOOK: Duration = Duration::from_secs(5);
+/// Age from which chunks are dropped that no command took, in milliseconds: far longer than any command may take.
+const UPLOAD_MILLIS: i64 = 60 * 60 * 1000;
+/// Shortest and longest time between two looks at deleted messages; a tenth of the time that they are kept.
+const LOOK_AT_DELETED: [Duration; 2] = [LOOK, Duration::from_secs(300)];
+/// Between two looks for old bounces: each reads all that is remembered of addresses of lists.
+const LOOK_AT_BOUNCES: Duration = Duration::from_secs(3600);
+/// For each step.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Mailboxes purged, and lists and addresses forgotten, in one look; the others wait for the next.
+const AT_ONCE: usize = 100;
+/// For so long after its time is over a deleted list is still known, in milliseconds. Where nothing is to be kept, what it had taken goes out
+/// all the same, and who wrote what waits for a moderator learns that it goes away.
+const LATE_MILLIS: i64 = (HELD_DAYS + 1) * 24 * 60 * 60 * 1000;
+
+/// Runs until cancelled. Deleted messages are kept for as long as `keep`.
+pub async fn run(groups: Arc<Groups>, keep: Duration, metrics: DeletedMailMetrics, stop: CancellationToken) {
+    let between = (keep / 10).clamp(LOOK_AT_DELETED[0], LOOK_AT_DELETED[1]);
+    let (mut next_look, mut next_bounces) = (Instant::now(), Instant::now());
+    while tokio::time::timeout(LOOK, stop.cancelled()).await.is_err() {
+        if groups.consensus.leads(DIRECTORY) {
+            purge_due(&groups).await;
+            forget_lists(&groups).await;
+        }
+        drop_chunks(&groups).await;
+        if Instant::now() >= next_look {
+            report_dropped_early(&groups, &metrics);
+            let all = drop_deleted(&groups, keep).await;
+            next_look = Instant::now() + if all { between } else { Duration::ZERO };
+        }
+        if Instant::now() >= next_bounces {
+            let all = forget_bounces(&groups).await;
+            next_bounces = Instant::now() + if all { LOOK_AT_BOUNCES } else { Duration::ZERO };
+        }
+    }
+}
+
+/// What a replica here holds whose time is over; nothing when it cannot be read.
+async fn due<T: Send + 'static>(
+    groups: &Groups,
+    look: impl FnOnce(&Store) -> Result<Vec<T>, StoreError> + Send + 'static,
+) -> Vec<T> {
+    let store = groups.store.clone();
+    match tokio::task::spawn_blocking(move || look(&store)).await {
+        Ok(Ok(found)) => found,
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "what is to be removed could not be looked for");
+            Vec::new()
+        }
+        Err(_) => Vec::new(),
+    }
+}
+
+/// Drops deleted messages that were kept for long enough; whether it came to an end. Nothing is proposed where there are
+/// none.
+async fn drop_deleted(groups: &Groups, keep: Duration) -> bool {
+    let keep = i64::try_from(keep.as_millis()).unwrap_or(i64::MAX);
+    let before = groups::now().plus_millis(keep.saturating_neg());
+    let mut all = true;
+    for group in groups.partitions().filter(|group| groups.consensus.leads(*group)) {
+        let mailboxes = due(groups, move |store| store.deleted_before(group.0, before, AT_ONCE)).await;
+        all &= mailboxes.len() < AT_ONCE;
+        for mailbox in mailboxes {
+            if let Err(error) = in_steps(groups, group, || Op::DropDeleted { mailbox, before }).await {
+                tracing::warn!(group = group.0, %error, "old deleted messages could not be dropped; it is tried again");
+                break;
+            }
+        }
+    }
+    all
+}
+
+/// Tells of deleted messages that were not kept for so long. All replicas drop them, and the leader tells.
+fn report_dropped_early(groups: &Groups, metrics: &DeletedMailMetrics) {
+    for ((group, mailbox), messages) in groups.store.take_dropped_early() {
+        if !groups.consensus.leads(GroupId(group)) {
+            continue;
+        }
+        metrics.count_dropped_early(messages);
+        let record = groups.directory().mailbox(mailbox);
+        let mailbox = record.map_or_else(|| mailbox.0.to_string(), |record| record.address.to_string());
+        tracing::warn!(
+            mailbox,
+            messages,
+            "deleted messages went before their time: their mailbox had more than are kept of one"
+        );
+    }
+}
+
+/// Forgets addresses of lists of which only bounces are known that do not add up with later ones any more; whether it came to an end.
+/// They would take the room of others.
+async fn forget_bounces(groups: &Groups) -> bool {
+    let before = groups::now().plus_millis(-BOUNCES_ADD_UP_MILLIS);
+    let mut all = true;
+    for group in groups.partitions().filter(|group| groups.consensus.leads(*group)) {
+        let addresses = due(groups, move |store| store.old_bounces(group.0, before, AT_ONCE)).await;
+        all &= addresses.len() < AT_ONCE;
+        for (list, address) in addresses {
+            let op = Op::ChangeSubscriber { list, address, change: SubscriberChange::Resume };
+            if let Err(error) =
+                groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await
+            {
+                tracing::warn!(group = group.0, %error, "old bounces of a list could not be forgotten; it is tried again");
+                break;
+            }
+        }
+    }
+    all
+}
+
+/// Drops chunks that were not taken. Nothing is proposed where there are none, so that idle partitions stay quiet.
+async fn drop_chunks(groups: &Groups) {
+    let before = groups::now().plus_millis(-UPLOAD_MILLIS);
+    for group in groups.partitions().filter(|group| groups.consensus.leads(*group)) {
+        let store = groups.store.clone();
+        let stale = tokio::task::spawn_blocking(move || store.has_uploads_before(group.0, before)).await;
+        if !matches!(stale, Ok(Ok(true))) {
+            continue;
+        }
+        let op = Op::DropChunks(before);
+        match groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
+            Ok(_) => tracing::info!(group = group.0, "dropped chunks of messages that never came whole"),
+            Err(error) => tracing::warn!(group = group.0, %error, "old chunks could not be dropped"),
+        }
+    }
+}
+
+/// Proposes a command again and again until all is gone.
+async fn in_steps(groups: &Groups, group: GroupId, op: impl Fn() -> Op) -> Result<(), CommandFailure> {
+    loop {
+        match groups.propose(group, groups::random_command(), op(), Bytes::new(), TIMEOUT).await? {
+            Applied::More => tokio::task::yield_now().await,
+            _ => return Ok(()),
+        }
+    }
+}
+
+async fn purge_due(groups: &Groups) {
+    let now = groups::now();
+    let due = groups.directory().deleted().into_iter().filter(|mailbox| mailbox.purge_at <= now);
+    for deleted in due.take(AT_ONCE) {
+        let (id, group) = (deleted.record.id, Groups::group(deleted.record.partition));
+        if let Err(error) = in_steps(groups, group, || Op::PurgeMailbox(id)).await {
+            tracing::warn!(mailbox = id.0, %error, "a deleted mailbox could not be purged; it is tried again");
+            continue;
+        }
+        let forget = Op::ForgetMailbox(id);
+        match groups.propose(DIRECTORY, groups::random_command(), forget, Bytes::new(), TIMEOUT).await {
+            Ok(_) => tracing::info!(mailbox = id.0, "a deleted mailbox was purged"),
+            Err(error) => tracing::warn!(mailbox = id.0, %error, "a purged mailbox could not be forgotten"),
+        }
+    }
+}
+
+async fn forget_lists(groups: &Groups) {
+    let before = groups::now().plus_millis(-LATE_MILLIS);
+    let due = groups.directory().deleted_lists().into_iter().filter(|list| list.purge_at <= before);
+    for deleted in due.take(AT_ONCE) {
+        let (address, list) = (deleted.record.address.clone(), deleted.record.id);
+        let forget = Op::ForgetRetiredList { address, list };
+        match groups.propose(DIRECTORY, groups::random_command(), forget, Bytes::new(), TIMEOUT).await {
+            Ok(_) => tracing::info!(%list, "a deleted mailing list was forgotten"),
+            Err(error) => tracing::warn!(%list, %error, "a deleted mailing list could not be forgotten"),
+        }
+    }
+}

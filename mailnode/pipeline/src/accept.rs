@@ -1,0 +1,244 @@
+//! Accepts a message: checks it, adds trace fields and signatures, and makes it durable.
+//!
+//! A message for one mailbox that does not forward is delivered directly, with one proposal to the mailbox's partition.
+//! Anything else is queued, also with one proposal, and delivered from there. Mailing lists store their posts
+//! themselves and come first: once one of them has the message, nothing is refused permanently any more.
+//!
+//! Success is returned only after a majority has the message on disk. If that is not known in time, the result is 451
+//! 4.3.0 although the message may have been stored. The client then sends it again, and only then can it arrive twice
+//! (RFC 5321 6.1 accepts this). Lists recognise a message that is sent again, so that their members do not get it
+//! twice.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use quorumail_access::groups::{self, CommandFailure};
+use quorumail_authentication::{self as authentication, Outcome, results};
+use quorumail_message::{Address, Received, headers, return_path};
+use quorumail_store::{
+    Directory, MailboxRecord, Op, QueueClass, QueueEntry, QueueId, QueueRecipient, Refusal, Resolution,
+    Timestamp,
+};
+
+use crate::{
+    Accepted, Envelope, Origin, Pipeline, Rejection,
+    addresses::owns,
+    forwarding,
+    local::{self, LocalDelivery},
+    rejection::{reject, unavailable},
+};
+
+/// For a majority to have a message on disk. RFC 5321 4.5.3.2.6: a client waits at least ten minutes for the answer.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(25);
+
+impl Pipeline {
+    /// Accepts a message, and returns only once a majority has it on disk. `body` has CRLF line ends; the trace fields
+    /// (RFC 5321 4.4) are added here. The sender and the recipients must have passed [`Pipeline::check_sender`] and
+    /// [`Pipeline::check_recipient`].
+    pub async fn accept(&self, envelope: Envelope, body: Bytes) -> Result<Accepted, Rejection> {
+        if self.disk.is_nearly_full() {
+            // RFC 3463 3.4: mail system full.
+            return Err(reject(452, "4.3.1", "no room for new mail, try again later"));
+        }
+        if headers::loops(&body) {
+            // RFC 5321 6.3.
+            return Err(reject(554, "5.4.6", "the message runs in a circle"));
+        }
+        // RFC 8601 5: what only we may write is taken out of all mail, of our own people as well.
+        let body = results::without_forged(&body, self.hostname.as_str());
+        let (results, dmarc_failed) = self.check(&envelope, &body).await?;
+        let id = groups::random_queue_id();
+        let directory = self.groups.directory();
+        let mut envelope = envelope;
+        let taken = self.to_lists(&mut envelope, &directory, (&results, dmarc_failed), &body).await?;
+        if let Some(taken) = taken {
+            return match envelope.recipients.as_slice() {
+                [] => Ok(Accepted::Listed(taken)),
+                // What fails for good from here on is told by a report.
+                _ => self.enqueue(id, &envelope, &directory, &results, &body).await,
+            };
+        }
+        let mut mailboxes: Vec<Arc<MailboxRecord>> = Vec::new();
+        let mut all_here = true;
+        for recipient in &envelope.recipients {
+            match directory.resolve(recipient) {
+                Resolution::Mailbox(mailbox) if mailboxes.iter().any(|known| known.id == mailbox.id) => {}
+                Resolution::Mailbox(mailbox) => mailboxes.push(mailbox),
+                Resolution::List(..) | Resolution::NoSuchUser | Resolution::NotLocal => all_here = false,
+            }
+        }
+        match mailboxes.as_slice() {
+            [mailbox]
+                if all_here
+                    && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none() =>
+            {
+                self.deliver_directly(id, &envelope, mailbox, &results, &body).await
+            }
+            _ => self.enqueue(id, &envelope, &directory, &results, &body).await,
+        }
+    }
+
+    /// Checks mail from another system; the Authentication-Results field to put before it, empty without a check, and whether
+    /// its author is shown to be another than it says.
+    async fn check(&self, envelope: &Envelope, body: &Bytes) -> Result<(String, bool), Rejection> {
+        let Some(checks) = self.checks.as_ref().filter(|_| envelope.user.is_none()) else {
+            return Ok((String::new(), false));
+        };
+        let begun = Instant::now();
+        let incoming = authentication::Incoming {
+            remote: envelope.remote,
+            helo: envelope.helo.clone(),
+            mail_from: envelope.reverse_path.as_ref().map(Address::to_string),
+            message: body.clone(),
+        };
+        let verdict = checks.checker.check(incoming).await;
+        let refused = checks.enforce_dmarc && verdict.is_to_be_refused();
+        self.metrics.checked(&verdict, refused, begun.elapsed());
+        if refused {
+            // RFC 9989 8.4 with RFC 7372 3.3: multiple authentication checks failed.
+            let text = format!(
+                "{} asks that mail which is not shown to be its own be refused (DMARC)",
+                verdict.dmarc.domain
+            );
+            return Err(reject(550, "5.7.26", &text));
+        }
+        let dmarc_failed = verdict.dmarc.outcome == Outcome::Fail;
+        Ok((verdict.to_header(self.hostname.as_str()), dmarc_failed))
+    }
+
+    /// The message as it is kept: with `above`, signatures and what this node adds at its top.
+    async fn complete(
+        &self,
+        id: QueueId,
+        envelope: &Envelope,
+        above: &str,
+        body: &Bytes,
+        at: Timestamp,
+    ) -> Bytes {
+        let trace = self.trace(id, envelope, body, at);
+        if envelope.user.is_none() {
+            // Nothing is signed, and the message is copied once.
+            return headers::prepend(&format!("{above}{trace}"), body);
+        }
+        let body = headers::prepend(&trace, body);
+        let signatures = self.signatures(envelope, &body, at).await;
+        headers::prepend(&format!("{above}{signatures}"), &body)
+    }
+
+    /// DKIM signatures on mail that was submitted by one of our own people: what is queued is signed, so that every attempt
+    /// sends the same. `message`: with all that it was given here.
+    async fn signatures(&self, envelope: &Envelope, message: &Bytes, at: Timestamp) -> String {
+        let directory = self.groups.directory();
+        let Some(account) = envelope.user.as_ref().and_then(|user| directory.login(user)) else {
+            return String::new();
+        };
+        let owned = |author: &Address| owns(&directory, &account, author);
+        let signed = self.signer.sign(&directory, message, owned, at.0.div_euclid(1000)).await;
+        self.metrics.signed(!signed.is_empty());
+        signed
+    }
+
+    /// Delivers the message to its only recipient, bypassing the queue.
+    async fn deliver_directly(
+        &self,
+        id: QueueId,
+        envelope: &Envelope,
+        mailbox: &MailboxRecord,
+        results: &str,
+        body: &Bytes,
+    ) -> Result<Accepted, Rejection> {
+        let at = groups::now();
+        let mut top = return_path(envelope.reverse_path.as_ref());
+        top.push_str(results);
+        let body = self.complete(id, envelope, &top, body, at).await;
+        let too_large = mailbox.quota.bytes != 0 && body.len() as u64 > mailbox.quota.bytes;
+        let delivery =
+            LocalDelivery { mailbox, message: body, received: at, command: groups::random_command() };
+        match local::deliver(&self.groups, delivery, ACCEPT_TIMEOUT).await {
+            Ok(uid) => Ok(Accepted::Stored { id, uid }),
+            Err(failure) => Err(refused(failure, too_large)),
+        }
+    }
+
+    /// What this node adds to the top of a message on its way in: the Received field, and what a submitted message
+    /// lacks (RFC 6409 8).
+    pub(crate) fn trace(&self, id: QueueId, envelope: &Envelope, body: &[u8], at: Timestamp) -> String {
+        let id = id.to_string();
+        let received = Received {
+            helo: &envelope.helo,
+            remote: envelope.remote,
+            by: &self.hostname,
+            esmtp: envelope.esmtp,
+            tls: envelope.tls,
+            authenticated: envelope.user.is_some(),
+            id: &id,
+            recipient: match envelope.recipients.as_slice() {
+                [only] => Some(only),
+                _ => None,
+            },
+            at_millis: at.0,
+        };
+        let mut top = received.to_header();
+        if let (Origin::Submission, Some(user)) = (envelope.origin, &envelope.user) {
+            top.push_str(&headers::missing_from_submission(body, user, at.0, &id, &self.hostname));
+        }
+        top
+    }
+
+    /// Keeps the message for delivery.
+    async fn enqueue(
+        &self,
+        id: QueueId,
+        envelope: &Envelope,
+        directory: &Directory,
+        results: &str,
+        body: &Bytes,
+    ) -> Result<Accepted, Rejection> {
+        let arrived = groups::now();
+        let body = self.complete(id, envelope, results, body, arrived).await;
+        let recipients = envelope.recipients.iter().map(|address| QueueRecipient {
+            address: address.clone(),
+            class: match directory.resolve(address) {
+                Resolution::NotLocal => QueueClass::Remote,
+                Resolution::Mailbox(_) | Resolution::List(..) | Resolution::NoSuchUser => QueueClass::Local,
+            },
+            attempts: 0,
+            next_attempt: arrived,
+            last_error: String::new(),
+        });
+        let entry = QueueEntry {
+            id,
+            reverse_path: envelope.reverse_path.clone(),
+            recipients: recipients.collect(),
+            arrived,
+            size: u32::try_from(body.len()).map_err(|_| reject(552, "5.3.4", "the message is too large"))?,
+            eight_bit: envelope.eight_bit,
+        };
+        let group = self.groups.queue_partition();
+        let op = Op::Enqueue(entry);
+        match self.groups.propose(group, groups::random_command(), op, body, ACCEPT_TIMEOUT).await {
+            Ok(_) => Ok(Accepted::Queued(id)),
+            Err(failure) => Err(refused(failure, false)),
+        }
+    }
+}
+
+fn refused(failure: CommandFailure, too_large_for_ever: bool) -> Rejection {
+    match failure {
+        CommandFailure::Refused(Refusal::OverQuota) if too_large_for_ever => {
+            reject(552, "5.2.2", "the message is larger than the mailbox may hold")
+        }
+        CommandFailure::Refused(Refusal::OverQuota) => reject(452, "4.2.2", "the mailbox is full"),
+        CommandFailure::Refused(refusal) => {
+            tracing::warn!(%refusal, "a message could not be kept");
+            unavailable()
+        }
+        CommandFailure::Unavailable(reason) => {
+            tracing::warn!(reason, "a message could not be kept in time");
+            unavailable()
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Checks of the sender and the recipients, before the message is transferred.
+
+use quorumail_access::groups;
+use quorumail_message::Address;
+use quorumail_store::{Directory, MailboxRecord, Resolution};
+
+use crate::{
+    Origin, Pipeline, Rejection,
+    rejection::{reject, unavailable},
+};
+
+impl Pipeline {
+    /// Checks that `user` (`None`: a client that has not logged in) may send with this reverse-path.
+    pub fn check_sender(
+        &self,
+        sender: Option<&Address>,
+        user: Option<&Address>,
+        origin: Origin,
+    ) -> Result<(), Rejection> {
+        let Some(user) = user else {
+            return match origin {
+                Origin::Mx => Ok(()),
+                Origin::Submission => Err(reject(530, "5.7.0", "authentication is required")),
+            };
+        };
+        let directory = self.groups.directory();
+        // The account may have gone or been suspended since the log-in.
+        let Some(account) = directory.login(user).filter(|account| !account.suspended) else {
+            return Err(reject(550, "5.7.1", "this account may not send"));
+        };
+        if !account.permissions.send {
+            return Err(reject(550, "5.7.1", "this account may not send"));
+        }
+        match sender {
+            Some(sender) if !owns(&directory, &account, sender) => {
+                Err(reject(553, "5.7.1", "this sender address is not one of yours"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that mail for this recipient is accepted: for a local address from anyone, for others only from a `user`.
+    pub async fn check_recipient(
+        &self,
+        recipient: &Address,
+        user: Option<&Address>,
+    ) -> Result<(), Rejection> {
+        let look = || self.groups.directory().resolve_at(recipient, groups::now());
+        let mut found = look();
+        let is_taken = match found.0 {
+            Resolution::Mailbox(_) | Resolution::List(..) => true,
+            Resolution::NotLocal => user.is_some(),
+            Resolution::NoSuchUser => false,
+        };
+        if !is_taken {
+            // A refusal is for good, and the replica here may lag behind: look again in the current directory.
+            self.groups.directory_is_current().await.map_err(|error| {
+                tracing::warn!(%error, "the directory cannot be asked");
+                unavailable()
+            })?;
+            found = look();
+        }
+        match found {
+            (Resolution::NotLocal, _) if user.is_some() => Ok(()),
+            // Whose mail it is may be on its way back.
+            (_, true) => Err(reject(451, "4.3.0", "this address is not known here yet, try again later")),
+            (Resolution::Mailbox(mailbox), _) if mailbox.permissions.receive => Ok(()),
+            // RFC 3463 3.3: mailbox disabled, not accepting messages.
+            (Resolution::Mailbox(_), _) => Err(reject(550, "5.2.1", "this mailbox takes no mail")),
+            // Whether its author may post is told once the message is there: the envelope does not say who that is.
+            (Resolution::List(..), _) => Ok(()),
+            (Resolution::NoSuchUser, _) => Err(reject(550, "5.1.1", "there is no such mailbox")),
+            (Resolution::NotLocal, _) => Err(reject(554, "5.7.1", "relay access denied")),
+        }
+    }
+}
+
+/// Whether the address is the account's own or an alias of it, at its domain or an alias of the domain. What the
+/// account gets as a catch-all is not its own.
+pub(crate) fn owns(directory: &Directory, account: &MailboxRecord, sender: &Address) -> bool {
+    let Some(domain) = directory.domain(sender.domain()) else { return false };
+    let sender = sender.at(&domain.domain);
+    let canonical = |own: &Address| match directory.domain(own.domain()) {
+        Some(domain) => own.at(&domain.domain),
+        None => own.clone(),
+    };
+    std::iter::once(&account.address).chain(&account.aliases).any(|own| canonical(own) == sender)
+}

@@ -1,0 +1,57 @@
+//! The path of a message from its acceptance to a mailbox, for any protocol.
+//!
+//! [`Pipeline`] checks senders, recipients and messages, and makes accepted mail durable. [`queue::DeliveryQueue`]
+//! gives the worker of `quorumail-delivery` access to the replicated queue, and handles local recipients and
+//! [`forwarding`]. Both deliver into a mailbox through one function, `local::deliver`. Retries and remote delivery are
+//! left to `quorumail-delivery`, the SMTP dialogue to `quorumail-smtp`. RFC 5321 (trace fields, loops), RFC 6409
+//! (submission), RFC 8601 (Authentication-Results).
+
+mod accept;
+mod addresses;
+mod envelope;
+pub mod forwarding;
+mod list_mail;
+mod local;
+pub mod metrics;
+pub mod queue;
+mod rejection;
+
+use std::sync::Arc;
+
+use quorumail_access::{disk::Disk, groups::Groups, signer::Signer};
+use quorumail_authentication::Checker;
+use quorumail_lists::Lists;
+use quorumail_message::Domain;
+
+use crate::metrics::AuthenticationMetrics;
+pub use crate::{
+    envelope::{Accepted, Envelope, Origin},
+    rejection::Rejection,
+};
+
+/// Accepts new mail.
+pub struct Pipeline {
+    /// The cluster's Raft groups.
+    pub groups: Arc<Groups>,
+    /// This host's name in Received fields.
+    pub hostname: Domain,
+    /// Free space for new mail.
+    pub disk: Arc<Disk>,
+    /// Authenticates mail from other systems; `None` turns that off.
+    pub checks: Option<Checks>,
+    /// Signs submitted mail.
+    pub signer: Arc<Signer>,
+    /// Takes mail for mailing lists.
+    pub lists: Arc<Lists>,
+    /// Counts the results of checks and signing.
+    pub metrics: AuthenticationMetrics,
+}
+
+/// How mail from other systems is checked.
+#[derive(Clone)]
+pub struct Checks {
+    /// SPF, DKIM and DMARC.
+    pub checker: Checker,
+    /// Whether mail is refused where the owner of its author's domain asks for it.
+    pub enforce_dmarc: bool,
+}

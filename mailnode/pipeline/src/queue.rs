@@ -1,0 +1,340 @@
+//! The queue and the mailboxes as delivery sees them.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use quorumail_access::{
+    groups::{self, CommandFailure, DIRECTORY, Groups},
+    signer::Signer,
+    watch::Watchers,
+};
+use quorumail_authentication as authentication;
+use quorumail_consensus::GroupId;
+use quorumail_delivery::{LocalFailure, Queue, Unavailable};
+use quorumail_lists::{Author, Incoming, LOOP, ListFailure, Lists, token};
+use quorumail_message::{Address, Domain, headers, return_path};
+use quorumail_store::{
+    CommandId, ListPart, ListRecord, MailboxRecord, Op, PartitionId, Query, QueueEntry, QueueId,
+    QueueRecipient, Refusal, Reply, Resolution, Timestamp,
+};
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    forwarding::{self, Route},
+    local::{self, LocalDelivery},
+};
+
+/// For a command or a read. Delivery tries again by itself.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// All partitions of the cluster; work is done in those that this node leads.
+pub struct DeliveryQueue {
+    groups: Arc<Groups>,
+    lists: Arc<Lists>,
+    signer: Arc<Signer>,
+    hostname: Domain,
+    watchers: Arc<Watchers>,
+    led: watch::Receiver<Vec<PartitionId>>,
+}
+
+impl DeliveryQueue {
+    /// Follows which partitions this node leads, on a task that ends with the last user. `hostname`: that reports come from.
+    pub fn new(
+        groups: Arc<Groups>,
+        lists: Arc<Lists>,
+        signer: Arc<Signer>,
+        hostname: Domain,
+        watchers: Arc<Watchers>,
+    ) -> Self {
+        let mut leads = groups.consensus.watch_leads();
+        let partitions = |leads: &[GroupId]| -> Vec<PartitionId> {
+            leads.iter().filter(|group| **group != DIRECTORY).map(|group| PartitionId(group.0)).collect()
+        };
+        let (send, led) = watch::channel(partitions(&leads.borrow_and_update()));
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    () = send.closed() => return,
+                    changed = leads.changed() => if changed.is_err() { return },
+                }
+                send.send_replace(partitions(&leads.borrow_and_update()));
+            }
+        });
+        Self { groups, lists, signer, hostname, watchers, led }
+    }
+}
+
+impl DeliveryQueue {
+    /// A report, or what another list sends to a list that is its member by the name of `address`. Nobody logged in for it here.
+    async fn to_list(
+        &self,
+        record: &ListRecord,
+        part: &ListPart,
+        address: &Address,
+        entry: &QueueEntry,
+        body: Bytes,
+        command: CommandId,
+    ) -> Result<(), LocalFailure> {
+        let reverse_path = entry.reverse_path.as_ref();
+        // Without the right token it is no copy: the other list tells its people something, or somebody forged its return path.
+        let sending = reverse_path.and_then(|path| {
+            self.groups.directory().sending_list(path, |list| token::is_sent_to(list, address, path))
+        });
+        let (by_list, has_passed) = match sending {
+            Some(sending) => (record.member(&sending.address).cloned(), token::passes(&sending, record)),
+            None => (None, false),
+        };
+        let id = match self.lists.origin(entry, address) {
+            Some(origin) if *part == ListPart::Post => origin.post(record),
+            _ => QueueId(command.0),
+        };
+        let is_shown = by_list.is_some();
+        let address: Option<Address> = by_list
+            .map(|member| member.address)
+            .or_else(|| authentication::author(&body).and_then(|author| author.parse().ok()));
+        let author = Author { address, is_shown, is_ours: false, has_passed };
+        let eight_bit = !body.is_ascii();
+        let incoming = Incoming { id, reverse_path, author, body, eight_bit };
+        match self.lists.take(record, part, &incoming).await {
+            Ok(()) => Ok(()),
+            // It came back to a list that it has been through: all of its members have it.
+            Err(ListFailure::Refused(_, LOOP, _)) => Ok(()),
+            // Nobody is told, and nobody has to look: a program wrote it.
+            Err(ListFailure::Refused(..)) if reverse_path.is_none() => Ok(()),
+            Err(ListFailure::Refused(_, status, text)) => {
+                Err(LocalFailure::Refused(format!("{status} {text}")))
+            }
+            Err(ListFailure::Full(text) | ListFailure::Unavailable(text)) => {
+                Err(LocalFailure::Unavailable(text))
+            }
+        }
+    }
+
+    /// Where a message for a mailbox goes besides; none: it stays there.
+    async fn route(
+        &self,
+        mailbox: &MailboxRecord,
+        reverse_path: Option<&Address>,
+        body: &Bytes,
+    ) -> Result<Option<Route>, LocalFailure> {
+        let directory = self.groups.directory();
+        let forwarding = forwarding::of(&directory, mailbox, reverse_path);
+        let Some(forwarding) = forwarding.filter(|_| !headers::was_delivered_to(body, &mailbox.address))
+        else {
+            return Ok(None);
+        };
+        let taker = |address: &Address| forwarding::taker(&directory, body, address, groups::now());
+        let mut route = forwarding::route(&mailbox.address, &forwarding, taker);
+        if route.misses {
+            // Whoever is missing may be new, and the replica here lag behind.
+            let current = self.groups.directory_is_current().await;
+            current.map_err(|error| LocalFailure::Unavailable(error.to_string()))?;
+            route = forwarding::route(&mailbox.address, &forwarding, taker);
+        }
+        Ok(Some(route))
+    }
+
+    /// Queues what a mailbox forwards, once for one `command`. What cannot be delivered comes back to the mailbox: its author wrote
+    /// to nobody else, and other systems take mail from us only in the name of our own domains (SPF, RFC 7208 2.4).
+    async fn send_on(
+        &self,
+        mailbox: &MailboxRecord,
+        route: &Route,
+        body: &Bytes,
+        command: CommandId,
+    ) -> Result<(), LocalFailure> {
+        let top: String = route.through.iter().map(headers::delivered_to).collect();
+        let body = headers::prepend(&top, body);
+        let now = groups::now();
+        let entry = QueueEntry {
+            id: QueueId(command.0),
+            reverse_path: Some(mailbox.address.clone()),
+            recipients: route.to.iter().map(|address| self.lists.queued(address, now)).collect(),
+            arrived: now,
+            size: u32::try_from(body.len()).unwrap_or(u32::MAX),
+            eight_bit: !body.is_ascii(),
+        };
+        // The copy that stays has the other name, in the same partition.
+        let command = CommandId(!command.0);
+        let queued = self.enqueue(mailbox.partition, entry, body, command).await;
+        queued.map_err(|Unavailable(error)| LocalFailure::Unavailable(error))
+    }
+
+    /// Queues a message, once for one `command`.
+    async fn enqueue(
+        &self,
+        partition: PartitionId,
+        entry: QueueEntry,
+        body: Bytes,
+        command: CommandId,
+    ) -> Result<(), Unavailable> {
+        match self.groups.propose(Groups::group(partition), command, Op::Enqueue(entry), body, TIMEOUT).await
+        {
+            Ok(_) | Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => Ok(()),
+            Err(error) => Err(unavailable(error)),
+        }
+    }
+
+    /// Delivers the copy of a queued message that the mailbox itself keeps.
+    async fn keep(
+        &self,
+        mailbox: &MailboxRecord,
+        reverse_path: Option<&Address>,
+        body: &Bytes,
+        command: CommandId,
+    ) -> Result<(), LocalFailure> {
+        let message: Bytes = [return_path(reverse_path).as_bytes(), body].concat().into();
+        let delivery = LocalDelivery { mailbox, message, received: groups::now(), command };
+        match local::deliver(&self.groups, delivery, TIMEOUT).await {
+            Ok(_) => Ok(()),
+            Err(CommandFailure::Refused(Refusal::OverQuota)) => Err(LocalFailure::OverQuota),
+            Err(error) => Err(LocalFailure::Unavailable(error.to_string())),
+        }
+    }
+}
+
+/// Whether the address has the form of those that reports on the copies and notices of a list come back to.
+fn takes_bounces(address: &Address) -> bool {
+    let local = address.local().to_lowercase();
+    matches!(ListPart::split(&local), Some((_, ListPart::Bounces(_))))
+}
+
+fn unavailable(error: impl std::fmt::Display) -> Unavailable {
+    Unavailable(error.to_string())
+}
+
+fn wrong_kind() -> Unavailable {
+    Unavailable("a partition gave an answer of the wrong kind".to_owned())
+}
+
+#[async_trait]
+impl Queue for DeliveryQueue {
+    async fn due(
+        &self,
+        partition: PartitionId,
+        now: Timestamp,
+        limit: u32,
+    ) -> Result<Vec<QueueEntry>, Unavailable> {
+        // The partition's leader knows its queue from memory, so that an idle partition is not woken every second. What it
+        // has yet to apply is told as a change when it does.
+        if self.groups.store.next_due(partition.0).is_none_or(|due| due > now) {
+            return Ok(Vec::new());
+        }
+        let query = Query::QueueDue { now, limit };
+        match self.groups.query(Groups::group(partition), &query, TIMEOUT).await.map_err(unavailable)? {
+            Reply::Queue(entries) => Ok(entries),
+            _ => Err(wrong_kind()),
+        }
+    }
+
+    async fn entry(
+        &self,
+        partition: PartitionId,
+        id: QueueId,
+    ) -> Result<Option<(QueueEntry, Bytes)>, Unavailable> {
+        let query = Query::QueueEntry(id);
+        match self.groups.query(Groups::group(partition), &query, TIMEOUT).await.map_err(unavailable)? {
+            Reply::QueueEntry(Some((entry, body))) => {
+                let top = self.lists.personal(&entry, &body).await;
+                let body = if top.is_empty() { body } else { headers::prepend(&top, &body) };
+                Ok(Some((entry, body)))
+            }
+            Reply::QueueEntry(None) => Ok(None),
+            _ => Err(wrong_kind()),
+        }
+    }
+
+    async fn update(
+        &self,
+        partition: PartitionId,
+        command: CommandId,
+        id: QueueId,
+        done: Vec<Address>,
+        changed: Vec<QueueRecipient>,
+    ) -> Result<(), Unavailable> {
+        let op = Op::UpdateQueue { id, done, changed };
+        match self.groups.propose(Groups::group(partition), command, op, Bytes::new(), TIMEOUT).await {
+            Ok(_) | Err(CommandFailure::Refused(Refusal::NotFound(_))) => Ok(()),
+            Err(error) => Err(unavailable(error)),
+        }
+    }
+
+    async fn deliver_local(
+        &self,
+        entry: &QueueEntry,
+        recipient: &QueueRecipient,
+        body: Bytes,
+        command: CommandId,
+    ) -> Result<(), LocalFailure> {
+        let (address, reverse_path) = (&recipient.address, entry.reverse_path.as_ref());
+        let look = || self.groups.directory().resolve_at(address, groups::now());
+        let mut found = look();
+        let is_taken = match &found {
+            (Resolution::Mailbox(mailbox), may_come) => mailbox.permissions.receive && !may_come,
+            (Resolution::List(..), _) => true,
+            (Resolution::NoSuchUser | Resolution::NotLocal, _) => false,
+        };
+        if !is_taken {
+            // A failure is for good, and the replica here may lag behind.
+            let current = self.groups.directory_is_current().await;
+            current.map_err(|error| LocalFailure::Unavailable(error.to_string()))?;
+            found = look();
+        }
+        let mailbox = match found {
+            (_, true) => return Err(LocalFailure::NotYet),
+            (Resolution::Mailbox(mailbox), _) if mailbox.permissions.receive => mailbox,
+            (Resolution::List(record, part), _) => {
+                return self.to_list(&record, &part, address, entry, body, command).await;
+            }
+            // The list that sent what failed is no more: nobody misses the report.
+            (Resolution::NoSuchUser | Resolution::NotLocal, _)
+                if reverse_path.is_none() && takes_bounces(address) =>
+            {
+                return Ok(());
+            }
+            (Resolution::Mailbox(_) | Resolution::NoSuchUser | Resolution::NotLocal, _) => {
+                return Err(LocalFailure::NoSuchUser);
+            }
+        };
+        let command = self.lists.delivery(entry, recipient, &mailbox).unwrap_or(command);
+        let route = self.route(&mailbox, reverse_path, &body).await?;
+        if route.as_ref().is_none_or(|route| route.keeps) {
+            // First, so that one that is full sends nothing on again and again.
+            self.keep(&mailbox, reverse_path, &body, command).await?;
+        }
+        match route {
+            Some(route) if !route.to.is_empty() => self.send_on(&mailbox, &route, &body, command).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn report(
+        &self,
+        partition: PartitionId,
+        entry: QueueEntry,
+        body: Bytes,
+        command: CommandId,
+    ) -> Result<(), Unavailable> {
+        let directory = self.groups.directory();
+        let body = self.signer.signed_report(&directory, &self.hostname, body, entry.arrived).await;
+        // The store puts in the length with the signatures.
+        self.enqueue(partition, entry, body, command).await
+    }
+
+    fn led(&self) -> watch::Receiver<Vec<PartitionId>> {
+        self.led.clone()
+    }
+
+    fn changed(&self) -> Arc<Notify> {
+        self.watchers.queue()
+    }
+
+    fn is_local(&self, address: &Address) -> bool {
+        self.groups.directory().resolve(address) != Resolution::NotLocal
+    }
+
+    fn lacks_accounts(&self) -> bool {
+        self.groups.directory().lacks_accounts(groups::now())
+    }
+}

@@ -1,0 +1,278 @@
+//! The IMAP adapter: converts between the types of `quorumail-imap` and the mailbox API of `quorumail-access`.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use quorumail_access::{
+    auth::{self, Authenticator, Purpose},
+    mailbox::{self, FolderKey, MailboxError, Mailboxes},
+};
+use quorumail_imap::{
+    Backend, Changes, DIGEST_VERSION, Digest, Failure, FlagChange, Flags, Folder, Found, LoginFailure,
+    Mailbox, Message, Millis, Octets, Selection, Since, SpecialUse, Stored, UidSet,
+};
+use quorumail_store::{Flag, FoundMessage, MessageMeta, ModSeq, StoreFlags, Timestamp, Uid};
+
+/// What is computed from a message once and kept with it, by whichever node has it.
+pub struct ImapDigests;
+
+impl quorumail_store::Digests for ImapDigests {
+    fn version(&self) -> u8 {
+        DIGEST_VERSION
+    }
+
+    fn prefix(&self, kind: u8) -> Option<u32> {
+        Digest::ALL.into_iter().find(|digest| digest.number() == kind)?.prefix()
+    }
+
+    fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
+        Digest::ALL.into_iter().find(|digest| digest.number() == kind)?.compute(octets, whole)
+    }
+}
+
+/// Serves IMAP sessions.
+pub struct ImapAdapter {
+    /// Checks passwords.
+    pub auth: Arc<Authenticator>,
+    /// Opens mailboxes.
+    pub mailboxes: Mailboxes,
+}
+
+#[async_trait]
+impl Backend for ImapAdapter {
+    async fn login(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<Arc<dyn Mailbox>, LoginFailure> {
+        let account = self.auth.login(user, password, remote, Purpose::Read).await.map_err(login_failure)?;
+        let mailbox = self.mailboxes.open(&account).await.map_err(|_| LoginFailure::Unavailable)?;
+        Ok(Arc::new(OpenMailbox(mailbox)))
+    }
+}
+
+struct OpenMailbox(mailbox::Mailbox);
+
+#[async_trait]
+impl Mailbox for OpenMailbox {
+    async fn folders(&self) -> Result<Vec<Folder>, Failure> {
+        Ok(self.0.folders().await.map_err(failure)?.into_iter().map(folder_out).collect())
+    }
+
+    async fn folder(&self, name: &str) -> Result<Folder, Failure> {
+        self.0.folder(name).await.map(folder_out).map_err(failure)
+    }
+
+    async fn select(&self, name: &str) -> Result<Selection, Failure> {
+        let selection = self.0.select(name).await.map_err(failure)?;
+        Ok(Selection {
+            uids: UidSet::from_ranges(pairs_out(selection.uids)),
+            keywords: selection.keywords.into_iter().collect(),
+            folder: folder_out(selection.folder),
+        })
+    }
+
+    async fn changes(&self, folder: u64, since: Since) -> Result<Changes, Failure> {
+        let since = mailbox::Since {
+            mod_seq: ModSeq(since.mod_seq),
+            after: (ModSeq(since.after.0), Uid(since.after.1)),
+            uid_next: Uid(since.uid_next),
+        };
+        let changes = self.0.changes(FolderKey(folder), since).await.map_err(failure)?;
+        Ok(Changes {
+            uids: pairs_out(changes.uids),
+            folder: folder_out(changes.folder),
+            vanished: changes.vanished.map(uids_out),
+            changed: changes.changed.into_iter().map(message_out).collect(),
+            more: changes.more.map(|(mod_seq, uid)| (mod_seq.0, uid.0)),
+        })
+    }
+
+    async fn messages(
+        &self,
+        folder: u64,
+        uids: &[u32],
+        octets: Octets,
+        digests: &[Digest],
+    ) -> Result<Vec<Option<Found>>, Failure> {
+        let octets = match octets {
+            Octets::Nothing => quorumail_store::Octets::Nothing,
+            Octets::Prefix(most) => quorumail_store::Octets::Prefix(most),
+            Octets::Whole => quorumail_store::Octets::Whole,
+        };
+        let digests = digests.iter().map(|digest| digest.number()).collect();
+        let found = self.0.messages(FolderKey(folder), &uids_in(uids), octets, digests).await;
+        Ok(found.map_err(failure)?.into_iter().map(|found| found.map(found_out)).collect())
+    }
+
+    async fn append(
+        &self,
+        folder: &str,
+        flags: Flags,
+        date: Option<Millis>,
+        body: Bytes,
+    ) -> Result<(u32, u32), Failure> {
+        let appended = self.0.append(folder, flags_in(flags), date.map(Timestamp), body).await;
+        appended.map(|(uid_validity, uid)| (uid_validity.0, uid.0)).map_err(failure)
+    }
+
+    async fn create(&self, folder: &str, special_use: Option<SpecialUse>) -> Result<(), Failure> {
+        self.0.create(folder, special_use.map(special_use_in)).await.map_err(failure)
+    }
+
+    async fn delete(&self, folder: &str) -> Result<(), Failure> {
+        self.0.delete(folder).await.map_err(failure)
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> Result<(), Failure> {
+        self.0.rename(from, to).await.map_err(failure)
+    }
+
+    async fn subscribe(&self, folder: &str, subscribed: bool) -> Result<(), Failure> {
+        self.0.subscribe(folder, subscribed).await.map_err(failure)
+    }
+
+    async fn store(
+        &self,
+        folder: u64,
+        uids: &[u32],
+        change: FlagChange,
+        flags: Flags,
+        unchanged_since: Option<u64>,
+    ) -> Result<Stored, Failure> {
+        let mode = match change {
+            FlagChange::Replace => StoreFlags::Replace,
+            FlagChange::Add => StoreFlags::Add,
+            FlagChange::Remove => StoreFlags::Remove,
+        };
+        let (uids, unchanged_since) = (uids_in(uids), unchanged_since.map(ModSeq));
+        let stored = self.0.store(FolderKey(folder), &uids, mode, flags_in(flags), unchanged_since).await;
+        let mailbox::Stored { mod_seq, messages, modified } = stored.map_err(failure)?;
+        let messages = messages.into_iter().map(|(uid, mod_seq, flags)| (uid.0, mod_seq.0, flags_out(flags)));
+        Ok(Stored {
+            mod_seq: mod_seq.map(|mod_seq| mod_seq.0),
+            messages: messages.collect(),
+            modified: uids_out(modified),
+        })
+    }
+
+    async fn copy(
+        &self,
+        folder: u64,
+        uids: &[u32],
+        to: &str,
+        remove: bool,
+    ) -> Result<(u32, Vec<(u32, u32)>), Failure> {
+        let copied = self.0.copy(FolderKey(folder), &uids_in(uids), to, remove).await;
+        copied.map(|(uid_validity, pairs)| (uid_validity.0, pairs_out(pairs))).map_err(failure)
+    }
+
+    async fn expunge(&self, folder: u64, uids: Option<&[u32]>) -> Result<Vec<u32>, Failure> {
+        let uids = uids.map(uids_in);
+        self.0.expunge(FolderKey(folder), uids.as_deref()).await.map(uids_out).map_err(failure)
+    }
+
+    async fn wait(&self, folder: u64, since: u64, at_most: Duration) {
+        self.0.wait(FolderKey(folder), ModSeq(since), at_most).await;
+    }
+}
+
+fn login_failure(failure: auth::Failure) -> LoginFailure {
+    match failure {
+        auth::Failure::Denied => LoginFailure::Denied,
+        auth::Failure::Throttled => LoginFailure::Throttled,
+        auth::Failure::Unavailable => LoginFailure::Unavailable,
+    }
+}
+
+fn failure(error: MailboxError) -> Failure {
+    match error {
+        MailboxError::NonExistent => Failure::NonExistent,
+        MailboxError::AlreadyExists => Failure::AlreadyExists,
+        MailboxError::OverQuota => Failure::OverQuota,
+        MailboxError::ReadOnly => Failure::ReadOnly,
+        MailboxError::Cannot(reason) => Failure::Cannot(reason),
+        MailboxError::Unavailable => Failure::Unavailable,
+        MailboxError::Unreadable => Failure::Unreadable,
+    }
+}
+
+fn found_out(found: FoundMessage) -> Found {
+    Found { message: message_out(found.meta), octets: found.octets, digests: found.digests }
+}
+
+fn pairs_out(pairs: Vec<(Uid, Uid)>) -> Vec<(u32, u32)> {
+    pairs.into_iter().map(|(a, b)| (a.0, b.0)).collect()
+}
+
+fn uids_out(uids: Vec<Uid>) -> Vec<u32> {
+    uids.into_iter().map(|uid| uid.0).collect()
+}
+
+fn folder_out(folder: mailbox::Folder) -> Folder {
+    Folder {
+        id: folder.id.0,
+        name: folder.name,
+        special_use: folder.special_use.map(special_use_out),
+        subscribed: folder.subscribed,
+        read_only: folder.read_only,
+        uid_validity: folder.uid_validity.0,
+        uid_next: folder.uid_next.0,
+        highest_mod_seq: folder.highest_mod_seq.0,
+        messages: folder.messages,
+        unseen: folder.unseen,
+        bytes: folder.bytes,
+    }
+}
+
+fn message_out(message: MessageMeta) -> Message {
+    Message {
+        uid: message.uid.0,
+        mod_seq: message.mod_seq.0,
+        flags: flags_out(message.flags),
+        internal_date: message.internal_date.0,
+        size: message.size,
+    }
+}
+
+fn flags_out(flags: quorumail_store::Flags) -> Flags {
+    flags.into_iter().map(|flag| flag.0).collect()
+}
+
+fn flags_in(flags: Flags) -> quorumail_store::Flags {
+    flags.into_iter().map(Flag).collect()
+}
+
+fn uids_in(uids: &[u32]) -> Vec<Uid> {
+    uids.iter().copied().map(Uid).collect()
+}
+
+fn special_use_out(special_use: quorumail_store::SpecialUse) -> SpecialUse {
+    match special_use {
+        quorumail_store::SpecialUse::Archive => SpecialUse::Archive,
+        quorumail_store::SpecialUse::Drafts => SpecialUse::Drafts,
+        quorumail_store::SpecialUse::Junk => SpecialUse::Junk,
+        quorumail_store::SpecialUse::Sent => SpecialUse::Sent,
+        quorumail_store::SpecialUse::Trash => SpecialUse::Trash,
+    }
+}
+
+fn special_use_in(special_use: SpecialUse) -> quorumail_store::SpecialUse {
+    match special_use {
+        SpecialUse::Archive => quorumail_store::SpecialUse::Archive,
+        SpecialUse::Drafts => quorumail_store::SpecialUse::Drafts,
+        SpecialUse::Junk => quorumail_store::SpecialUse::Junk,
+        SpecialUse::Sent => quorumail_store::SpecialUse::Sent,
+        SpecialUse::Trash => quorumail_store::SpecialUse::Trash,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn sessions_announce_the_namespace_that_shared_folders_are_in() {
+        assert_eq!(quorumail_imap::SHARED_NAMESPACE, quorumail_access::mailbox::SHARED_NAMESPACE);
+    }
+}

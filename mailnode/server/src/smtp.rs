@@ -1,0 +1,86 @@
+//! The SMTP adapter: converts between the types of `quorumail-smtp` and those of `quorumail-pipeline`.
+
+use std::{net::IpAddr, sync::Arc};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use quorumail_access::auth::{self, Authenticator, Purpose};
+use quorumail_message::Address;
+use quorumail_pipeline::{Accepted, Origin, Pipeline, Rejection};
+use quorumail_smtp::{AuthFailure, Backend, Envelope, Identity, Reject, Service};
+
+/// Serves SMTP sessions.
+pub struct SmtpAdapter {
+    /// Checks passwords.
+    pub auth: Arc<Authenticator>,
+    /// Accepts mail.
+    pub pipeline: Arc<Pipeline>,
+}
+
+#[async_trait]
+impl Backend for SmtpAdapter {
+    async fn authenticate(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<Identity, AuthFailure> {
+        match self.auth.login(user, password, remote, Purpose::Send).await {
+            Ok(record) => Ok(Identity { address: record.address.clone() }),
+            Err(auth::Failure::Denied) => Err(AuthFailure::Denied),
+            Err(auth::Failure::Throttled) => Err(AuthFailure::Throttled),
+            Err(auth::Failure::Unavailable) => Err(AuthFailure::Unavailable),
+        }
+    }
+
+    async fn sender(
+        &self,
+        sender: Option<&Address>,
+        identity: Option<&Identity>,
+        service: Service,
+    ) -> Result<(), Reject> {
+        let user = identity.map(|identity| &identity.address);
+        self.pipeline.check_sender(sender, user, origin(service)).map_err(reject)
+    }
+
+    async fn recipient(&self, recipient: &Address, identity: Option<&Identity>) -> Result<(), Reject> {
+        let user = identity.map(|identity| &identity.address);
+        self.pipeline.check_recipient(recipient, user).await.map_err(reject)
+    }
+
+    async fn accept(&self, envelope: Envelope, body: Bytes) -> Result<String, Reject> {
+        let envelope = quorumail_pipeline::Envelope {
+            remote: envelope.remote,
+            helo: envelope.helo,
+            esmtp: envelope.esmtp,
+            tls: envelope.tls,
+            origin: origin(envelope.service),
+            user: envelope.identity.map(|identity| identity.address),
+            reverse_path: envelope.reverse_path,
+            recipients: envelope.recipients,
+            eight_bit: envelope.eight_bit,
+        };
+        self.pipeline.accept(envelope, body).await.map(reply_text).map_err(reject)
+    }
+}
+
+fn origin(service: Service) -> Origin {
+    match service {
+        Service::Mx => Origin::Mx,
+        Service::Submission => Origin::Submission,
+    }
+}
+
+/// The text of the 250 reply.
+fn reply_text(accepted: Accepted) -> String {
+    match accepted {
+        Accepted::Stored { id, uid: Some(uid) } => format!("stored as {id} uid {uid}"),
+        Accepted::Stored { id, uid: None } => format!("stored as {id}"),
+        Accepted::Queued(id) => format!("queued as {id}"),
+        Accepted::Listed(id) => format!("taken as {id}"),
+    }
+}
+
+fn reject(Rejection { code, enhanced, text }: Rejection) -> Reject {
+    Reject { code, enhanced, text }
+}

@@ -1,0 +1,13 @@
+//! What a mailnode promises, tested from outside on real processes.
+
+#![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
+
+mod authentication;
+mod bad_index;
+mod bad_input;
+mod cluster;
+mod corruption;
+mod disk;
+mod kit;
+mod mail;
+mod public_paths;
