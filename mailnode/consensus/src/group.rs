@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::adapter::Applied;
 use crate::log::GroupLog;
 use crate::machine::{GroupId, NodeId};
-use crate::quiet::Quiet;
+use crate::quiescence::Quiet;
 use crate::snapshot_in::Incoming;
 use crate::types::{AppendRequest, LogId, Membership, Raft, VoteRequest, term_of};
 
@@ -36,7 +36,7 @@ pub(crate) struct Group {
     pub(crate) leader: watch::Sender<Leader>,
     /// What must have been applied before this replica may vote; see [`Group::may_vote_for`].
     proof: watch::Sender<Option<LogId>>,
-    /// The lowest term whose leader may be followed by a replica that may not vote yet; see [`crate::memory`].
+    /// The lowest term whose leader may be followed by a replica that may not vote yet; see [`crate::rejoin`].
     follows_from: Mutex<Option<u64>>,
     /// Cancelled when the replica is removed or the node stops.
     pub(crate) stop: CancellationToken,

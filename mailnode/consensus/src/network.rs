@@ -25,10 +25,10 @@ use tonic::transport::Channel;
 use crate::adapter::SnapshotData;
 use crate::config::{Connector, Peer};
 use crate::lane::{Calls, Lane, SESSION_REQUESTS, Session, SessionReply, client, status_text};
+use crate::liveness::PeerPulse;
 use crate::log::PURGED;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Counters;
-use crate::pulse::PeerPulse;
 use crate::snapshot_out::{self, Sending};
 use crate::types::{
     AppendRequest, AppendResult, RpcError, Snapshot, TypeConfig, Unreachable, Vote, VoteRequest, VoteResponse,

@@ -23,7 +23,6 @@ use crate::bodies::BODIES_AT_ONCE;
 use crate::committed::Wanted;
 use crate::config::{Config, Connector, Peer};
 use crate::coordinator::{Planned, Progress};
-use crate::disk::DiskHealth;
 use crate::fatal::Fatal;
 use crate::group::Group;
 use crate::lane::check_node;
@@ -36,6 +35,7 @@ use crate::placement::{Placement, founding};
 use crate::propose::ProposeError;
 use crate::runtime::{ShortWork, offload, random_number};
 use crate::service::PeerService;
+use crate::slow_disk::DiskHealth;
 use crate::snapshot_out::Sending;
 use crate::topology::{self, Topology, TopologyError};
 use crate::types::Vote;
@@ -408,7 +408,7 @@ impl Consensus {
     /// when `within` has passed (those of groups with no other replica that could lead).
     pub async fn hand_over(&self, within: Duration) -> usize {
         self.0.leaving.store(FOR_GOOD, Ordering::Release);
-        crate::tend::hand_over(&self.0, within).await
+        crate::background::hand_over(&self.0, within).await
     }
 
     /// As [`Consensus::hand_over`], but leads are taken again when `within` and `aside` have passed and the node is still
@@ -422,7 +422,7 @@ impl Consensus {
                 node.end_aside(turn);
             });
         }
-        crate::tend::hand_over(&self.0, within).await
+        crate::background::hand_over(&self.0, within).await
     }
 
     /// What this node's log may still grow by. While it takes no commands it hands its leads over to nodes with room; it
@@ -437,7 +437,7 @@ impl Consensus {
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => {}
-                    () = crate::tend::give_leads_away_while_read_only(&node) => {}
+                    () = crate::background::give_leads_away_while_read_only(&node) => {}
                 }
             });
         }

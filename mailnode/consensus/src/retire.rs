@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::background;
 use crate::group::Group;
 use crate::machine::MachineError;
 use crate::node::Consensus;
 use crate::runtime::offload;
-use crate::tend;
 
 /// How long the engines may take to purge what is no longer needed.
 const PURGE_PATIENCE: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ impl Consensus {
         for (group, applied) in groups.iter().zip(covered) {
             let point = applied.and_then(|applied| group.log.purge_point(applied, u64::MAX, segment + 1));
             if let Some(upto) = point {
-                tend::purge_upto(group, upto).await;
+                background::purge_upto(group, upto).await;
             }
         }
         let since = Instant::now();
@@ -64,7 +64,7 @@ impl Consensus {
             }
             tokio::time::sleep(LOOK).await;
         }
-        tend::move_floor(node).await;
+        background::move_floor(node).await;
         if is_retired() {
             Ok(())
         } else {

@@ -97,7 +97,7 @@ impl Peer for PeerService {
         request: Request<Streaming<PulseFrame>>,
     ) -> Result<Response<Self::PulseStream>, Status> {
         let (echoes, queue) = mpsc::channel(1);
-        tokio::spawn(crate::pulse::receive(self.0.clone(), request.into_inner(), echoes));
+        tokio::spawn(crate::liveness::receive(self.0.clone(), request.into_inner(), echoes));
         Ok(Response::new(ReceiverStream::new(queue)))
     }
 

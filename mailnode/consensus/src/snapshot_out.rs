@@ -29,7 +29,7 @@ use crate::machine::{GroupId, NodeId, SnapshotReader, StateMachine};
 use crate::metrics::Counters;
 use crate::network::{Link, Links};
 use crate::node::CAUGHT_UP_LAG;
-use crate::pace::Pace;
+use crate::rate_limit::Pace;
 use crate::runtime::{offload, random_number};
 use crate::types::{TypeConfig, Vote};
 use crate::unreadable::Unreadable;

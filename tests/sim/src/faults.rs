@@ -8,9 +8,9 @@ use quorumail_consensus::NodeId;
 use quorumail_journal::Faults;
 use tokio::time::{Instant, sleep};
 
+use crate::corruption;
 use crate::network::Weather;
 use crate::random::Random;
-use crate::rot;
 use crate::world::{CALM, Started, World};
 
 /// A disk that is not full.
@@ -246,13 +246,13 @@ async fn strike(world: &Arc<World>, random: &mut Random, fault: Fault, usual: We
             world.crash(victim, silent);
         }
         Fault::Rot if world.can_lose_disk(victim) && !world.is_failing(victim) => {
-            rot::strike(world, victim, random.pick(&[1, 2, 5, 20]).unwrap_or(1), false);
+            corruption::strike(world, victim, random.pick(&[1, 2, 5, 20]).unwrap_or(1), false);
         }
         // Of three replicas one stays well; and neither disk is lost for it, as no log needs what rots.
         Fault::RotOfTwo if world.has_everything_everywhere() => {
             let other = random.pick(&ids).unwrap_or(victim);
             for id in BTreeSet::from([victim, other]) {
-                rot::strike(world, id, random.pick(&[5, 20, 60]).unwrap_or(5), true);
+                corruption::strike(world, id, random.pick(&[5, 20, 60]).unwrap_or(5), true);
             }
         }
         Fault::LostDisk | Fault::BitFlip | Fault::Rot | Fault::RotOfTwo => {}

@@ -4,9 +4,10 @@
 //! memory that do whatever the seed says. A run is a function of its seed: [`run`] twice with the same seed makes the
 //! same history, so whatever is found can be looked at as often as needed.
 //!
-//! Rooms inside: `world` is the cluster, `node` one node of it, `network` and `calls` what lies between them, `faults`
-//! what goes wrong, `membership` who comes and goes, `compaction` what gives space back, `rot` what finds and mends rot, `client` and `mailbox` who uses it and what they know must be there, `check` what must hold over
-//! all nodes, `trace` what is told of it.
+//! Modules: `world` is the cluster and `node` one of its nodes; `network` and `calls` connect the nodes; `faults`
+//! injects failures; `membership` adds and removes nodes; `compaction` reclaims space; `corruption` corrupts disks and
+//! repairs them; `client` and `mailbox` generate load and track the expected contents; `check` holds the cluster-wide
+//! invariants; `trace` records the run.
 //!
 //! What is not simulated: threads (all blocking work is done in place), TLS, and the index's own files (the index in
 //! memory keeps fjall's promises, and has no bugs of fjall's).
@@ -15,6 +16,7 @@ mod calls;
 mod check;
 mod client;
 mod compaction;
+mod corruption;
 mod faults;
 mod machine;
 mod mailbox;
@@ -22,7 +24,6 @@ mod membership;
 mod network;
 mod node;
 mod random;
-mod rot;
 mod trace;
 mod world;
 

@@ -11,7 +11,7 @@ use quorumail_journal::Pump;
 use quorumail_replica::Machine;
 
 use crate::check::Checker;
-use crate::rot::Garbler;
+use crate::corruption::Garbler;
 
 /// A journal's pump; none once the node is down.
 pub(crate) type SharedPump = Arc<Mutex<Option<Pump>>>;

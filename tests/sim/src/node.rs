@@ -21,9 +21,9 @@ use tonic::transport::Server;
 
 use crate::calls::Repeating;
 use crate::compaction;
+use crate::corruption::{Care, Carer, Garbler, Wanted};
 use crate::machine::{SharedPump, Watched};
 use crate::random::Random;
-use crate::rot::{Care, Carer, Garbler, Wanted};
 use crate::world::{Reached, World};
 
 /// Segments are this small so that a run has many.

@@ -11,11 +11,11 @@ use quorumail_store::Timestamp;
 
 use crate::check::Checker;
 use crate::compaction::Rate;
+use crate::corruption;
 use crate::membership;
 use crate::network::{Network, Weather};
 use crate::node::{self, Disks, Node};
 use crate::random::Random;
-use crate::rot;
 use crate::trace::Trace;
 
 /// The clients' clocks begin here.
@@ -41,7 +41,7 @@ pub(crate) struct Shape {
     cache_bytes: u64,
     balance: bool,
     pub(crate) compaction: Rate,
-    pub(crate) rot: rot::Habits,
+    pub(crate) rot: corruption::Habits,
     /// Whether nodes come and go.
     pub(crate) changes_members: bool,
 }
@@ -58,7 +58,7 @@ impl Shape {
             cache_bytes: random.within(1..64) << 10,
             balance: random.chance(700),
             compaction: Rate::draw(random),
-            rot: rot::Habits::draw(random),
+            rot: corruption::Habits::draw(random),
             changes_members: random.chance(350),
         }
     }

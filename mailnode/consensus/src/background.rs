@@ -52,8 +52,8 @@ impl Inner {
                 self.run_until(group.stop.clone(), bootstrap(self.clone(), group.clone()));
             }
         }
-        self.run(crate::quiet::tend(self.clone()));
-        self.run(crate::disk::watch(self.clone()));
+        self.run(crate::quiescence::tend(self.clone()));
+        self.run(crate::slow_disk::watch(self.clone()));
         self.run(checkpoints(self.clone()));
         self.run(tend_groups(self.clone()));
         self.run(tell_topology(self.clone()));
@@ -65,7 +65,7 @@ impl Inner {
         self.run_until(group.stop.clone(), watch_leader(self.clone(), group.clone()));
         self.run_until(group.stop.clone(), send_heartbeats(self.clone(), group.clone()));
         if !group.log.is_proven() {
-            self.run_until(group.stop.clone(), crate::memory::regain(self.clone(), group.clone()));
+            self.run_until(group.stop.clone(), crate::rejoin::regain(self.clone(), group.clone()));
             let (node, proving) = (self.clone(), group.clone());
             self.run_until(group.stop.clone(), async move {
                 if proving.prove_when_caught_up().await {
@@ -90,7 +90,7 @@ impl Inner {
     /// Starts to tell all peers that this process lives, those that have been added as well.
     fn pulse(self: &Arc<Self>) {
         for link in self.links.all().into_iter().filter(|link| link.begin_pulse()) {
-            self.run_until(link.stop.clone(), crate::pulse::keep(self.clone(), link.clone()));
+            self.run_until(link.stop.clone(), crate::liveness::keep(self.clone(), link.clone()));
         }
     }
 

@@ -19,11 +19,11 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::disk::DiskFigure;
 use crate::failover;
 use crate::machine::NodeId;
 use crate::network::Link;
 use crate::node::Inner;
+use crate::slow_disk::DiskFigure;
 use crate::wire::FORMAT;
 
 /// How long opening the stream may take, the connection included.

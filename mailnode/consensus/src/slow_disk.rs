@@ -15,10 +15,10 @@ use futures::future::join_all;
 use quorumail_journal::Stats;
 use tokio::time::Instant;
 
+use crate::background;
 use crate::group::Group;
 use crate::machine::{GroupId, NodeId};
 use crate::node::Inner;
-use crate::tend;
 
 /// How often the journal is asked how long its syncs take. A sample is the mean of the syncs in this time.
 const SAMPLE: Duration = Duration::from_millis(500);
@@ -185,7 +185,7 @@ async fn give_leads_away(node: &Arc<Inner>, tried: &mut BTreeMap<GroupId, Instan
                     to = target,
                     "giving the lead to a node with a better disk"
                 );
-                tend::transfer(node, &group, target).await;
+                background::transfer(node, &group, target).await;
             }
         });
     }

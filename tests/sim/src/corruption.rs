@@ -1,8 +1,8 @@
-//! Disks that rot, and what a node does about it: passes of the production scrubber, the production repair from other
-//! replicas, and logs that leave a rotten segment behind.
+//! Disk corruption and a node's response to it: passes of the production scrubber, the production repair from other
+//! replicas, and the retirement of corrupt log segments.
 //!
-//! A reader that meets a rotten body waits for the repair in production, on a thread. Here it is refused at once and comes
-//! again, as there is one thread only.
+//! In production, a reader that finds a corrupt body blocks its thread until the repair ends. The simulation has only
+//! one thread, so the read fails at once and is retried.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
