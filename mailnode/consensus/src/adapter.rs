@@ -17,10 +17,11 @@ use crate::machine::{Committed, GroupId, MachineError, SnapshotWriter, StateMach
 use crate::metrics::Counters;
 use crate::record::COMMAND_OFFSET;
 use crate::runtime::{ShortWork, offload};
-use crate::types::{
-    Command, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, command_bytes,
-};
+use crate::types::{Command, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, command_bytes};
 use crate::unreadable::Unreadable;
+
+pub(crate) type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, Adapter>;
 
 /// Commands applied in one call.
 const MAX_APPLY_ENTRIES: usize = 512;

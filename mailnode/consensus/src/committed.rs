@@ -1,9 +1,8 @@
-//! The committed log of a group, for who keeps it elsewhere (the continuous archive of backups).
+//! Read access to a group's committed log, for the continuous archive of backups.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use crate::machine::GroupId;
 use crate::node::Consensus;
@@ -48,17 +47,6 @@ pub enum CommittedError {
     },
 }
 
-/// The first entry of each group's log that is wanted by who keeps it elsewhere.
-#[derive(Debug, Default)]
-pub(crate) struct Wanted(Mutex<BTreeMap<GroupId, u64>>);
-
-impl Wanted {
-    /// The first entry of the group's log that is wanted; none when nobody keeps it.
-    pub(crate) fn from(&self, group: GroupId) -> Option<u64> {
-        self.0.lock().get(&group).copied()
-    }
-}
-
 impl Consensus {
     /// The log of a group from an entry on, as far as it is committed and applied here: at least one entry when there is
     /// one, at most about `max_bytes` of commands.
@@ -71,7 +59,7 @@ impl Consensus {
         from: u64,
         max_bytes: u64,
     ) -> Result<CommittedLog, CommittedError> {
-        let held = self.0.group(group).ok_or(CommittedError::NotHeld(group.0))?;
+        let held = self.0.core.group(group).ok_or(CommittedError::NotHeld(group.0))?;
         let applied = held.applied.borrow().last.map_or(0, |id| id.index + 1);
         let begins = held.log.first();
         if from < begins {
@@ -92,10 +80,6 @@ impl Consensus {
     /// [`Config::wanted_log`](crate::Config::wanted_log); with none, as usual. Forgotten at a restart, and not heeded while
     /// the disk is too full for commands.
     pub fn want_log(&self, group: GroupId, from: Option<u64>) {
-        let mut wanted = self.0.wanted.0.lock();
-        match from {
-            Some(from) => wanted.insert(group, from),
-            None => wanted.remove(&group),
-        };
+        self.0.checkpointer.wanted.set(group, from);
     }
 }

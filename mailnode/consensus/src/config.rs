@@ -1,4 +1,4 @@
-//! What a node must be told: who it is, who the others are, how fast to notice a loss.
+//! The settings of a node: its identity, its peers, its timeouts and limits, and the transport options for peer connections.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,30 +7,10 @@ use tonic::transport::{Channel, Endpoint, Server};
 
 use crate::level::{LEVELS, Levels};
 use crate::machine::NodeId;
-use crate::topology::Topology;
+use crate::topology::{Peer, Topology};
 
-/// A mailnode and where it is reached.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Peer {
-    /// Its number.
-    pub id: NodeId,
-    /// `host:port` of its peer service.
-    pub address: String,
-    /// `host:port` of its admin service. Only told on, not used here.
-    pub admin: String,
-    /// Where it is: replicas of a group are put into different zones where there are enough. Nodes without one are all in
-    /// the same.
-    pub zone: String,
-    /// Whether its replicas are to move to other nodes.
-    pub leaving: bool,
-}
-
-impl Peer {
-    /// A node without zone and admin service.
-    pub fn new(id: NodeId, address: impl Into<String>) -> Peer {
-        Peer { id, address: address.into(), ..Peer::default() }
-    }
-}
+/// How many entries a replica may lag and still count as caught up; under load it always lags a little.
+pub(crate) const CAUGHT_UP_LAG: u64 = 512;
 
 /// How much applied log is kept for followers that are behind. What is older is purged, and a follower that still
 /// needs it gets a snapshot. The log is kept as long as neither bound is passed.
@@ -56,7 +36,7 @@ pub struct Config {
     pub cluster: String,
     /// Version told to peers.
     pub version: String,
-    /// The format levels that this program reads and writes.
+    /// The format levels that this program reads and writes; by default those of 0.1.0.
     pub levels: Levels,
     /// What was last given to [`StateMachine::reach_level`](crate::StateMachine::reach_level) on this disk; on an empty one
     /// the lowest of `levels`.
@@ -128,7 +108,7 @@ impl Config {
 
     /// How long a leader waits for the answer to a heartbeat. Each proves its lease and answers reads, so it must bear a slow
     /// network and busy nodes; the engine wants it to be below the election timeout.
-    pub(crate) fn heartbeat_patience(&self) -> Duration {
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
         self.election_timeout.start * 6 / 7
     }
 

@@ -1,19 +1,23 @@
-//! Plans who is to hold what and has it carried out. The node that leads the directory does it for all groups, so that
-//! few groups change at a time, and none while another lacks a replica.
+//! Plans the placement of all groups and drives the changes. The leader of the directory does this for the whole cluster,
+//! so that few groups change at a time, and none starts while another lacks a replica.
 //!
-//! Nothing of it is kept: whoever leads the directory next asks all nodes, plans anew from what is there, and goes on.
-//! What it asks for is safe at any time; every group's leader changes its membership by Raft's own rules.
+//! The plan is not persisted: the next leader of the directory surveys all nodes, plans again from what it finds, and
+//! continues. Every request is safe at any time, because each group's leader changes its membership by Raft's rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use quorumail_proto::peer::{Led, ReplicaRequest, ReshapeRequest, SurveyReply, SurveyRequest};
 
+use crate::level_upgrade::LevelUpgrade;
 use crate::machine::{GroupId, NodeId};
-use crate::node::Inner;
+use crate::membership;
+use crate::node_core::Core;
 use crate::placement::{Current, Placement, placement};
+use crate::replicas::Replicas;
 use crate::topology::Topology;
 
 const DIRECTORY: GroupId = GroupId(0);
@@ -23,9 +27,9 @@ const GROUPS_AT_ONCE: usize = 4;
 const BUSY_INTERVAL: Duration = Duration::from_millis(300);
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node may take to say what it holds.
-const SURVEY_WITHIN: Duration = Duration::from_millis(1500);
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a step of a group may take: more than a change of membership may need.
-const STEP_WITHIN: Duration = Duration::from_secs(8);
+const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How far the cluster is on its way to its topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,20 +59,10 @@ pub struct GroupProgress {
 
 /// The plan of the node that leads the directory.
 #[derive(Debug, Default)]
-pub(crate) struct Planned {
+struct Planned {
     generation: u64,
     placements: Option<BTreeMap<GroupId, Placement>>,
     progress: Option<Progress>,
-}
-
-impl Planned {
-    pub(crate) fn placements(&self) -> Option<BTreeMap<GroupId, Placement>> {
-        self.placements.clone()
-    }
-
-    pub(crate) fn progress(&self) -> Option<Progress> {
-        self.progress.clone()
-    }
 }
 
 /// What the nodes say that answer.
@@ -153,31 +147,51 @@ fn is_begun(led: &Led, target: &Placement) -> bool {
     !led.old_voters.is_empty() || led.learners.iter().any(|node| !planned_learners.contains(node))
 }
 
-/// Runs on every node, and acts on the one that leads the directory.
-pub(crate) async fn coordinate(node: Arc<Inner>) {
-    let mut pause = BUSY_INTERVAL;
-    let mut changes = node.topology.subscribe();
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            // The sender lives as long as the node.
-            _ = changes.changed() => {}
-        }
-        let leads = node.group(DIRECTORY).is_some_and(|group| group.leads(node.config.lease()));
-        if !leads || !node.takes_leads() {
-            *node.planned.lock() = Planned::default();
-            pause = IDLE_INTERVAL;
-            continue;
-        }
-        pause = if node.clone().drive().await { IDLE_INTERVAL } else { BUSY_INTERVAL };
-    }
+/// Runs on every node, and acts only on the one that leads the directory.
+pub(crate) struct Coordinator {
+    core: Arc<Core>,
+    levels: Arc<LevelUpgrade>,
+    replicas: Arc<Replicas>,
+    planned: Mutex<Planned>,
 }
 
-impl Inner {
+impl Coordinator {
+    pub(crate) fn new(core: Arc<Core>, levels: Arc<LevelUpgrade>, replicas: Arc<Replicas>) -> Coordinator {
+        Coordinator { core, levels, replicas, planned: Mutex::default() }
+    }
+
+    /// The placements of the current plan; those of a new cluster if there is no plan.
+    pub(crate) fn placements(&self) -> BTreeMap<GroupId, Placement> {
+        self.planned.lock().placements.clone().unwrap_or_else(|| self.core.founding.clone())
+    }
+
+    pub(crate) fn progress(&self) -> Option<Progress> {
+        self.planned.lock().progress.clone()
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut pause = BUSY_INTERVAL;
+        let mut changes = self.core.topology.subscribe();
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                // The sender lives as long as the node.
+                _ = changes.changed() => {}
+            }
+            let leads = self.core.group(DIRECTORY).is_some_and(|group| group.leads(self.core.config.lease()));
+            if !leads || !self.core.availability.accepts_leadership() {
+                *self.planned.lock() = Planned::default();
+                pause = IDLE_INTERVAL;
+                continue;
+            }
+            pause = if self.clone().drive().await { IDLE_INTERVAL } else { BUSY_INTERVAL };
+        }
+    }
+
     /// Looks, plans if there is no plan for this topology yet, and has the next steps taken. Answers whether all is as
     /// planned, and at the format level that all nodes know.
     async fn drive(self: Arc<Self>) -> bool {
-        let topology = self.topology();
+        let topology = self.core.topology();
         let survey = self.survey(&topology).await;
         let mut is_raised = true;
         if let Some(target) = survey.common_level(&topology) {
@@ -185,11 +199,11 @@ impl Inner {
             let levels: Vec<_> = survey.led.iter().map(level).collect();
             is_raised = levels.iter().all(|(_, _, level)| *level >= target);
             if !is_raised {
-                self.raise(target, &levels, topology.generation).await;
+                self.levels.raise(target, &levels, topology.generation).await;
             }
         }
         let Some(plan) = self.plan(&topology, &survey) else { return false };
-        self.mend_replicas(&topology, &plan, &survey).await;
+        self.reconcile_replicas(&topology, &plan, &survey).await;
         let open: Vec<GroupId> = plan
             .iter()
             .filter(|(group, target)| survey.led.get(group).is_none_or(|(_, led)| !is_done(led, target)))
@@ -210,21 +224,21 @@ impl Inner {
         .await
         .into_iter()
         .collect();
-        self.tell_leads(&plan, &survey, &open).await;
+        self.send_preferred_leaders(&plan, &survey, &open).await;
         self.note_progress(&topology, &plan, &survey, &open, steps, paused);
         open.is_empty() && is_raised
     }
 
     async fn survey(&self, topology: &Topology) -> Survey {
         let ask = async |node: NodeId| {
-            if node == self.config.node {
-                return Some(self.survey_here());
+            if node == self.core.config.node {
+                return Some(membership::survey_here(&self.core));
             }
-            let link = self.links.get(node)?;
+            let link = self.core.links.get(node)?;
             let mut client = link.client().ok()?;
             let request =
-                SurveyRequest { cluster: self.config.cluster.clone(), generation: topology.generation };
-            match tokio::time::timeout(SURVEY_WITHIN, client.survey(request)).await {
+                SurveyRequest { cluster: self.core.config.cluster.clone(), generation: topology.generation };
+            match tokio::time::timeout(SURVEY_TIMEOUT, client.survey(request)).await {
                 Ok(Ok(reply)) => Some(reply.into_inner()).filter(|reply| reply.node == node),
                 Ok(Err(status)) => {
                     link.failed(&status);
@@ -250,14 +264,14 @@ impl Inner {
         }
         // Nothing moves before there was a change: who founds what relies on it.
         let placements = if topology.is_original() {
-            self.founding.clone()
+            self.core.founding.clone()
         } else {
             // A group whose members are not known cannot be planned for; its leader is there in a moment, or mail stands
             // still anyway.
-            if survey.led.len() <= self.config.partitions as usize {
+            if survey.led.len() <= self.core.config.partitions as usize {
                 return None;
             }
-            placement(topology, self.config.partitions, self.config.replicas, &survey.current())
+            placement(topology, self.core.config.partitions, self.core.config.replicas, &survey.current())
         };
         *planned = Planned {
             generation: topology.generation,
@@ -268,7 +282,7 @@ impl Inner {
     }
 
     /// Has empty replicas made where members have none (their disk was lost), and those removed that nobody counts on.
-    async fn mend_replicas(
+    async fn reconcile_replicas(
         self: &Arc<Self>,
         topology: &Topology,
         plan: &BTreeMap<GroupId, Placement>,
@@ -302,20 +316,21 @@ impl Inner {
         self: &Arc<Self>,
         node: NodeId,
         group: GroupId,
-        make: bool,
+        create: bool,
         generation: u64,
     ) -> Result<(), String> {
-        if node == self.config.node {
-            return match make {
-                true => self.prepare(group, generation).await,
-                false => self.forget(group, generation).await,
+        if node == self.core.config.node {
+            return match create {
+                true => self.replicas.prepare(group, generation).await,
+                false => self.replicas.forget(group, generation).await,
             };
         }
-        let link = self.links.get(node).ok_or_else(|| format!("node {node} is not configured"))?;
+        let link = self.core.links.get(node).ok_or_else(|| format!("node {node} is not configured"))?;
         let mut client = link.client()?;
         let request = ReplicaRequest { group: group.0, generation };
-        let asked = async { if make { client.prepare(request).await } else { client.forget(request).await } };
-        match tokio::time::timeout(STEP_WITHIN, asked).await {
+        let asked =
+            async { if create { client.prepare(request).await } else { client.forget(request).await } };
+        match tokio::time::timeout(STEP_TIMEOUT, asked).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(link.failed(&status)),
             Err(_) => Err(format!("no answer from node {node}")),
@@ -328,7 +343,7 @@ impl Inner {
             return "it has no leader".into();
         };
         let members = members_of(led);
-        let generation = self.topology().generation;
+        let generation = self.core.topology().generation;
         // Members have a replica, or have one made when they answer again: a lost one must not hold up the change that
         // does without it.
         for node in target.members().difference(&members).copied() {
@@ -336,18 +351,18 @@ impl Inner {
             if holds {
                 continue;
             }
-            let made = self.ask_replica(node, group, true, generation).await;
-            if let Err(reason) = made {
+            let created = self.ask_replica(node, group, true, generation).await;
+            if let Err(reason) = created {
                 return format!("no replica could be made on node {node}: {reason}");
             }
         }
-        match self.ask_reshape(*leader, group, target, survey).await {
+        match self.ask_membership_change(*leader, group, target, survey).await {
             Ok(step) => step,
             Err(reason) => reason,
         }
     }
 
-    async fn ask_reshape(
+    async fn ask_membership_change(
         &self,
         leader: NodeId,
         group: GroupId,
@@ -356,18 +371,18 @@ impl Inner {
     ) -> Result<String, String> {
         let request = ReshapeRequest {
             group: group.0,
-            generation: self.topology().generation,
+            generation: self.core.topology().generation,
             voters: target.voters.clone(),
             learners: target.learners.clone(),
             lead: target.voters[0],
             proven: survey.proven(group),
         };
-        if leader == self.config.node {
-            return self.reshape_here(request).await;
+        if leader == self.core.config.node {
+            return membership::change_here(&self.core, request).await;
         }
-        let link = self.links.get(leader).ok_or_else(|| format!("node {leader} is not configured"))?;
+        let link = self.core.links.get(leader).ok_or_else(|| format!("node {leader} is not configured"))?;
         let mut client = link.client()?;
-        match tokio::time::timeout(STEP_WITHIN, client.reshape(request)).await {
+        match tokio::time::timeout(STEP_TIMEOUT, client.reshape(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().step),
             Ok(Err(status)) => Err(link.failed(&status)),
             Err(_) => Err(format!("no answer from node {leader}")),
@@ -375,14 +390,20 @@ impl Inner {
     }
 
     /// Tells the leaders of groups that are as planned who is preferred as leader.
-    async fn tell_leads(&self, plan: &BTreeMap<GroupId, Placement>, survey: &Survey, open: &[GroupId]) {
+    async fn send_preferred_leaders(
+        &self,
+        plan: &BTreeMap<GroupId, Placement>,
+        survey: &Survey,
+        open: &[GroupId],
+    ) {
         let differs = |(group, (_, led)): &(&GroupId, &(NodeId, Led))| {
             plan.get(*group)
                 .is_some_and(|target| !open.contains(*group) && led.preferred != Some(target.voters[0]))
         };
-        let tell = survey.led.iter().filter(differs);
-        let told = tell.map(|(group, (leader, _))| self.ask_reshape(*leader, *group, &plan[group], survey));
-        for outcome in join_all(told).await {
+        let outdated = survey.led.iter().filter(differs);
+        let requests = outdated
+            .map(|(group, (leader, _))| self.ask_membership_change(*leader, *group, &plan[group], survey));
+        for outcome in join_all(requests).await {
             if let Err(reason) = outcome {
                 tracing::debug!(%reason, "a leader was not told who is preferred");
             }

@@ -1,4 +1,4 @@
-//! One group on this node: its engine, its log, and what is known of its leader.
+//! One replica on this node: its engine, its log, and what it knows about the group's leader.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,22 +7,30 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
 use quorumail_journal::mutation::{self, Mutation};
+use quorumail_proto::peer::Standing;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::adapter::Applied;
+use crate::adapter::{Applied, Raft};
 use crate::log::GroupLog;
 use crate::machine::{GroupId, NodeId};
-use crate::quiescence::Quiet;
-use crate::snapshot_in::Incoming;
-use crate::types::{AppendRequest, LogId, Membership, Raft, VoteRequest, term_of};
+use crate::quiescence_state::Quiet;
+use crate::snapshot_slot::Incoming;
+use crate::types::{AppendRequest, LogId, Membership, VoteRequest, term_of};
 
 /// Who leads, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Leader {
     pub(crate) node: Option<NodeId>,
     pub(crate) term: u64,
+}
+
+/// The leader according to the engine.
+pub(crate) fn current_leader(raft: &Raft) -> Leader {
+    let metrics = raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    Leader { node: metrics.current_leader, term: metrics.vote.leader_id.term }
 }
 
 /// A replica held by this node.
@@ -234,5 +242,19 @@ impl Group {
     pub(crate) async fn wait_applied(&self, index: u64) -> bool {
         let mut applied = self.applied.clone();
         applied.wait_for(|applied| applied.last.is_some_and(|last| last.index >= index)).await.is_ok()
+    }
+
+    /// The state that this replica reports to rejoining replicas and to leaders that look for a transfer target.
+    pub(crate) fn standing(&self, unreadable: bool) -> Standing {
+        let (term, proven) = (self.log.term(), self.log.is_proven());
+        let committed = self.applied.borrow().last.map_or(0, |last| last.index);
+        let membership = self.membership();
+        let mut configs = membership.get_joint_config().iter().map(|voters| voters.iter().copied().collect());
+        let first: Vec<NodeId> = configs.next().unwrap_or_default();
+        let (voters, old_voters) = match configs.next_back() {
+            Some(last) => (last, first),
+            None => (first, Vec::new()),
+        };
+        Standing { group: self.id.0, term, proven, committed, voters, old_voters, unreadable }
     }
 }

@@ -24,9 +24,10 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::batches::Batches;
-use crate::config::{Connector, Peer};
+use crate::config::Connector;
 use crate::machine::NodeId;
 use crate::metrics::Counters;
+use crate::topology::Peer;
 use crate::wire::MAX_MESSAGE_BYTES;
 
 /// Bytes of commands sent to one peer and not yet answered. A larger request goes alone.

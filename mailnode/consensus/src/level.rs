@@ -1,39 +1,20 @@
-//! The format level of the cluster: one number for all that nodes write to disk and tell each other.
+//! Format levels: one cluster-wide number that versions everything nodes write to disk and send to each other.
 //!
-//! A program knows a range of levels. The one in use is raised once every node of the topology runs a program that knows the
-//! next: the node that plans (see [`crate::coordinator`]) has the leaders of the partitions write a mark into their logs,
-//! and when all stand there, the directory's. So whoever sees the mark in the directory knows that it stands in every log,
-//! and may propose what is of that level. A replica applies each command at the level that stood when it was appended.
-//!
-//! There is no way back. Before a node takes anything of a higher level it notes that durably
-//! ([`StateMachine::reach_level`](crate::StateMachine::reach_level)), and a program that does not know what was noted there
-//! refuses to start before it opens anything. One that meets a higher level with other nodes ends at once.
+//! A program supports a range of levels, which it passes in [`Config::levels`](crate::Config::levels). Consensus does not
+//! know what a level contains. The `level_upgrade` module raises the level of a running cluster.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
-
-use futures::future::join_all;
-use quorumail_proto::peer::RaiseRequest;
-use tokio::time::timeout;
-
-use crate::machine::{GroupId, NodeId};
-use crate::node::Inner;
-use crate::runtime::offload;
-use crate::types::Command;
-
-/// What stands in a log before its first mark.
+/// The level of a log before its first level mark.
 pub const FIRST_LEVEL: u32 = 1;
-/// From this level on mailboxes may forward their mail.
+/// The level from which mailboxes may forward their mail. The value of 0.1.0, kept for compatibility.
 pub const FORWARDING_LEVEL: u32 = 2;
-/// From this level on one command may take in many messages, folders with other mail get their identity back, and what was queued
-/// comes back once.
+/// The level from which a restore may import many messages in one command, restore the identity of non-empty folders and
+/// restore queued mail exactly once. The value of 0.1.0, kept for compatibility.
 pub const RESTORING_LEVEL: u32 = 2;
-/// From this level on deleted mailing lists are kept for a time.
+/// The level from which deleted mailing lists are retained for a time. The value of 0.1.0, kept for compatibility.
 pub const RETIRING_LEVEL: u32 = 2;
-/// The levels that this version reads and writes. See `docs/reference/formats.md` for what each one is made of.
+/// The levels that 0.1.0 reads and writes, kept for compatibility. Consensus uses them only as the default of
+/// [`Config::levels`](crate::Config::levels). See `docs/reference/formats.md` for the contents of each level.
 pub const LEVELS: Levels = Levels { min: FIRST_LEVEL, max: FORWARDING_LEVEL };
-/// How long a mark may take to be committed.
-const RAISE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The levels that a program reads and writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,132 +65,6 @@ impl Levels {
             return Err(LevelError::Older { level, known: self });
         }
         Ok(())
-    }
-}
-
-/// The highest level of which anything may lie on this node's disk.
-#[derive(Debug)]
-pub(crate) struct Reached {
-    level: AtomicU32,
-    /// Held while it is raised.
-    turn: tokio::sync::Mutex<()>,
-}
-
-impl Reached {
-    pub(crate) fn new(level: u32) -> Reached {
-        Reached { level: AtomicU32::new(level), turn: tokio::sync::Mutex::default() }
-    }
-
-    pub(crate) fn level(&self) -> u32 {
-        self.level.load(Ordering::Acquire)
-    }
-}
-
-impl Inner {
-    /// The level at which this node may propose and tell others: no log stands below it.
-    pub(crate) fn level(&self) -> u32 {
-        self.group(GroupId(0)).map_or(FIRST_LEVEL, |directory| directory.level())
-    }
-
-    /// To be called before anything of the level is written here.
-    pub(crate) async fn reach(&self, level: u32) -> Result<(), String> {
-        if level <= self.reached.level() {
-            return Ok(());
-        }
-        self.refuse_unknown(level)?;
-        let _turn = self.reached.turn.lock().await;
-        if level <= self.reached.level() {
-            return Ok(());
-        }
-        let machine = self.machine.clone();
-        let noted = offload(move || machine.reach_level(level)).await.map_err(|error| error.to_string())?;
-        if let Err(error) = noted {
-            // Tried again with the next request; until then this replica lags behind.
-            tracing::warn!(level, %error, "a higher format level could not be noted");
-            return Err(error.to_string());
-        }
-        self.reached.level.store(level, Ordering::Release);
-        tracing::info!(
-            level,
-            "this node takes part in a higher format level; older versions cannot use its disk any more"
-        );
-        Ok(())
-    }
-
-    /// Ends the node when the others are at a level that its program does not know: it must neither store nor skip what
-    /// they say.
-    pub(crate) fn refuse_unknown(&self, level: u32) -> Result<(), String> {
-        if level <= self.config.levels.max {
-            return Ok(());
-        }
-        let error = LevelError::Newer { level, known: self.config.levels };
-        self.fatal.report(error.to_string());
-        Err(error.to_string())
-    }
-
-    /// Warns of a node that cannot follow any more. It ends by itself when it hears of the level.
-    pub(crate) fn note_levels(&self, node: NodeId, max: u32) {
-        let level = self.reached.level();
-        if max < level {
-            tracing::warn!(
-                node,
-                level,
-                knows = max,
-                "a node runs a version that does not know the format level of the cluster; upgrade it"
-            );
-        }
-    }
-
-    /// Writes the mark into the log of a group that this node leads.
-    pub(crate) async fn raise_here(&self, request: RaiseRequest) -> Result<(), String> {
-        self.refuse_older(request.generation)?;
-        let group = self.group(GroupId(request.group)).ok_or("the group is not held here")?;
-        if group.level() >= request.level {
-            return Ok(());
-        }
-        if !group.leads(self.config.lease()) || !self.takes_leads() {
-            return Err("this node does not lead the group, or must not write".into());
-        }
-        self.reach(request.level).await?;
-        self.rouse(&group).await;
-        match timeout(RAISE_WITHIN, group.raft.client_write(Command::Level(request.level))).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("the mark is not committed after {RAISE_WITHIN:?}")),
-        }
-    }
-
-    /// Has the groups raised to a level that all nodes know: the partitions first, and the directory once the mark stands in
-    /// all of them. `levels` are those of the groups that have a leader, with that leader.
-    pub(crate) async fn raise(&self, target: u32, levels: &[(GroupId, NodeId, u32)], generation: u64) {
-        let below = |directory: bool| {
-            levels.iter().filter(move |(group, _, level)| (group.0 == 0) == directory && *level < target)
-        };
-        let partitions = levels.iter().filter(|(group, _, _)| group.0 > 0).count();
-        let all_marked = below(false).next().is_none() && partitions == self.config.partitions as usize;
-        let asked: Vec<_> = if all_marked { below(true).collect() } else { below(false).collect() };
-        let asks = asked.into_iter().map(|(group, leader, _)| {
-            let request = RaiseRequest { group: group.0, generation, level: target };
-            self.ask_raise(*leader, request)
-        });
-        for outcome in join_all(asks).await {
-            if let Err(reason) = outcome {
-                tracing::debug!(%reason, target, "a group's format level was not raised");
-            }
-        }
-    }
-
-    async fn ask_raise(&self, leader: NodeId, request: RaiseRequest) -> Result<(), String> {
-        if leader == self.config.node {
-            return self.raise_here(request).await;
-        }
-        let link = self.links.get(leader).ok_or_else(|| format!("node {leader} is not configured"))?;
-        let mut client = link.client()?;
-        match timeout(RAISE_WITHIN, client.raise(request)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(status)) => Err(link.failed(&status)),
-            Err(_) => Err(format!("no answer from node {leader}")),
-        }
     }
 }
 

@@ -1,29 +1,49 @@
-//! Raft groups over the node's journal and the peer transport.
+//! Raft groups on top of the node's journal and the peer transport.
 //!
-//! Group 0 (directory: up to five voters, every other node a learner) and the partitions (three voters each, spread
-//! over the nodes) share one journal and one channel a peer. It knows nothing of mail: commands, queries and answers
-//! are bytes. Nothing outside this crate imports openraft.
+//! Group 0 (the directory: up to five voters, with every other node as a learner) and the partitions (three voters each,
+//! spread over the nodes) share one journal and the connections to each peer. The crate knows nothing about mail:
+//! commands, queries and responses are bytes. No other crate imports openraft.
 //!
-//! Which nodes there are is a [`Topology`] that can change while they run ([`Consensus::reconfigure`]): the node that
-//! leads the directory plans who is to hold what, and the leaders of the groups move their memberships there.
+//! The set of nodes is a [`Topology`], which can change at run time ([`Consensus::reconfigure`]). The leader of the
+//! directory plans the placement of the groups, and the leader of each group changes its membership accordingly.
 //!
-//! [`open_log`] replays the journal, [`Consensus::start`] starts the groups, [`Consensus::peer_service`] is what other
-//! nodes call. [`Consensus::propose`] returns once a majority has the command on disk and it is applied;
-//! [`Consensus::query`] reads what is certain to contain everything acknowledged before. What rots on this node's disk is
-//! mended with [`Consensus::fetch_body`] and [`Consensus::retire_log`].
+//! [`open_log`] replays the journal, [`Consensus::start`] starts the groups, and [`Consensus::peer_service`] serves the
+//! other nodes. [`Consensus::propose`] returns once the command is on the disks of a majority and has been applied.
+//! [`Consensus::query`] reads a state that contains everything acknowledged before the call. [`Consensus::fetch_body`]
+//! and [`Consensus::retire_log`] repair corruption on this node's disk.
+//!
+//! # Structure
+//!
+//! Imports run one way, from the later layers of this list to the earlier ones.
+//!
+//! 1. Storage, transport and plain state: `log`, `adapter`, `lane`, `link`, `network`, `group` and what they use.
+//! 2. `node_core`: the state that the whole node shares.
+//! 3. Components and tasks, which own their state and borrow the core: `propose`, `replicas`, `checkpoint`,
+//!    `coordinator`, `handshake`, `level_upgrade`, `leadership`, `liveness`, `quiescence` and others.
+//! 4. `components` assembles them, and `background` spawns their tasks.
+//! 5. The interfaces: `service` for peers; `node`, `bodies`, `committed` and `retire` for the server.
 
 mod adapter;
+mod availability;
 mod background;
 mod batches;
 mod bodies;
+mod bootstrap;
+mod checkpoint;
 mod committed;
+mod components;
 mod config;
 mod coordinator;
+mod disk_health;
 mod failover;
 mod fatal;
 mod group;
+mod handshake;
 mod lane;
+mod leadership;
 mod level;
+mod level_upgrade;
+mod link;
 mod liveness;
 mod log;
 mod machine;
@@ -31,13 +51,17 @@ mod membership;
 mod metrics;
 mod network;
 mod node;
+mod node_core;
 mod open;
+mod peer_status;
 mod placement;
 mod propose;
 mod quiescence;
+mod quiescence_state;
 mod rate_limit;
 mod record;
 mod rejoin;
+mod replica_tasks;
 mod replicas;
 mod retire;
 mod runtime;
@@ -45,19 +69,24 @@ mod service;
 mod slow_disk;
 mod snapshot_in;
 mod snapshot_out;
+mod snapshot_senders;
+mod snapshot_slot;
+mod start_error;
+mod status;
 mod topology;
 mod types;
 mod unreadable;
 mod wire;
 
 pub use adapter::applied_index;
+pub use availability::Writes;
 pub use committed::{CommittedError, CommittedLog};
-pub use config::{Config, ConnectError, Connector, LogRetention, Peer, endpoint, server};
+pub use config::{Config, ConnectError, Connector, LogRetention, endpoint, server};
 pub use coordinator::{GroupProgress, Progress};
 pub use level::{FIRST_LEVEL, FORWARDING_LEVEL, LEVELS, LevelError, Levels, RESTORING_LEVEL, RETIRING_LEVEL};
 pub use machine::{Committed, GroupId, MachineError, NodeId, SnapshotReader, SnapshotWriter, StateMachine};
 pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, Metrics};
-pub use node::{Consensus, GroupStatus, StartError, Writes};
+pub use node::Consensus;
 pub use open::{OpenError, RecoveredLog, open_log, open_log_on};
 pub use placement::{Current, DIRECTORY_VOTERS, Placement, founding, placement};
 pub use propose::{MAX_COMMAND_BYTES, ProposeError};
@@ -66,5 +95,7 @@ pub use runtime::offload;
 #[cfg(feature = "simulation")]
 pub use runtime::seed_random_numbers;
 pub use service::PeerService;
-pub use topology::{MAX_NODES, Topology, TopologyError};
+pub use start_error::StartError;
+pub use status::GroupStatus;
+pub use topology::{MAX_NODES, Peer, Topology, TopologyError};
 pub use wire::MAX_MESSAGE_BYTES;

@@ -1,29 +1,28 @@
-//! One small message a peer and interval for all groups together: this process lives.
+//! Process liveness: each node sends each peer one small message (a pulse) per interval, for all groups together.
 //!
-//! The stream that carries it is kept open in both directions, each opened by one side. When a process ends, the system
-//! closes its sockets at once; a stream that broke and cannot be opened again because the peer refuses (or has gone from
-//! the network) is taken as the loss of that process, long before any lease runs out. Mere slowness never is: silence
-//! without an error is left to the leases. A peer that comes back under another incarnation was lost in between.
+//! Each side opens one stream for its pulses and keeps it open. When a process ends, the operating system closes its
+//! sockets at once. If a stream breaks and cannot be reopened because the peer refuses the connection or is unreachable,
+//! the process counts as lost, long before any lease expires. Slowness never counts as a loss: silence without an error
+//! is left to the leases. A peer that returns with a different incarnation was lost in between.
 //!
-//! Nothing that is acknowledged or read depends on a pulse. A false alarm costs a round of refused pre-votes.
+//! No acknowledgement or read depends on a pulse. A false alarm costs one round of rejected pre-votes.
 
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorumail_proto::peer::{PulseEcho, PulseFrame, QuietGroup, QuietGroups};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::failover;
+use crate::link::Link;
 use crate::machine::NodeId;
-use crate::network::Link;
-use crate::node::Inner;
-use crate::slow_disk::DiskFigure;
+use crate::node_core::Core;
+use crate::quiescence;
 use crate::wire::FORMAT;
 
 /// How long opening the stream may take, the connection included.
@@ -34,68 +33,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// them, and there is no point in queueing more.
 const QUEUED_PULSES: usize = 4;
 
-/// What is known of a peer's process.
-#[derive(Debug, Default)]
-struct Known {
-    incarnation: Option<u64>,
-    heard: Option<Instant>,
-    /// The groups that it leads and would keep quiet.
-    offers: Arc<[QuietGroup]>,
-    /// Of this node's offers, those that it has accepted.
-    accepted: Arc<[QuietGroup]>,
-    disk: Option<DiskFigure>,
-}
-
-/// The pulses between this node and one peer.
-#[derive(Debug, Default)]
-pub(crate) struct PeerPulse {
-    known: Mutex<Known>,
-    /// The next pulse carries something new and should not wait for its time.
-    pub(crate) hurry: Notify,
-}
-
-impl PeerPulse {
-    /// Takes a pulse; returns whether the peer has been restarted since the last one.
-    fn hear(&self, frame: PulseFrame) -> bool {
-        let mut known = self.known.lock();
-        known.heard = Some(Instant::now());
-        let sync = Duration::from_micros(frame.sync_us);
-        known.disk = (frame.sync_us > 0).then_some(DiskFigure { sync, slow: frame.slow_disk });
-        if let Some(offers) = frame.offers {
-            known.offers = offers.groups.into();
-        }
-        if let Some(accepted) = frame.accepted {
-            known.accepted = accepted.groups.into();
-        }
-        known.incarnation.replace(frame.incarnation).is_some_and(|before| before != frame.incarnation)
-    }
-
-    fn offers(&self) -> Arc<[QuietGroup]> {
-        self.known.lock().offers.clone()
-    }
-
-    /// Whether the peer has accepted this very offer.
-    pub(crate) fn accepts(&self, offer: &QuietGroup) -> bool {
-        self.known.lock().accepted.contains(offer)
-    }
-
-    /// How its disk is; none when it has had nothing to sync, or no pulse has come within this time.
-    pub(crate) fn disk(&self, within: Duration) -> Option<DiskFigure> {
-        let known = self.known.lock();
-        known.disk.filter(|_| known.heard.is_some_and(|heard| heard.elapsed() < within))
-    }
-
-    /// When the last pulse came.
-    pub(crate) fn heard(&self) -> Option<Instant> {
-        self.known.lock().heard
-    }
-
-    /// Whether a pulse has come within this time.
-    pub(crate) fn is_fresh(&self, within: Duration) -> bool {
-        self.heard().is_some_and(|heard| heard.elapsed() < within)
-    }
-}
-
 /// Why there is no stream.
 enum NotOpen {
     /// The peer's system says that nobody is there.
@@ -104,17 +41,17 @@ enum NotOpen {
     Unclear(String),
 }
 
-/// Keeps a stream of pulses to the peer open; ends with the node.
-pub(crate) async fn keep(node: Arc<Inner>, link: Arc<Link>) {
+/// Keeps a stream of pulses to the peer open. `incarnation` distinguishes this process from earlier ones of the same node.
+pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
     let peer = link.peer.id;
     // Whether the peer was there when it was last known for certain.
     let mut present = false;
     loop {
-        match open(&node, &link).await {
+        match open(&core, incarnation, &link).await {
             Ok((frames, echoes, pulses)) => {
                 present = true;
                 let opened = Instant::now();
-                let end = send(&node, &link, frames, echoes, pulses).await;
+                let end = send(&core, &link, frames, echoes, pulses).await;
                 tracing::debug!(peer, %end, "pulse stream is down");
                 // At once, to learn whether the peer is there; but not for ever with one that ends every stream.
                 if opened.elapsed() > RETRY_PAUSE {
@@ -123,7 +60,7 @@ pub(crate) async fn keep(node: Arc<Inner>, link: Arc<Link>) {
             }
             Err(NotOpen::Gone(reason)) if present => {
                 present = false;
-                failover::process_lost(&node, peer, &reason);
+                failover::process_lost(&core, peer, &reason);
             }
             Err(NotOpen::Gone(reason) | NotOpen::Unclear(reason)) => {
                 tracing::debug!(peer, %reason, "no pulse stream");
@@ -134,30 +71,31 @@ pub(crate) async fn keep(node: Arc<Inner>, link: Arc<Link>) {
 }
 
 /// Makes the pulses of one stream: lists are only sent when they have changed.
-struct Composer<'a> {
-    node: &'a Inner,
+struct PulseBuilder<'a> {
+    core: &'a Core,
+    incarnation: u64,
     peer: NodeId,
     offers: Option<Vec<QuietGroup>>,
     accepted: Option<Vec<QuietGroup>>,
 }
 
-impl Composer<'_> {
+impl PulseBuilder<'_> {
     fn next(&mut self) -> PulseFrame {
-        let node = self.node;
+        let core = self.core;
         PulseFrame {
             format: FORMAT,
-            node: node.config.node,
-            incarnation: node.incarnation,
-            offers: news(&mut self.offers, node.offers(self.peer)),
-            accepted: news(&mut self.accepted, node.acceptances(self.peer)),
-            sync_us: node.disk.sync_us(),
-            slow_disk: node.disk.is_slow(),
+            node: core.config.node,
+            incarnation: self.incarnation,
+            offers: if_changed(&mut self.offers, quiescence::offers(core, self.peer)),
+            accepted: if_changed(&mut self.accepted, quiescence::acceptances(core, self.peer)),
+            sync_us: core.disk.sync_us(),
+            slow_disk: core.disk.is_slow(),
         }
     }
 }
 
 /// The list, unless it is the one that was sent last.
-fn news(sent: &mut Option<Vec<QuietGroup>>, now: Vec<QuietGroup>) -> Option<QuietGroups> {
+fn if_changed(sent: &mut Option<Vec<QuietGroup>>, now: Vec<QuietGroup>) -> Option<QuietGroups> {
     if sent.as_ref() == Some(&now) {
         return None;
     }
@@ -166,14 +104,15 @@ fn news(sent: &mut Option<Vec<QuietGroup>>, now: Vec<QuietGroup>) -> Option<Quie
 }
 
 async fn open<'a>(
-    node: &'a Inner,
+    core: &'a Core,
+    incarnation: u64,
     link: &Link,
-) -> Result<(mpsc::Sender<PulseFrame>, Streaming<PulseEcho>, Composer<'a>), NotOpen> {
+) -> Result<(mpsc::Sender<PulseFrame>, Streaming<PulseEcho>, PulseBuilder<'a>), NotOpen> {
     // A channel of its own, so that no other traffic delays it, and a new one every time: it asks for the address anew.
     let mut client = link.fresh_client().map_err(NotOpen::Unclear)?;
     let (frames, queue) = mpsc::channel(QUEUED_PULSES);
     // The first pulse goes with the request: the receiver knows from the start whose stream it is.
-    let mut pulses = Composer { node, peer: link.peer.id, offers: None, accepted: None };
+    let mut pulses = PulseBuilder { core, incarnation, peer: link.peer.id, offers: None, accepted: None };
     frames.try_send(pulses.next()).expect("the queue is empty");
     match timeout(OPEN_TIMEOUT, client.pulse(ReceiverStream::new(queue))).await {
         Ok(Ok(answer)) => Ok((frames, answer.into_inner(), pulses)),
@@ -205,13 +144,13 @@ fn is_gone(status: &Status) -> bool {
 
 /// Sends pulses until the stream breaks; returns why it did.
 async fn send(
-    node: &Inner,
+    core: &Core,
     link: &Link,
     frames: mpsc::Sender<PulseFrame>,
     mut echoes: Streaming<PulseEcho>,
-    mut pulses: Composer<'_>,
+    mut pulses: PulseBuilder<'_>,
 ) -> String {
-    let mut ticks = tokio::time::interval(node.config.pulse_interval());
+    let mut ticks = tokio::time::interval(core.config.pulse_interval());
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -236,14 +175,14 @@ async fn send(
 
 /// Takes the pulses of one peer until its stream ends. `echoes` is only kept: dropping it ends the answer.
 pub(crate) async fn receive(
-    node: Arc<Inner>,
+    core: Arc<Core>,
     mut frames: Streaming<PulseFrame>,
     echoes: mpsc::Sender<Result<PulseEcho, Status>>,
 ) {
     loop {
         let frame = tokio::select! {
             biased;
-            () = node.stop.cancelled() => return,
+            () = core.stop.cancelled() => return,
             frame = frames.message() => frame,
             () = echoes.closed() => return,
         };
@@ -253,18 +192,19 @@ pub(crate) async fn receive(
             tracing::warn!(node = frame.node, format = frame.format, "a pulse of another format");
             return;
         }
-        let Some(link) = node.links.get(frame.node) else { return };
+        let Some(link) = core.links.get(frame.node) else { return };
         let from = frame.node;
         if link.pulse.hear(frame) {
-            failover::process_lost(&node, from, "it is back under another incarnation");
+            failover::process_lost(&core, from, "it is back under another incarnation");
         }
-        node.hear_offers(from, &link.pulse.offers());
+        quiescence::receive_offers(&core, from, &link.pulse.offers());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer_status::PeerPulse;
 
     #[test]
     fn a_process_that_came_back_is_told_from_one_that_stayed() {
@@ -289,9 +229,9 @@ mod tests {
         pulse.hear(PulseFrame { accepted: Some(QuietGroups::default()), ..PulseFrame::default() });
         assert!(!pulse.accepts(&group));
         let mut sent = None;
-        assert!(news(&mut sent, vec![]).is_some(), "a new stream begins with the lists");
-        assert!(news(&mut sent, vec![]).is_none());
-        assert!(news(&mut sent, vec![group]).is_some());
+        assert!(if_changed(&mut sent, vec![]).is_some(), "a new stream begins with the lists");
+        assert!(if_changed(&mut sent, vec![]).is_none());
+        assert!(if_changed(&mut sent, vec![group]).is_some());
     }
 
     #[tokio::test]

@@ -80,11 +80,11 @@ impl Counters {
         self.apply_us.fetch_add(took.as_micros() as u64, Relaxed);
     }
 
-    pub(crate) fn lead_won(&self) {
+    pub(crate) fn leadership_won(&self) {
         self.leads_won.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn lead_lost(&self) {
+    pub(crate) fn leadership_lost(&self) {
         self.leads_lost.fetch_add(1, Relaxed);
     }
 

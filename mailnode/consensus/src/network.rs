@@ -1,10 +1,8 @@
-//! How the engine reaches other nodes: appends over the shared lanes, everything else as calls of its own.
+//! The engine's network interface: appends travel over the shared lanes, and everything else as separate calls.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
@@ -15,25 +13,19 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse};
-use parking_lot::{Mutex, RwLock};
-use quorumail_proto::peer::{ForwardReply, ForwardRequest, GroupCall, LaneFrame, lane_frame, lane_reply};
+use quorumail_proto::peer::{GroupCall, LaneFrame, lane_frame, lane_reply};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::MissedTickBehavior;
-use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
-use crate::adapter::SnapshotData;
-use crate::config::{Connector, Peer};
-use crate::lane::{Calls, Lane, SESSION_REQUESTS, Session, SessionReply, client, status_text};
-use crate::liveness::PeerPulse;
+use crate::adapter::{Snapshot, SnapshotData};
+use crate::lane::{SESSION_REQUESTS, Session, SessionReply};
+use crate::link::{Link, Links};
 use crate::log::PURGED;
-use crate::machine::{GroupId, NodeId, StateMachine};
-use crate::metrics::Counters;
-use crate::snapshot_out::{self, Sending};
+use crate::machine::{GroupId, NodeId};
+use crate::snapshot_out;
 use crate::types::{
-    AppendRequest, AppendResult, RpcError, Snapshot, TypeConfig, Unreachable, Vote, VoteRequest, VoteResponse,
+    AppendRequest, AppendResult, RpcError, TypeConfig, Unreachable, Vote, VoteRequest, VoteResponse,
 };
-use crate::unreadable::Unreadable;
 use crate::wire::{self, FORMAT};
 
 /// How long a session waits for an answer before it is taken as stuck.
@@ -43,155 +35,6 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Pause before the engine talks again to a peer that could not be reached: constant, because a peer that comes
 /// back must be back at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// Everything needed to talk to one peer.
-pub(crate) struct Link {
-    pub(crate) peer: Peer,
-    connector: Arc<dyn Connector>,
-    counters: Arc<Counters>,
-    log: Lane,
-    heartbeats: Lane,
-    commands: Lane,
-    channel: Mutex<Option<Channel>>,
-    /// Whether the peer's process lives.
-    pub(crate) pulse: PeerPulse,
-    /// Whether pulses to it have been started.
-    pulsing: AtomicBool,
-    /// Cancelled when the peer is no part of the cluster any more, and when the node stops.
-    pub(crate) stop: CancellationToken,
-}
-
-impl Link {
-    fn new(
-        peer: Peer,
-        connector: Arc<dyn Connector>,
-        counters: Arc<Counters>,
-        stop: CancellationToken,
-    ) -> Link {
-        Link {
-            log: Lane::new(peer.clone(), connector.clone(), counters.clone()),
-            heartbeats: Lane::new(peer.clone(), connector.clone(), counters.clone()),
-            commands: Lane::new(peer.clone(), connector.clone(), counters.clone()),
-            channel: Mutex::new(None),
-            pulse: PeerPulse::default(),
-            pulsing: AtomicBool::new(false),
-            stop,
-            peer,
-            connector,
-            counters,
-        }
-    }
-
-    /// A client over the channel for calls; connects on use.
-    pub(crate) fn client(&self) -> Result<Calls, String> {
-        let mut channel = self.channel.lock();
-        if channel.is_none() {
-            *channel = Some(self.connector.channel(&self.peer).map_err(|error| error.to_string())?);
-        }
-        Ok(client(self.peer.id, channel.clone().expect("was just set")))
-    }
-
-    /// Has the peer propose a command or answer a query.
-    pub(crate) async fn forward(&self, request: ForwardRequest) -> Result<ForwardReply, String> {
-        let _room = self.commands.room(request.payload.len()).await;
-        let mut session = self.commands.session(false).await?;
-        let request = lane_frame::Request::Forward(request);
-        let frame = LaneFrame { session: session.id, request: Some(request) };
-        let broke = || "the stream broke".to_owned();
-        session.frames().send(frame).await.map_err(|_| broke())?;
-        match session.replies.recv().await.ok_or_else(broke)?? {
-            lane_reply::Answer::Forward(reply) => Ok(reply),
-            _ => Err("an answer to something else".to_owned()),
-        }
-    }
-
-    /// Answers true once: whoever gets it starts the pulses.
-    pub(crate) fn begin_pulse(&self) -> bool {
-        !self.pulsing.swap(true, Ordering::AcqRel)
-    }
-
-    /// A client over a channel of its own; connects on use.
-    pub(crate) fn fresh_client(&self) -> Result<Calls, String> {
-        let channel = self.connector.channel(&self.peer).map_err(|error| error.to_string())?;
-        Ok(client(self.peer.id, channel))
-    }
-
-    /// Notes a failed call. After a failure of the transport the next call asks for a new channel, and so takes up
-    /// renewed certificates and a changed address.
-    pub(crate) fn failed(&self, status: &tonic::Status) -> String {
-        if matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Unknown) {
-            self.counters.peer_failed();
-            self.channel.lock().take();
-        }
-        status_text(status)
-    }
-}
-
-/// The links to all peers.
-pub(crate) struct Links {
-    links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
-    stop: CancellationToken,
-    connector: Arc<dyn Connector>,
-    pub(crate) machine: Arc<dyn StateMachine>,
-    pub(crate) counters: Arc<Counters>,
-    pub(crate) sending: Sending,
-    pub(crate) unreadable: Arc<Unreadable>,
-}
-
-impl Links {
-    pub(crate) fn new(
-        node: NodeId,
-        peers: &[Peer],
-        connector: Arc<dyn Connector>,
-        machine: Arc<dyn StateMachine>,
-        counters: Arc<Counters>,
-        sending: Sending,
-        stop: CancellationToken,
-    ) -> Links {
-        let unreadable = Arc::new(Unreadable::new(counters.clone()));
-        let links =
-            Links { links: RwLock::default(), connector, machine, counters, sending, unreadable, stop };
-        links.set(node, peers);
-        links
-    }
-
-    /// Makes links to the nodes that there are now; those whose address has stayed are kept as they are.
-    pub(crate) fn set(&self, node: NodeId, peers: &[Peer]) {
-        let mut links = self.links.write();
-        links.retain(|id, link| {
-            let stays = peers.iter().any(|peer| peer.id == *id && peer.address == link.peer.address);
-            if !stays {
-                link.stop.cancel();
-            }
-            stays
-        });
-        for peer in peers.iter().filter(|peer| peer.id != node) {
-            let new = || {
-                let stop = self.stop.child_token();
-                Arc::new(Link::new(peer.clone(), self.connector.clone(), self.counters.clone(), stop))
-            };
-            links.entry(peer.id).or_insert_with(new);
-        }
-    }
-
-    pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Link>> {
-        self.links.read().get(&node).cloned()
-    }
-
-    /// Bytes of commands sent to all peers and not yet answered.
-    pub(crate) fn in_flight(&self) -> usize {
-        self.links.read().values().map(|link| link.log.in_flight()).sum()
-    }
-
-    /// Lets the next pulses to all peers go now.
-    pub(crate) fn hurry(&self) {
-        self.links.read().values().for_each(|link| link.pulse.hurry.notify_one());
-    }
-
-    pub(crate) fn all(&self) -> Vec<Arc<Link>> {
-        self.links.read().values().cloned().collect()
-    }
-}
 
 /// Makes the engine's clients of one group.
 pub(crate) struct Factory {

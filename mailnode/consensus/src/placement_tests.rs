@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::config::Peer;
+use crate::topology::Peer;
 
 fn topology(nodes: &[NodeId]) -> Topology {
     Topology::from(nodes.iter().map(|id| Peer::new(*id, format!("n{id}:1"))).collect::<Vec<_>>())

@@ -1,10 +1,11 @@
-//! Commands and queries: to the leader wherever it is, again when it changes, until it is done or the deadline.
+//! Routes commands and queries to a group's leader, and retries them until they succeed or their deadline passes.
 //!
-//! A command is repeated with the same bytes when its outcome is not known; the state machine applies it once, by the
-//! id inside. Queries read from this node's own replica, once that has applied what the leader had committed when the
-//! query came (Raft's ReadIndex: a majority confirms the leader, no clock is trusted); a node without a replica
-//! forwards them.
+//! A command with an unknown outcome is retried with the same bytes; the state machine deduplicates it by the id that it
+//! contains. A query reads from the local replica once that has applied everything the leader had committed when the
+//! query arrived (Raft's ReadIndex: a majority confirms the leader, and no clock is trusted). A node without a replica
+//! forwards the query.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +13,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
+use parking_lot::Mutex;
 use quorumail_journal::mutation::{self, Mutation};
 use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::{ForwardRequest, ReadIndexRequest, forward_reply, read_index_reply};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::availability::READ_ONLY;
 use crate::group::Group;
 use crate::machine::{GroupId, NodeId};
-use crate::node::Inner;
+use crate::node_core::Core;
+use crate::quiescence;
 use crate::runtime::offload;
-use crate::service::READ_ONLY;
 use crate::types::{Command, TypeConfig};
 use crate::wire::MAX_MESSAGE_BYTES;
 
@@ -31,10 +35,10 @@ pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (1 << 20);
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// How often a node with a replica asks others than the leader that it knows of, when that one does not answer.
-const ASK_OTHERS_EVERY: usize = 4;
+const ASK_OTHERS_INTERVAL: usize = 4;
 /// Longest wait for one answer from another node: a node that hangs must not use up the whole time. A repeated
 /// command is harmless.
-const FORWARD_PATIENCE: Duration = Duration::from_secs(5);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a command or a query has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -80,7 +84,49 @@ fn milliseconds(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
-impl Inner {
+/// Executes the commands and queries of this node, and those that peers forward to it.
+pub(crate) struct Proposer {
+    core: Arc<Core>,
+    /// One permit per byte of the commands in progress.
+    proposal_permits: Semaphore,
+    /// The last known leaders of the groups that have no replica on this node.
+    hints: Mutex<BTreeMap<GroupId, NodeId>>,
+}
+
+impl Proposer {
+    pub(crate) fn new(core: Arc<Core>) -> Proposer {
+        let proposal_permits = Semaphore::new(core.config.proposal_bytes.min(Semaphore::MAX_PERMITS));
+        Proposer { core, proposal_permits, hints: Mutex::default() }
+    }
+
+    /// Bytes of the commands in progress.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.core.config.proposal_bytes.saturating_sub(self.proposal_permits.available_permits())
+    }
+
+    pub(crate) fn leader_of(&self, group: GroupId) -> Option<NodeId> {
+        match self.core.group(group) {
+            Some(group) => group.leader.borrow().node,
+            None => self.hints.lock().get(&group).copied(),
+        }
+    }
+
+    /// Remembers the leader of a group that is not held here.
+    fn note_leader(&self, group: GroupId, leader: Option<NodeId>) {
+        if self.core.group(group).is_some() {
+            return;
+        }
+        let mut hints = self.hints.lock();
+        match leader {
+            Some(leader) => hints.insert(group, leader),
+            None => hints.remove(&group),
+        };
+    }
+
+    pub(crate) fn forget_hint(&self, group: GroupId) {
+        self.hints.lock().remove(&group);
+    }
+
     pub(crate) async fn propose(
         &self,
         group: GroupId,
@@ -93,10 +139,11 @@ impl Inner {
         let started = Instant::now();
         let deadline = started + within;
         // A command as large as all the room there is goes alone.
-        let permits = u32::try_from(command.len().clamp(1, self.config.proposal_bytes)).unwrap_or(u32::MAX);
-        let room = timeout_at(deadline, self.proposal_room.acquire_many(permits)).await;
+        let permits =
+            u32::try_from(command.len().clamp(1, self.core.config.proposal_bytes)).unwrap_or(u32::MAX);
+        let room = timeout_at(deadline, self.proposal_permits.acquire_many(permits)).await;
         let Ok(Ok(_room)) = room else {
-            self.counters.proposal_overloaded();
+            self.core.counters.proposal_overloaded();
             return Err(ProposeError::Overloaded);
         };
         let size = command.len();
@@ -104,8 +151,8 @@ impl Inner {
             .until_done(group, deadline, |leader| self.try_propose(group, leader, command.clone(), deadline));
         let outcome = outcome.await;
         match &outcome {
-            Ok(_) => self.counters.proposed(size, started.elapsed()),
-            Err(ProposeError::TimedOut) => self.counters.proposal_timed_out(),
+            Ok(_) => self.core.counters.proposed(size, started.elapsed()),
+            Err(ProposeError::TimedOut) => self.core.counters.proposal_timed_out(),
             Err(_) => {}
         }
         outcome
@@ -121,7 +168,7 @@ impl Inner {
         let answer =
             self.until_done(group, deadline, |leader| self.try_query(group, leader, query.clone(), deadline));
         let answer = answer.await;
-        self.counters.queried(answer.is_ok());
+        self.core.counters.queried(answer.is_ok());
         answer
     }
 
@@ -135,7 +182,7 @@ impl Inner {
     where
         Trying: Future<Output = Attempt<Bytes>>,
     {
-        if group.0 > self.config.partitions {
+        if group.0 > self.core.config.partitions {
             return Err(ProposeError::NoSuchGroup);
         }
         let mut hint = None;
@@ -148,14 +195,14 @@ impl Inner {
         };
         let mut tried = 0usize;
         loop {
-            if self.stop.is_cancelled() {
+            if self.core.stop.is_cancelled() {
                 return Err(ProposeError::Stopping);
             }
             let known = hint.take().or_else(|| self.leader_of(group));
             // Without any idea whom to ask, a node without a replica asks all in turn. So does one with a replica from
             // time to time: its group may have gone elsewhere without it.
-            let ask_others = match self.group(group) {
-                Some(_) => tried % ASK_OTHERS_EVERY == ASK_OTHERS_EVERY - 1,
+            let ask_others = match self.core.group(group) {
+                Some(_) => tried % ASK_OTHERS_INTERVAL == ASK_OTHERS_INTERVAL - 1,
                 None => known.is_none(),
             };
             let leader = if ask_others {
@@ -187,7 +234,7 @@ impl Inner {
                         );
                     }
                 }
-                self.counters.proposal_retried();
+                self.core.counters.proposal_retried();
             }
             if Instant::now() >= deadline {
                 return timed_out(tried + 1, &last);
@@ -203,23 +250,23 @@ impl Inner {
 
     /// Each of the other nodes in turn.
     fn any_node(&self, turn: usize) -> Option<NodeId> {
-        let topology = self.topology();
+        let topology = self.core.topology();
         let others: Vec<NodeId> =
-            topology.ids().into_iter().filter(|node| *node != self.config.node).collect();
+            topology.ids().into_iter().filter(|node| *node != self.core.config.node).collect();
         others.get(turn.checked_rem(others.len())?).copied()
     }
 
     /// Brings this node's own replica up to what was acknowledged before the call.
     pub(crate) async fn catch_up(&self, group: GroupId, within: Duration) -> Result<(), ProposeError> {
-        if group.0 > self.config.partitions {
+        if group.0 > self.core.config.partitions {
             return Err(ProposeError::NoSuchGroup);
         }
         let deadline = Instant::now() + within;
-        let held = self.group(group).ok_or(ProposeError::NoReplica)?;
+        let held = self.core.group(group).ok_or(ProposeError::NoReplica)?;
         let held = &held;
         let attempt = |leader: NodeId| async move {
             let within = deadline.saturating_duration_since(Instant::now());
-            let index = match leader == self.config.node {
+            let index = match leader == self.core.config.node {
                 true => self.read_index_here(held, within).await,
                 false => self.ask_read_index(group, leader, within).await,
             };
@@ -232,7 +279,7 @@ impl Inner {
         };
         tokio::select! {
             biased;
-            () = held.stop.cancelled() => match self.stop.is_cancelled() {
+            () = held.stop.cancelled() => match self.core.stop.is_cancelled() {
                 true => Err(ProposeError::Stopping),
                 false => Err(ProposeError::NoReplica),
             },
@@ -243,7 +290,7 @@ impl Inner {
     /// Waits, but not longer than until the group has another leader.
     async fn pause(&self, group: GroupId, tried: Option<NodeId>, pause: Duration) {
         let changed = async {
-            match self.group(group) {
+            match self.core.group(group) {
                 Some(group) => {
                     let mut leader = group.leader.subscribe();
                     let other = |leader: &crate::group::Leader| leader.node.is_some() && leader.node != tried;
@@ -258,7 +305,7 @@ impl Inner {
             biased;
             () = tokio::time::sleep(pause) => {}
             () = changed => {}
-            () = self.stop.cancelled() => {}
+            () = self.core.stop.cancelled() => {}
         }
     }
 
@@ -270,8 +317,8 @@ impl Inner {
         deadline: Instant,
     ) -> Attempt<Bytes> {
         let within = deadline.saturating_duration_since(Instant::now());
-        match self.group(group) {
-            Some(held) if leader == self.config.node => self.propose_here(&held, command, within).await,
+        match self.core.group(group) {
+            Some(held) if leader == self.core.config.node => self.propose_here(&held, command, within).await,
             _ => self.forward(group, leader, Kind::Propose, command, within).await,
         }
     }
@@ -284,8 +331,8 @@ impl Inner {
         deadline: Instant,
     ) -> Attempt<Bytes> {
         let within = deadline.saturating_duration_since(Instant::now());
-        match self.group(group) {
-            Some(held) if leader == self.config.node => self.query_here(&held, query, within).await,
+        match self.core.group(group) {
+            Some(held) if leader == self.core.config.node => self.query_here(&held, query, within).await,
             // A replica that is being filled may need long to have what is asked for.
             Some(held) if !held.is_joining() => match self.ask_read_index(group, leader, within).await {
                 Attempt::Done(index) => self.query_at(&held, query, index).await,
@@ -296,14 +343,6 @@ impl Inner {
         }
     }
 
-    /// There is something to do for a group: it must not be quiet.
-    pub(crate) async fn rouse(&self, group: &Group) {
-        group.quiet.touch();
-        if group.quiet.is_asleep() {
-            self.wake(group).await;
-        }
-    }
-
     /// Proposes to this node's own engine.
     pub(crate) async fn propose_here(
         &self,
@@ -311,16 +350,16 @@ impl Inner {
         command: Bytes,
         within: Duration,
     ) -> Attempt<Bytes> {
-        if self.is_read_only() {
+        if self.core.availability.is_read_only() {
             return Attempt::Failed(READ_ONLY.into());
         }
-        if group.level() < self.config.levels.min {
+        if group.level() < self.core.config.levels.min {
             // The first thing that happens to a group which is founded by a version that knows no lower level.
             return Attempt::Failed(
                 "the group is about to be raised to a format level that is known here".into(),
             );
         }
-        self.rouse(group).await;
+        quiescence::note_activity(&self.core, group).await;
         match timeout(within, group.raft.client_write(Command::Normal(command))).await {
             Ok(Ok(response)) => Attempt::Done(response.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => not_leader(forward),
@@ -334,8 +373,9 @@ impl Inner {
 
     /// The index that a reader has to wait for, confirmed by a majority, if this node leads.
     pub(crate) async fn read_index_here(&self, group: &Arc<Group>, within: Duration) -> Attempt<u64> {
-        self.rouse(group).await;
-        if mutation::is(Mutation::ReadWithoutMajority) && group.leader.borrow().node == Some(self.config.node)
+        quiescence::note_activity(&self.core, group).await;
+        if mutation::is(Mutation::ReadWithoutMajority)
+            && group.leader.borrow().node == Some(self.core.config.node)
         {
             return Attempt::Done(group.applied.borrow().last.map_or(0, |last| last.index));
         }
@@ -368,7 +408,7 @@ impl Inner {
         if !group.wait_applied(index).await {
             return Attempt::Failed("the replica is being stopped".into());
         }
-        let (machine, group) = (self.machine.clone(), group.id);
+        let (machine, group) = (self.core.machine.clone(), group.id);
         match offload(move || machine.query(group, query)).await {
             Ok(answer) => Attempt::Done(answer),
             Err(error) => Attempt::Failed(format!("query did not finish: {error}")),
@@ -376,14 +416,14 @@ impl Inner {
     }
 
     async fn ask_read_index(&self, group: GroupId, leader: NodeId, within: Duration) -> Attempt<u64> {
-        let Some(link) = self.links.get(leader) else {
+        let Some(link) = self.core.links.get(leader) else {
             return Attempt::Failed(format!("node {leader} is not configured"));
         };
         let mut client = match link.client() {
             Ok(client) => client,
             Err(reason) => return Attempt::Failed(reason),
         };
-        let within = within.min(FORWARD_PATIENCE);
+        let within = within.min(FORWARD_TIMEOUT);
         let request = ReadIndexRequest { group: group.0, timeout_ms: milliseconds(within) };
         let reply = match self.while_leading(group, leader, timeout(within, client.read_index(request))).await
         {
@@ -408,11 +448,11 @@ impl Inner {
         payload: Bytes,
         within: Duration,
     ) -> Attempt<Bytes> {
-        let Some(link) = self.links.get(leader) else {
+        let Some(link) = self.core.links.get(leader) else {
             return Attempt::Failed(format!("node {leader} is not configured"));
         };
-        self.counters.forwarded();
-        let within = within.min(FORWARD_PATIENCE);
+        self.core.counters.forwarded();
+        let within = within.min(FORWARD_TIMEOUT);
         let request =
             ForwardRequest { group: group.0, kind: kind.into(), payload, timeout_ms: milliseconds(within) };
         let reply = match self.while_leading(group, leader, timeout(within, link.forward(request))).await {
@@ -437,7 +477,7 @@ impl Inner {
         leader: NodeId,
         call: impl Future<Output = T>,
     ) -> Option<T> {
-        let Some(group) = self.group(group) else { return Some(call.await) };
+        let Some(group) = self.core.group(group) else { return Some(call.await) };
         let mut view = group.leader.subscribe();
         let replaced = view.wait_for(|view| view.node.is_some_and(|node| node != leader));
         tokio::select! {

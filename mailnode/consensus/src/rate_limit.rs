@@ -1,4 +1,4 @@
-//! A limit on bytes per second, shared by all who send.
+//! A limit on bytes per second that all senders share.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ const BURST: Duration = Duration::from_millis(100);
 
 /// Gives turns to bytes so that no more pass than the rate allows.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     bytes_per_second: u64,
     /// When all bytes that were given a turn have passed.
     busy_until: Mutex<Instant>,
 }
 
-impl Pace {
-    pub(crate) fn new(bytes_per_second: u64) -> Pace {
-        Pace { bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::new(Instant::now()) }
+impl RateLimiter {
+    pub(crate) fn new(bytes_per_second: u64) -> RateLimiter {
+        RateLimiter { bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::new(Instant::now()) }
     }
 
     /// When so many bytes may pass. Turns are in the order of the calls.
@@ -37,9 +37,9 @@ mod tests {
 
     #[test]
     fn all_together_keep_to_the_rate() {
-        let pace = Pace::new(10 << 20);
+        let limiter = RateLimiter::new(10 << 20);
         let begun = Instant::now();
-        let last = (0..48).map(|_| pace.turn(64 << 10)).last().expect("there were turns");
+        let last = (0..48).map(|_| limiter.turn(64 << 10)).last().expect("there were turns");
         // 3 MiB but for the last turn's, less what may have been saved up.
         let needed = Duration::from_secs_f64(47.0 * 64.0 / 10_240.0) - BURST;
         assert!(last >= begun + needed, "the last turn comes {:?} after the first", last - begun);

@@ -1,10 +1,11 @@
-//! The peer service: what other nodes ask of this one.
+//! The peer service: the gRPC calls that other nodes make to this one.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use openraft::raft::TransferLeaderRequest;
@@ -14,23 +15,26 @@ use quorumail_proto::peer::{
     Append, AppendAnswer, BodyReply, BodyRequest, ForwardReply, ForwardRequest, GroupCall, GroupReply,
     HelloReply, HelloRequest, LaneFrame, LaneFrames, LaneReplies, LaneReply, MembersReply, MembersRequest,
     NotLeader, PulseEcho, PulseFrame, RaiseReply, RaiseRequest, ReadIndexReply, ReadIndexRequest,
-    ReplicaReply, ReplicaRequest, ReshapeReply, ReshapeRequest, SnapshotChunk, SnapshotReply, SurveyReply,
-    SurveyRequest, forward_reply, lane_frame, lane_reply, read_index_reply,
+    ReplicaReply, ReplicaRequest, ReshapeReply, ReshapeRequest, SnapshotChunk, SnapshotReply, Standing,
+    SurveyReply, SurveyRequest, forward_reply, lane_frame, lane_reply, read_index_reply,
 };
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::availability::{READ_ONLY, Writes};
 use crate::batches::Batches;
+use crate::components::Components;
 use crate::group::Group;
 use crate::lane::SESSION_REQUESTS;
 use crate::machine::GroupId;
-use crate::node::{Inner, Writes};
 use crate::propose::Attempt;
+use crate::runtime::offload;
 use crate::snapshot_in::Stream;
 use crate::topology::{self, TopologyError};
 use crate::types::{AppendRequest, AppendResult, TypeConfig, VoteRequest, VoteResponse};
 use crate::wire::{self, FORMAT, SnapshotHead};
+use crate::{liveness, membership, quiescence};
 
 /// Answers waiting to be taken by one peer's stream.
 const QUEUED_REPLIES: usize = 256;
@@ -42,16 +46,15 @@ const FORWARDED_AT_ONCE: usize = 4096;
 /// Sessions of one stream: one a group and a few that are about to end.
 const MAX_SESSIONS: usize = 4096;
 /// Longest time another node may have us work on a forwarded command.
-const MAX_FORWARD: Duration = Duration::from_secs(60);
-/// What others are told while the log here may not grow.
-pub(crate) const READ_ONLY: &str = "the disk of this node is full: it only reads";
+const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The peer service of a node.
-pub struct PeerService(pub(crate) Arc<Inner>);
+pub struct PeerService(pub(crate) Arc<Components>);
 
 impl PeerService {
     fn group(&self, group: u32) -> Result<Arc<Group>, Status> {
         self.0
+            .core
             .group(GroupId(group))
             .ok_or_else(|| Status::not_found(format!("group {group} is not held here")))
     }
@@ -97,7 +100,7 @@ impl Peer for PeerService {
         request: Request<Streaming<PulseFrame>>,
     ) -> Result<Response<Self::PulseStream>, Status> {
         let (echoes, queue) = mpsc::channel(1);
-        tokio::spawn(crate::liveness::receive(self.0.clone(), request.into_inner(), echoes));
+        tokio::spawn(liveness::receive(self.0.core.clone(), request.into_inner(), echoes));
         Ok(Response::new(ReceiverStream::new(queue)))
     }
 
@@ -106,7 +109,7 @@ impl Peer for PeerService {
         let (group, vote) = (self.group(call.group)?, decode::<VoteRequest>(&call)?);
         self.check_vote(&group, &vote)?;
         if group.quiet.is_asleep() {
-            self.0.wake(&group).await;
+            quiescence::wake(&self.0.core, &group).await;
         }
         let response: VoteResponse = group.raft.vote(vote).await.map_err(refused)?;
         Ok(answer(&response))
@@ -116,8 +119,8 @@ impl Peer for PeerService {
         let call = request.into_inner();
         let (group, vote) = (self.group(call.group)?, decode::<VoteRequest>(&call)?);
         self.check_vote(&group, &vote)?;
-        let lease = self.0.config.lease();
-        let pulse_of = |leader: u64| self.0.links.get(leader).and_then(|link| link.pulse.heard());
+        let lease = self.0.core.config.lease();
+        let pulse_of = |leader: u64| self.0.core.links.get(leader).and_then(|link| link.pulse.heard());
         let leader = group.leader.borrow().node;
         let kept_quiet =
             group.quiet.follows().and_then(pulse_of).is_some_and(|pulse| pulse.elapsed() < lease);
@@ -125,7 +128,7 @@ impl Peer for PeerService {
             return Err(refused("the leader is here"));
         }
         if group.quiet.is_asleep() {
-            self.0.wake(&group).await;
+            quiescence::wake(&self.0.core, &group).await;
         }
         let response: VoteResponse = group.raft.pre_vote(vote).await.map_err(refused)?;
         Ok(answer(&response))
@@ -135,7 +138,9 @@ impl Peer for PeerService {
         let call = request.into_inner();
         let (group, transfer) =
             (self.group(call.group)?, decode::<TransferLeaderRequest<TypeConfig>>(&call)?);
-        if *transfer.to_node_id() == self.0.config.node && (!self.0.takes_leads() || !group.log.is_proven()) {
+        if *transfer.to_node_id() == self.0.core.config.node
+            && (!self.0.core.availability.accepts_leadership() || !group.log.is_proven())
+        {
             return Err(refused("this node takes no leads now"));
         }
         group.wake().await;
@@ -152,16 +157,16 @@ impl Peer for PeerService {
         let group = self.group(first.group)?;
         let head: SnapshotHead = wire::decode(first.format, &first.meta)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if self.0.writes() == Writes::Nothing {
+        if self.0.core.availability.writes() == Writes::Nothing {
             return Err(Status::failed_precondition(READ_ONLY));
         }
         if !group.may_follow(head.vote.leader_id.term) {
-            return Err(Status::failed_precondition(FORGETFUL));
+            return Err(Status::failed_precondition(REJOINING));
         }
-        self.0.reach(head.level).await.map_err(refused)?;
+        self.0.levels.reach(head.level).await.map_err(refused)?;
         let (replies, queue) = mpsc::channel(QUEUED_REPLIES);
         let stream = Stream { head, snapshot: first.snapshot, chunks, replies };
-        self.0.run_until(group.stop.clone(), stream.receive(self.0.clone(), group));
+        self.0.core.run_until(group.stop.clone(), stream.receive(self.0.core.clone(), group));
         Ok(Response::new(ReceiverStream::new(queue)))
     }
 
@@ -171,8 +176,8 @@ impl Peer for PeerService {
     ) -> Result<Response<ReadIndexReply>, Status> {
         let request = request.into_inner();
         let group = self.group(request.group)?;
-        let within = Duration::from_millis(request.timeout_ms.into()).min(MAX_FORWARD);
-        let outcome = match self.0.read_index_here(&group, within).await {
+        let within = Duration::from_millis(request.timeout_ms.into()).min(MAX_FORWARD_TIMEOUT);
+        let outcome = match self.0.proposer.read_index_here(&group, within).await {
             Attempt::Done(index) => read_index_reply::Outcome::Index(index),
             Attempt::NotLeader(leader) => read_index_reply::Outcome::NotLeader(NotLeader { leader }),
             Attempt::Failed(reason) => read_index_reply::Outcome::Unavailable(reason),
@@ -182,116 +187,128 @@ impl Peer for PeerService {
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let request = request.into_inner();
-        let config = &self.0.config;
+        let config = &self.0.core.config;
         if request.cluster != config.cluster {
             tracing::warn!(node = request.node, "a node of another cluster called");
             return Err(Status::failed_precondition("another cluster"));
         }
-        self.0.refuse_unknown(request.level).map_err(Status::failed_precondition)?;
-        self.0.note_levels(request.node, request.max_level);
-        if let Some(told) = request.topology {
+        self.0.levels.refuse_unknown(request.level).map_err(Status::failed_precondition)?;
+        self.0.levels.warn_if_outdated(request.node, request.max_level);
+        if let Some(received) = request.topology {
             let invalid = |error: TopologyError| Status::invalid_argument(error.to_string());
-            self.0.adopt(topology::from_wire(told).map_err(invalid)?).map_err(invalid)?;
+            self.0.core.adopt(topology::from_wire(received).map_err(invalid)?).map_err(invalid)?;
         }
-        let topology = self.0.topology();
+        let topology = self.0.core.topology();
         let same_generation = topology.generation == request.generation;
         let differs = same_generation && topology.fingerprint() != request.fingerprint;
         Ok(Response::new(HelloReply {
             node: config.node,
             version: config.version.clone(),
-            initialised: self.0.initialised(),
+            initialised: self.0.replicas.initialised(),
             generation: topology.generation,
             topology: (topology.generation > request.generation || differs)
                 .then(|| topology::to_wire(&topology)),
             cluster: config.cluster.clone(),
-            leaving: !self.0.takes_leads(),
-            level: self.0.reached.level(),
+            leaving: !self.0.core.availability.accepts_leadership(),
+            level: self.0.levels.reached(),
             min_level: config.levels.min,
             max_level: config.levels.max,
-            standings: self.0.standings(),
+            standings: self.standings(),
         }))
     }
 
     async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
-        if request.get_ref().cluster != self.0.config.cluster {
+        if request.get_ref().cluster != self.0.core.config.cluster {
             return Err(Status::failed_precondition("another cluster"));
         }
-        Ok(Response::new(self.0.survey_here()))
+        Ok(Response::new(membership::survey_here(&self.0.core)))
     }
 
     async fn reshape(&self, request: Request<ReshapeRequest>) -> Result<Response<ReshapeReply>, Status> {
-        let step = self.0.reshape_here(request.into_inner()).await.map_err(refused)?;
+        let step = membership::change_here(&self.0.core, request.into_inner()).await.map_err(refused)?;
         Ok(Response::new(ReshapeReply { step }))
     }
 
     async fn prepare(&self, request: Request<ReplicaRequest>) -> Result<Response<ReplicaReply>, Status> {
         let request = request.into_inner();
-        self.0.prepare(GroupId(request.group), request.generation).await.map_err(refused)?;
+        self.0.replicas.prepare(GroupId(request.group), request.generation).await.map_err(refused)?;
         Ok(Response::new(ReplicaReply {}))
     }
 
     async fn forget(&self, request: Request<ReplicaRequest>) -> Result<Response<ReplicaReply>, Status> {
         let request = request.into_inner();
-        self.0.forget(GroupId(request.group), request.generation).await.map_err(refused)?;
+        self.0.replicas.forget(GroupId(request.group), request.generation).await.map_err(refused)?;
         Ok(Response::new(ReplicaReply {}))
     }
 
     async fn raise(&self, request: Request<RaiseRequest>) -> Result<Response<RaiseReply>, Status> {
-        self.0.raise_here(request.into_inner()).await.map_err(refused)?;
+        self.0.levels.raise_here(request.into_inner()).await.map_err(refused)?;
         Ok(Response::new(RaiseReply {}))
     }
 
     async fn members(&self, request: Request<MembersRequest>) -> Result<Response<MembersReply>, Status> {
         let group = self.group(request.into_inner().group)?;
-        let members = self.0.members_here(&group).await.map_err(refused)?;
+        let members = self.0.replicas.members_here(&group).await.map_err(refused)?;
         Ok(Response::new(MembersReply { members }))
     }
 
     async fn fetch_body(&self, request: Request<BodyRequest>) -> Result<Response<BodyReply>, Status> {
         let BodyRequest { group, index } = request.into_inner();
         let group = self.group(group)?.id;
-        let body = self.0.body_here(group, index).await.map_err(Status::data_loss)?;
+        let body = self.body_here(group, index).await.map_err(Status::data_loss)?;
         Ok(Response::new(BodyReply { body }))
     }
 }
 
 /// Why an append or a snapshot is refused by a replica that has lost its disk.
-const FORGETFUL: &str = "this replica does not remember enough to know that this leader is the current one";
+const REJOINING: &str = "this replica does not remember enough to know that this leader is the current one";
 
 impl PeerService {
     fn check_vote(&self, group: &Group, vote: &VoteRequest) -> Result<(), Status> {
         if group.may_vote_for(vote) {
             return Ok(());
         }
-        self.0.counters.vote_refused();
+        self.0.core.counters.vote_refused();
         Err(refused("this replica is not caught up yet and does not vote"))
+    }
+
+    /// The state of every replica on this node.
+    fn standings(&self) -> Vec<Standing> {
+        let groups = self.0.core.groups();
+        groups.iter().map(|group| group.standing(self.0.core.links.unreadable.is(group.id))).collect()
+    }
+
+    /// Reads a body of a local replica for a peer.
+    async fn body_here(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, String> {
+        let _turn = self.0.body_reads.acquire().await.map_err(|error| error.to_string())?;
+        let machine = self.0.core.machine.clone();
+        let read = offload(move || machine.body(group, index)).await;
+        read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }
 
-impl Inner {
-    /// Does what another node could not do itself.
-    async fn serve(&self, request: ForwardRequest) -> forward_reply::Outcome {
-        let Some(group) = self.group(GroupId(request.group)) else {
-            // The group has gone elsewhere, or was never here: the caller asks another node.
-            return forward_reply::Outcome::NotLeader(NotLeader { leader: None });
-        };
-        let within = Duration::from_millis(request.timeout_ms.into()).min(MAX_FORWARD);
-        let attempt = match request.kind() {
-            Kind::Propose => self.propose_here(&group, request.payload, within).await,
-            Kind::Query => self.query_here(&group, request.payload, within).await,
-            Kind::Unspecified => Attempt::Failed("neither a command nor a query".to_owned()),
-        };
-        match attempt {
-            Attempt::Done(answer) => forward_reply::Outcome::Answer(answer),
-            Attempt::NotLeader(leader) => forward_reply::Outcome::NotLeader(NotLeader { leader }),
-            Attempt::Failed(reason) => forward_reply::Outcome::Unavailable(reason),
-        }
+/// Executes a command or query that a peer has forwarded.
+async fn serve(node: &Components, request: ForwardRequest) -> forward_reply::Outcome {
+    let Some(group) = node.core.group(GroupId(request.group)) else {
+        // The group has gone elsewhere, or was never here: the caller asks another node.
+        return forward_reply::Outcome::NotLeader(NotLeader { leader: None });
+    };
+    let within = Duration::from_millis(request.timeout_ms.into()).min(MAX_FORWARD_TIMEOUT);
+    let attempt = match request.kind() {
+        Kind::Propose => node.proposer.propose_here(&group, request.payload, within).await,
+        Kind::Query => node.proposer.query_here(&group, request.payload, within).await,
+        Kind::Unspecified => Attempt::Failed("neither a command nor a query".to_owned()),
+    };
+    match attempt {
+        Attempt::Done(answer) => forward_reply::Outcome::Answer(answer),
+        Attempt::NotLeader(leader) => forward_reply::Outcome::NotLeader(NotLeader { leader }),
+        Attempt::Failed(reason) => forward_reply::Outcome::Unavailable(reason),
     }
 }
 
 /// The receiving end of one lane.
 struct Receiver {
-    node: Arc<Inner>,
+    node: Arc<Components>,
     replies: mpsc::Sender<LaneReply>,
     sessions: BTreeMap<u64, mpsc::Sender<AppendRequest>>,
     heartbeats: Arc<Semaphore>,
@@ -303,7 +320,7 @@ impl Receiver {
         loop {
             let batch = tokio::select! {
                 biased;
-                () = self.node.stop.cancelled() => return,
+                () = self.node.core.stop.cancelled() => return,
                 () = self.replies.closed() => return,
                 batch = batches.message() => batch,
             };
@@ -323,11 +340,11 @@ impl Receiver {
     async fn take(&mut self, session: u64, request: Option<lane_frame::Request>) -> Result<(), String> {
         match request {
             Some(lane_frame::Request::Append(append)) => {
-                let (group, request) = self.understand(append).await?;
+                let (group, request) = self.admit(append).await?;
                 self.append(session, group, request)
             }
             Some(lane_frame::Request::Heartbeat(append)) => {
-                let (group, request) = self.understand(append).await?;
+                let (group, request) = self.admit(append).await?;
                 let turn =
                     self.heartbeats.clone().acquire_owned().await.map_err(|error| error.to_string())?;
                 let replies = self.replies.clone();
@@ -347,7 +364,7 @@ impl Receiver {
                     let outcome = tokio::select! {
                         biased;
                         () = replies.closed() => return,
-                        outcome = node.serve(request) => outcome,
+                        outcome = serve(&node, request) => outcome,
                     };
                     let reply = lane_reply::Answer::Forward(ForwardReply { outcome: Some(outcome) });
                     // As above.
@@ -364,19 +381,20 @@ impl Receiver {
     }
 
     /// Checks that the group's replica here may take an append request, and prepares it for one.
-    async fn understand(&self, append: Append) -> Result<(Arc<Group>, AppendRequest), String> {
+    async fn admit(&self, append: Append) -> Result<(Arc<Group>, AppendRequest), String> {
         let group = GroupId(append.group);
-        let group = self.node.group(group).ok_or_else(|| format!("group {} is not held here", group.0))?;
-        if self.node.writes() == Writes::Nothing && !append.commands.is_empty() {
+        let group =
+            self.node.core.group(group).ok_or_else(|| format!("group {} is not held here", group.0))?;
+        if self.node.core.availability.writes() == Writes::Nothing && !append.commands.is_empty() {
             return Err(READ_ONLY.into());
         }
-        self.node.counters.append_received(append.commands.iter().map(bytes::Bytes::len).sum());
+        self.node.core.counters.append_received(append.commands.iter().map(Bytes::len).sum());
         let request = wire::decode_append(append).map_err(|error| error.to_string())?;
         if !group.may_follow(request.vote.leader_id.term) {
-            return Err(FORGETFUL.into());
+            return Err(REJOINING.into());
         }
         if let Some(level) = wire::level_in(&request) {
-            self.node.reach(level).await?;
+            self.node.levels.reach(level).await?;
         }
         group.observe_append(&request);
         if group.quiet.is_asleep() {

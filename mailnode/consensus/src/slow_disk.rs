@@ -1,27 +1,27 @@
-//! A node whose disk is slow gives its leads away, and takes them back once the disk has been well for a while.
+//! A node with a slow disk gives up leadership, and accepts it again once the disk has been healthy for a while.
 //!
-//! A majority of the others can commit without this node's disk, but a leader holds everybody up: it applies only what
-//! its own disk has, and all clients of its groups wait for it. Slow is a disk whose syncs take long as such and far
-//! longer than those of the peers, whose figures travel in the pulses: where all disks are slow alike, moving leads
-//! about would help nobody. A lead is only given to a voter that is in step and whose disk is known to be better; where
-//! there is none it stays.
+//! A majority of other nodes can commit without this node's disk, but a slow leader delays all clients of its groups,
+//! because it applies only what its own disk has. A disk is slow if its syncs take long both in absolute terms and
+//! compared with those of the peers, which report theirs in the pulses. If all disks are equally slow, moving
+//! leadership would not help. Leadership moves only to an in-sync voter whose disk is known to be faster.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use quorumail_journal::Stats;
 use tokio::time::Instant;
 
-use crate::background;
+use crate::disk_health::DiskReport;
 use crate::group::Group;
+use crate::handshake::Handshake;
+use crate::leadership;
 use crate::machine::{GroupId, NodeId};
-use crate::node::Inner;
+use crate::node_core::Core;
 
 /// How often the journal is asked how long its syncs take. A sample is the mean of the syncs in this time.
-const SAMPLE: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Samples whose median is the disk's figure: one slow moment decides nothing.
 const SAMPLES: usize = 12;
 /// Fewer samples say nothing.
@@ -29,48 +29,19 @@ const ENOUGH_SAMPLES: usize = 6;
 /// A faster disk is not slow, whatever the others do. Disks of data centres sync in 0.1 to 15 ms.
 const SLOW_SYNC: Duration = Duration::from_millis(50);
 /// So many times slower than the peers' is slow, ...
-const SLOWER: u32 = 4;
+const SLOW_FACTOR: u32 = 4;
 /// ... once it has been so for so many samples in a row: where all disks become slow at the same time, as on shared storage,
 /// the medians of the peers show it a little later than the first one, and their pulses later still.
 const SLOW_SAMPLES: usize = 3;
-/// A slow disk is well again below `SLOW_SYNC` or `SLOWER` divided by this, ...
-const WELL: u32 = 2;
+/// A slow disk is well again below `SLOW_SYNC` or `SLOW_FACTOR` divided by this, ...
+const RECOVERY_FACTOR: u32 = 2;
 /// ... for so many samples in a row.
-const WELL_SAMPLES: usize = 20;
+const RECOVERY_SAMPLES: usize = 20;
 /// After an attempt to give a group's lead away, the next one waits for so long.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 
-/// How a disk is, as its node tells it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct DiskFigure {
-    /// Median time of a sync.
-    pub(crate) sync: Duration,
-    /// Whether the node gives its leads away for it.
-    pub(crate) slow: bool,
-}
-
-/// How this node's disk is.
-#[derive(Debug, Default)]
-pub(crate) struct DiskHealth {
-    /// Median time of a sync in microseconds; zero when nothing is known.
-    sync_us: AtomicU64,
-    slow: AtomicBool,
-}
-
-impl DiskHealth {
-    /// Whether this node should lead nothing because of its disk.
-    pub(crate) fn is_slow(&self) -> bool {
-        self.slow.load(Ordering::Relaxed)
-    }
-
-    /// Median time of a sync in microseconds; zero when nothing is known.
-    pub(crate) fn sync_us(&self) -> u64 {
-        self.sync_us.load(Ordering::Relaxed)
-    }
-}
-
 /// The last samples, and what they say.
-struct Judge {
+struct SlowDiskDetector {
     before: Stats,
     /// When nothing waited for a sync last, or one ended.
     progress: Instant,
@@ -80,9 +51,15 @@ struct Judge {
     against: usize,
 }
 
-impl Judge {
-    fn new(before: Stats) -> Judge {
-        Judge { before, progress: Instant::now(), samples: VecDeque::new(), slow: false, against: 0 }
+impl SlowDiskDetector {
+    fn new(before: Stats) -> SlowDiskDetector {
+        SlowDiskDetector {
+            before,
+            progress: Instant::now(),
+            samples: VecDeque::new(),
+            slow: false,
+            against: 0,
+        }
     }
 
     /// Takes up what the journal has done since the last time; answers whether that says anything. Nothing to sync is no
@@ -120,10 +97,10 @@ impl Judge {
         let Some(own) = self.median() else { return self.slow };
         let peers = median(peers);
         let (is_against, enough) = if self.slow {
-            let as_the_others = peers.is_some_and(|peers| own * WELL <= peers * SLOWER);
-            (own * WELL <= SLOW_SYNC || as_the_others, WELL_SAMPLES)
+            let as_the_others = peers.is_some_and(|peers| own * RECOVERY_FACTOR <= peers * SLOW_FACTOR);
+            (own * RECOVERY_FACTOR <= SLOW_SYNC || as_the_others, RECOVERY_SAMPLES)
         } else {
-            (own > SLOW_SYNC && peers.is_some_and(|peers| own > peers * SLOWER), SLOW_SAMPLES)
+            (own > SLOW_SYNC && peers.is_some_and(|peers| own > peers * SLOW_FACTOR), SLOW_SAMPLES)
         };
         self.against = if is_against { self.against + 1 } else { 0 };
         if self.against == enough {
@@ -141,17 +118,17 @@ fn median(mut of: Vec<Duration>) -> Option<Duration> {
 }
 
 /// Watches the disk; ends with the node.
-pub(crate) async fn watch(node: Arc<Inner>) {
-    let mut judge = Judge::new(node.journal.stats());
+pub(crate) async fn watch(core: Arc<Core>, handshake: Arc<Handshake>) {
+    let mut judge = SlowDiskDetector::new(core.journal.stats());
     let mut tried = BTreeMap::new();
     loop {
-        tokio::time::sleep(SAMPLE).await;
-        if judge.sample(node.journal.stats(), Instant::now()) {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        if judge.sample(core.journal.stats(), Instant::now()) {
             let us = judge.median().map_or(0, |sync| u64::try_from(sync.as_micros()).unwrap_or(u64::MAX));
-            node.disk.sync_us.store(us, Ordering::Relaxed);
-            let peers: Vec<Duration> = node.peer_disks().into_values().map(|disk| disk.sync).collect();
+            core.disk.set_sync_us(us);
+            let peers: Vec<Duration> = peer_disks(&core).into_values().map(|disk| disk.sync).collect();
             let slow = judge.judge(peers);
-            if node.disk.slow.swap(slow, Ordering::Relaxed) != slow {
+            if core.disk.set_slow(slow) != slow {
                 match slow {
                     true => tracing::warn!(
                         sync_ms = us / 1000,
@@ -159,70 +136,62 @@ pub(crate) async fn watch(node: Arc<Inner>) {
                     ),
                     false => tracing::info!(sync_us = us, "the disk is well again: this node may lead"),
                 }
-                node.links.hurry();
+                core.links.hurry();
             }
         }
-        if node.disk.is_slow() && node.config.balance {
-            give_leads_away(&node, &mut tried).await;
+        if core.disk.is_slow() && core.config.balance {
+            transfer_to_faster_disks(&core, &handshake, &mut tried).await;
         }
     }
 }
 
 /// Gives leads to voters with a better disk, each group's at most once a pause.
-async fn give_leads_away(node: &Arc<Inner>, tried: &mut BTreeMap<GroupId, Instant>) {
+async fn transfer_to_faster_disks(
+    core: &Core,
+    handshake: &Handshake,
+    tried: &mut BTreeMap<GroupId, Instant>,
+) {
     tried.retain(|_, at| at.elapsed() < TRANSFER_PAUSE);
     let mut moves = Vec::new();
-    for group in node.groups() {
-        if tried.contains_key(&group.id) || !group.leads(node.config.lease()) {
+    for group in core.groups() {
+        if tried.contains_key(&group.id) || !group.leads(core.config.lease()) {
             continue;
         }
-        let Some(target) = node.better_disk(&group) else { continue };
+        let Some(target) = better_disk(core, &group) else { continue };
         tried.insert(group.id, Instant::now());
         moves.push(async move {
-            if node.hello(target).await.is_some_and(|reply| !reply.leaving) {
+            if handshake.hello(target).await.is_some_and(|reply| !reply.leaving) {
                 tracing::info!(
                     group = group.id.0,
                     to = target,
                     "giving the lead to a node with a better disk"
                 );
-                background::transfer(node, &group, target).await;
+                leadership::transfer(core, &group, target).await;
             }
         });
     }
     join_all(moves).await;
 }
 
-impl Inner {
-    /// What the peers that are there tell of their disks.
-    fn peer_disks(&self) -> BTreeMap<NodeId, DiskFigure> {
-        let lease = self.config.lease();
-        let links = self.links.all().into_iter();
-        links.filter_map(|link| Some((link.peer.id, link.pulse.disk(lease)?))).collect()
-    }
+/// What the peers that are there tell of their disks.
+fn peer_disks(core: &Core) -> BTreeMap<NodeId, DiskReport> {
+    let lease = core.config.lease();
+    let links = core.links.all().into_iter();
+    links.filter_map(|link| Some((link.peer.id, link.pulse.disk(lease)?))).collect()
+}
 
-    /// Whether a node, perhaps this one, gives its leads away because of its disk.
-    pub(crate) fn has_slow_disk(&self, node: NodeId) -> bool {
-        if node == self.config.node {
-            return self.disk.is_slow();
-        }
-        let lease = self.config.lease();
-        let figure = self.links.get(node).and_then(|link| link.pulse.disk(lease));
-        figure.is_some_and(|disk| disk.slow)
-    }
-
-    /// The voter in step with the best disk, if that is far better than this node's; the preferred leader where it is one
-    /// of those.
-    fn better_disk(&self, group: &Group) -> Option<NodeId> {
-        let own = Duration::from_micros(self.disk.sync_us());
-        let disks = self.peer_disks();
-        let preferred = *group.preferred.lock();
-        let in_step = self.in_sync(group).into_iter().filter(|node| group.is_voter(*node));
-        let better = in_step.filter_map(|node| {
-            let disk = disks.get(&node).filter(|disk| !disk.slow && disk.sync * WELL <= own)?;
-            Some((Some(node) != preferred, disk.sync, node))
-        });
-        better.min().map(|(_, _, node)| node)
-    }
+/// The voter in step with the best disk, if that is far better than this node's; the preferred leader where it is one
+/// of those.
+fn better_disk(core: &Core, group: &Group) -> Option<NodeId> {
+    let own = Duration::from_micros(core.disk.sync_us());
+    let disks = peer_disks(core);
+    let preferred = *group.preferred.lock();
+    let in_step = core.in_sync(group).into_iter().filter(|node| group.is_voter(*node));
+    let better = in_step.filter_map(|node| {
+        let disk = disks.get(&node).filter(|disk| !disk.slow && disk.sync * RECOVERY_FACTOR <= own)?;
+        Some((Some(node) != preferred, disk.sync, node))
+    });
+    better.min().map(|(_, _, node)| node)
 }
 
 #[cfg(test)]
@@ -234,7 +203,7 @@ mod tests {
     }
 
     /// A journal that does 10 syncs a sample, each as long as given.
-    fn judged(judge: &mut Judge, each: Duration, samples: usize, peers: &[Duration]) -> bool {
+    fn judged(judge: &mut SlowDiskDetector, each: Duration, samples: usize, peers: &[Duration]) -> bool {
         let mut slow = judge.slow;
         for _ in 0..samples {
             let now = Stats {
@@ -250,41 +219,44 @@ mod tests {
 
     #[test]
     fn a_disk_far_slower_than_its_peers_is_slow_until_it_has_been_well_for_a_while() {
-        let mut judge = Judge::new(Stats::default());
+        let mut judge = SlowDiskDetector::new(Stats::default());
         let peers = [ms(4), ms(5)];
         assert!(!judged(&mut judge, ms(5), SAMPLES, &peers));
         assert!(!judged(&mut judge, ms(300), SAMPLES / 2 - 1, &peers), "some slow moments decide nothing");
         assert!(!judged(&mut judge, ms(300), SLOW_SAMPLES, &peers), "the peers' figures may be on their way");
         assert!(judged(&mut judge, ms(300), 1, &peers));
-        assert!(judged(&mut judge, ms(40), 10 * WELL_SAMPLES, &peers), "better, but not well");
-        assert!(judged(&mut judge, ms(5), WELL_SAMPLES, &peers), "well, but not for long");
+        assert!(judged(&mut judge, ms(40), 10 * RECOVERY_SAMPLES, &peers), "better, but not well");
+        assert!(judged(&mut judge, ms(5), RECOVERY_SAMPLES, &peers), "well, but not for long");
         assert!(!judged(&mut judge, ms(5), SAMPLES, &peers));
     }
 
     #[test]
     fn a_disk_that_goes_to_and_fro_stays_slow() {
-        let mut judge = Judge::new(Stats::default());
+        let mut judge = SlowDiskDetector::new(Stats::default());
         assert!(judged(&mut judge, ms(300), SAMPLES, &[ms(4)]));
         for _ in 0..10 {
-            assert!(judged(&mut judge, ms(5), WELL_SAMPLES, &[ms(4)]));
+            assert!(judged(&mut judge, ms(5), RECOVERY_SAMPLES, &[ms(4)]));
             assert!(judged(&mut judge, ms(300), SAMPLES, &[ms(4)]));
         }
     }
 
     #[test]
     fn disks_that_are_slow_alike_keep_their_leads() {
-        let mut fast = Judge::new(Stats::default());
+        let mut fast = SlowDiskDetector::new(Stats::default());
         assert!(!judged(&mut fast, ms(40), SAMPLES, &[ms(1), ms(1)]), "fast enough for anybody");
-        let mut judge = Judge::new(Stats::default());
+        let mut judge = SlowDiskDetector::new(Stats::default());
         assert!(!judged(&mut judge, ms(400), SAMPLES, &[ms(300), ms(350)]));
         assert!(!judged(&mut judge, ms(400), SAMPLES, &[]), "nobody is known to be better");
         assert!(judged(&mut judge, ms(400), SLOW_SAMPLES, &[ms(5), ms(400)]), "the fast half is the measure");
-        assert!(!judged(&mut judge, ms(400), WELL_SAMPLES, &[ms(300), ms(350)]), "now all are slow alike");
+        assert!(
+            !judged(&mut judge, ms(400), RECOVERY_SAMPLES, &[ms(300), ms(350)]),
+            "now all are slow alike"
+        );
     }
 
     #[test]
     fn of_disks_that_become_slow_at_the_same_time_the_first_to_notice_keeps_its_leads() {
-        let mut judge = Judge::new(Stats::default());
+        let mut judge = SlowDiskDetector::new(Stats::default());
         assert!(!judged(&mut judge, ms(5), SAMPLES, &[ms(5), ms(5)]));
         let noticed = SAMPLES / 2 + 1;
         assert!(!judged(&mut judge, ms(300), noticed, &[ms(5), ms(5)]));
@@ -298,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_sync_that_does_not_end_is_slow() {
-        let mut judge = Judge::new(Stats { pending_bytes: 1, ..Stats::default() });
+        let mut judge = SlowDiskDetector::new(Stats { pending_bytes: 1, ..Stats::default() });
         let begun = Instant::now();
         for _ in 0..ENOUGH_SAMPLES + SLOW_SAMPLES {
             assert!(judge.sample(Stats { pending_bytes: 1, ..Stats::default() }, begun + ms(300)));
@@ -309,7 +281,7 @@ mod tests {
 
     #[test]
     fn without_anything_to_sync_nothing_is_concluded() {
-        let mut judge = Judge::new(Stats::default());
+        let mut judge = SlowDiskDetector::new(Stats::default());
         assert!(!judge.sample(Stats::default(), Instant::now()));
         assert_eq!(judge.median(), None);
     }

@@ -1,13 +1,12 @@
-//! A group's state coming in, chunk by chunk, over one stream or several.
+//! Receives a snapshot of a group, chunk by chunk, over one or more streams.
 //!
-//! When a stream breaks, what has been written so far is kept for a while: the next stream of the same snapshot goes on
-//! behind it. A stream takes the place of the one before it, which may not know yet that its connection is dead, unless
-//! that one's leader is of a higher term. Whatever else comes begins from nothing.
+//! When a stream breaks, the chunks written so far are kept for a while, and the next stream of the same snapshot
+//! resumes after them. A new stream supersedes the previous one, which may not have noticed yet that its connection is
+//! dead, unless the previous one came from a leader with a higher term. Any other snapshot starts from the beginning.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorumail_proto::peer::snapshot_reply::What;
 use quorumail_proto::peer::{GroupReply, SnapshotChunk, SnapshotReply};
 use tokio::sync::mpsc;
@@ -15,83 +14,21 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::adapter::SnapshotData;
+use crate::adapter::{Snapshot, SnapshotData};
 use crate::group::Group;
 use crate::machine::SnapshotWriter;
-use crate::node::Inner;
+use crate::node_core::Core;
 use crate::runtime::offload;
-use crate::types::Snapshot;
+use crate::snapshot_slot::{Part, Slot, discard};
 use crate::wire::{self, FORMAT, SnapshotHead};
 
 /// A stream on which no chunk has come for so long is given up.
-const STALL: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long what a broken stream has brought is kept; longer than a sender tries to go on.
-const KEPT_FOR: Duration = Duration::from_secs(30);
+const PARTIAL_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where the answers to a stream go.
 pub(crate) type Replies = mpsc::Sender<Result<SnapshotReply, Status>>;
-
-/// What a group has of a snapshot.
-#[derive(Default)]
-enum Slot {
-    #[default]
-    Nothing,
-    Part(Part),
-    /// It has been installed; the answer that the sender may have missed.
-    Installed(u64, GroupReply),
-}
-
-/// The chunks of a snapshot that have come.
-struct Part {
-    snapshot: u64,
-    taken: u64,
-    writer: Box<dyn SnapshotWriter>,
-}
-
-/// The stream that is being received.
-struct Current {
-    term: u64,
-    superseded: CancellationToken,
-}
-
-/// The snapshots that come in for one group: one at a time.
-#[derive(Default)]
-pub(crate) struct Incoming {
-    current: Mutex<Option<Current>>,
-    /// Held by the stream that is being received.
-    slot: tokio::sync::Mutex<Slot>,
-}
-
-impl Incoming {
-    /// Takes the place of the stream before this one; the token is cancelled when another one takes this one's.
-    fn begin(&self, term: u64) -> Result<CancellationToken, Status> {
-        let mut current = self.current.lock();
-        if let Some(current) = &*current {
-            if current.term > term {
-                return Err(Status::failed_precondition("a newer leader has sent a snapshot"));
-            }
-            current.superseded.cancel();
-        }
-        let superseded = CancellationToken::new();
-        *current = Some(Current { term, superseded: superseded.clone() });
-        Ok(superseded)
-    }
-
-    /// Lets go of a part that has not grown since.
-    async fn forget(&self, snapshot: u64, taken: u64) {
-        let mut slot = self.slot.lock().await;
-        if matches!(&*slot, Slot::Part(part) if part.snapshot == snapshot && part.taken == taken) {
-            discard(std::mem::take(&mut *slot)).await;
-        }
-    }
-}
-
-/// Removing what was written takes its time.
-async fn discard(slot: Slot) {
-    if let Err(error) = offload(move || drop(slot)).await {
-        tracing::warn!(%error, "a snapshot that was given up could not be removed");
-    }
-}
 
 /// Why a part does not grow any more for now.
 enum Cut {
@@ -119,32 +56,32 @@ pub(crate) struct Stream {
 
 impl Stream {
     /// Takes the stream to its end, and tells the sender how far it has come.
-    pub(crate) async fn receive(mut self, node: Arc<Inner>, group: Arc<Group>) {
-        if let Err(status) = self.take(&node, &group).await {
+    pub(crate) async fn receive(mut self, core: Arc<Core>, group: Arc<Group>) {
+        if let Err(status) = self.take(&core, &group).await {
             tracing::debug!(group = group.id.0, %status, "a snapshot does not go on over this stream");
             // The sender has gone if this fails, and nobody waits for the answer.
             let _ = self.replies.send(Err(status)).await;
         }
     }
 
-    async fn take(&mut self, node: &Arc<Inner>, group: &Arc<Group>) -> Result<(), Status> {
+    async fn take(&mut self, core: &Arc<Core>, group: &Arc<Group>) -> Result<(), Status> {
         let superseded = group.incoming.begin(self.head.vote.leader_id.term)?;
         let mut slot = group.incoming.slot.lock().await;
         let mut part = match std::mem::take(&mut *slot) {
             Slot::Installed(snapshot, answer) if snapshot == self.snapshot => {
                 *slot = Slot::Installed(snapshot, answer.clone());
-                return self.tell(What::Installed(answer), &superseded).await.map_err(Cut::status);
+                return self.reply(What::Installed(answer), &superseded).await.map_err(Cut::status);
             }
             Slot::Part(part) if part.snapshot == self.snapshot => part,
             other => {
                 discard(other).await;
-                let (machine, id) = (node.machine.clone(), group.id);
+                let (machine, id) = (core.machine.clone(), group.id);
                 let writer = offload(move || machine.install(id)).await.map_err(failed)?.map_err(failed)?;
                 Part { snapshot: self.snapshot, taken: 0, writer }
             }
         };
         let cut = loop {
-            if let Err(cut) = self.tell(What::Taken(part.taken), &superseded).await {
+            if let Err(cut) = self.reply(What::Taken(part.taken), &superseded).await {
                 break cut;
             }
             let data = match self.next(part.taken, &superseded).await {
@@ -154,7 +91,7 @@ impl Stream {
             if data.is_empty() {
                 let answer = install(group, &self.head, part.writer).await?;
                 *slot = Slot::Installed(self.snapshot, answer.clone());
-                return self.tell(What::Installed(answer), &superseded).await.map_err(Cut::status);
+                return self.reply(What::Installed(answer), &superseded).await.map_err(Cut::status);
             }
             let mut writer = part.writer;
             let written = offload(move || writer.write(data).map(|()| writer)).await;
@@ -165,8 +102,8 @@ impl Stream {
         *slot = Slot::Part(part);
         drop(slot);
         let waits = group.clone();
-        node.run_until(group.stop.clone(), async move {
-            tokio::time::sleep(KEPT_FOR).await;
+        core.run_until(group.stop.clone(), async move {
+            tokio::time::sleep(PARTIAL_SNAPSHOT_TIMEOUT).await;
             waits.incoming.forget(snapshot, taken).await;
         });
         Err(cut.status())
@@ -177,7 +114,7 @@ impl Stream {
         let chunk = tokio::select! {
             biased;
             () = superseded.cancelled() => return Err(Cut::Superseded),
-            chunk = timeout(STALL, self.chunks.message()) => chunk,
+            chunk = timeout(STALL_TIMEOUT, self.chunks.message()) => chunk,
         };
         match chunk {
             Ok(Ok(Some(chunk))) if chunk.snapshot == self.snapshot && chunk.number == number => {
@@ -188,17 +125,17 @@ impl Stream {
             }
             Ok(Ok(None)) => Err(Cut::Stream(Status::unavailable("the snapshot was cut off"))),
             Ok(Err(status)) => Err(Cut::Stream(status)),
-            Err(_) => Err(Cut::Stream(Status::unavailable(format!("no chunk for {STALL:?}")))),
+            Err(_) => Err(Cut::Stream(Status::unavailable(format!("no chunk for {STALL_TIMEOUT:?}")))),
         }
     }
 
-    async fn tell(&self, what: What, superseded: &CancellationToken) -> Result<(), Cut> {
+    async fn reply(&self, what: What, superseded: &CancellationToken) -> Result<(), Cut> {
         let reply = SnapshotReply { what: Some(what) };
         tokio::select! {
             biased;
             () = superseded.cancelled() => Err(Cut::Superseded),
-            told = self.replies.send(Ok(reply)) => {
-                told.map_err(|_| Cut::Stream(Status::unavailable("the sender has gone")))
+            sent = self.replies.send(Ok(reply)) => {
+                sent.map_err(|_| Cut::Stream(Status::unavailable("the sender has gone")))
             }
         }
     }

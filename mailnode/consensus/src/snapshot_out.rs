@@ -1,36 +1,35 @@
-//! A group's state on its way to a replica that cannot catch up from the log.
+//! Sends a snapshot of a group to a replica that cannot catch up from the log.
 //!
-//! The state is read as chunks, which are numbered and acknowledged once the receiver has them on disk. What is not
-//! acknowledged is kept here, within a window of bytes; so when the connection breaks, the next one goes on with the
-//! first chunk that the receiver lacks. When the receiver has not kept what it had (its process ended), or there is no
-//! connection for too long, the engine begins anew with a new snapshot.
+//! The state is read as numbered chunks, which the receiver acknowledges once they are on its disk. Unacknowledged
+//! chunks stay in memory, within a window of bytes, so a new connection resumes at the first chunk that the receiver
+//! lacks. If the receiver has lost its chunks (its process ended), or the connection stays down too long, the engine
+//! starts over with a new snapshot.
 //!
-//! All senders of a node share a rate, and a snapshot has a connection of its own: the log never waits behind it. While
-//! one is sent, and until the receiver has caught up from there, the log behind it is kept: else a receiver that is filled
-//! more slowly than the log grows would need one snapshot after the other, for ever.
+//! All senders of a node share one rate limit, and each snapshot has its own connection, so log replication never waits
+//! behind it. The log after the snapshot is retained until the receiver has caught up. Otherwise a receiver that is
+//! filled more slowly than the log grows would need one snapshot after another, indefinitely.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::raft::SnapshotResponse;
-use parking_lot::Mutex;
 use quorumail_proto::peer::snapshot_reply::What;
 use quorumail_proto::peer::{SnapshotChunk, SnapshotReply};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use crate::adapter::Applied;
 use crate::lane::status_text;
-use crate::machine::{GroupId, NodeId, SnapshotReader, StateMachine};
+use crate::link::{Link, Links};
+use crate::machine::{GroupId, SnapshotReader, StateMachine};
 use crate::metrics::Counters;
-use crate::network::{Link, Links};
-use crate::node::CAUGHT_UP_LAG;
-use crate::rate_limit::Pace;
+use crate::rate_limit::RateLimiter;
 use crate::runtime::{offload, random_number};
+use crate::snapshot_senders::RetentionGuard;
 use crate::types::{TypeConfig, Vote};
 use crate::unreadable::Unreadable;
 use crate::wire::{self, FORMAT, SnapshotHead};
@@ -42,91 +41,11 @@ const QUEUED_CHUNKS: usize = 2;
 /// How long opening the stream may take, the connection included.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A stream on which nothing was acknowledged for so long is given up.
-const STALL: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// After a break a snapshot is held ready for so long; it takes the place of others meanwhile.
-const RESUME_WITHIN: Duration = Duration::from_secs(15);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause before the stream is opened again.
 const RESUME_PAUSE: Duration = Duration::from_millis(200);
-
-/// How long the log behind a snapshot that has arrived is kept for a receiver that does not catch up.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(10 * 60);
-
-/// From where on the log of a group is kept for a receiver.
-struct Kept {
-    /// Of the sending that this is for: the one before may end only after the next has begun.
-    sending: u64,
-    /// The last entry that the receiver is known to have once it has the snapshot.
-    index: u64,
-    /// Since when the receiver has the snapshot.
-    arrived: Option<Instant>,
-}
-
-/// What all snapshots share that a node sends.
-pub(crate) struct Sending {
-    /// One for each that may be sent at once.
-    turns: Semaphore,
-    pace: Pace,
-    kept: Mutex<BTreeMap<(GroupId, NodeId), Kept>>,
-}
-
-impl Sending {
-    pub(crate) fn new(at_once: usize, bytes_per_second: u64) -> Sending {
-        Sending {
-            turns: Semaphore::new(at_once.max(1)),
-            pace: Pace::new(bytes_per_second),
-            kept: Mutex::default(),
-        }
-    }
-
-    /// Up to where the group's log is not needed by receivers of snapshots; none when none needs it. `has` tells up to
-    /// where the log of a node is known to be the group's, and `retention` how many entries are kept in any case: who lags by more
-    /// than those has not caught up.
-    pub(crate) fn not_needed(
-        &self,
-        group: GroupId,
-        last: u64,
-        retention: u64,
-        has: impl Fn(NodeId) -> u64,
-    ) -> Option<u64> {
-        let lag = CAUGHT_UP_LAG.min(retention);
-        let mut kept = self.kept.lock();
-        kept.retain(|(of, node), kept| {
-            let waits = kept.arrived.is_none_or(|arrived| arrived.elapsed() < CATCH_UP_WITHIN);
-            let caught_up = kept.arrived.is_some() && has(*node) + lag >= last;
-            *of != group || (waits && !caught_up)
-        });
-        let of_group = kept.iter().filter(|((of, _), _)| *of == group);
-        of_group.map(|((_, node), kept)| kept.index.max(has(*node))).min()
-    }
-}
-
-/// Keeps the log behind a snapshot for as long as it is sent, and for a while when it has arrived.
-struct Keeping<'a> {
-    sending: &'a Sending,
-    of: (GroupId, NodeId),
-    id: u64,
-    arrived: bool,
-}
-
-impl<'a> Keeping<'a> {
-    fn begin(sending: &'a Sending, of: (GroupId, NodeId), index: u64) -> Keeping<'a> {
-        let id = random_number();
-        sending.kept.lock().insert(of, Kept { sending: id, index, arrived: None });
-        Keeping { sending, of, id, arrived: false }
-    }
-}
-
-impl Drop for Keeping<'_> {
-    fn drop(&mut self) {
-        let mut all = self.sending.kept.lock();
-        let Some(kept) = all.get_mut(&self.of).filter(|kept| kept.sending == self.id) else { return };
-        if self.arrived {
-            kept.arrived = Some(Instant::now());
-        } else {
-            all.remove(&self.of);
-        }
-    }
-}
 
 /// Why a stream ended without an answer.
 enum Ended {
@@ -162,17 +81,17 @@ pub(crate) async fn send(
     if links.unreadable.was_just_tried(group) {
         return Err("the replica here cannot be read in full".into());
     }
-    let mut keeping = Keeping::begin(&links.sending, (group, to), asked);
+    let mut retention = RetentionGuard::begin(&links.sending, (group, to), asked);
     let _turn = links.sending.turns.acquire().await.map_err(|error| error.to_string())?;
     let mut outgoing = Outgoing::open(links, group, vote).await?;
     let mut broken = None;
     loop {
         let before = outgoing.acknowledged;
-        let reason = match outgoing.stream(link, &links.sending.pace).await {
+        let reason = match outgoing.stream(link, &links.sending.rate_limiter).await {
             Ok(answer) => {
                 links.counters.snapshot_sent();
                 links.unreadable.clear(group);
-                keeping.arrived = true;
+                retention.arrived = true;
                 tracing::info!(group = group.0, to, bytes = outgoing.sent_bytes, "sent a snapshot");
                 return wire::decode(answer.format, &answer.payload).map_err(|error| error.to_string());
             }
@@ -184,7 +103,7 @@ pub(crate) async fn send(
             broken = None;
         }
         let since: Instant = *broken.get_or_insert_with(Instant::now);
-        if outgoing.acknowledged == 0 || since.elapsed() > RESUME_WITHIN {
+        if outgoing.acknowledged == 0 || since.elapsed() > RESUME_TIMEOUT {
             return Err(reason);
         }
         tracing::debug!(group = group.0, to, %reason, chunks = outgoing.acknowledged, "a snapshot was cut off");
@@ -269,12 +188,16 @@ impl Outgoing {
     }
 
     /// Goes on over a new connection until the receiver has installed all.
-    async fn stream(&mut self, link: &Link, pace: &Pace) -> Result<quorumail_proto::peer::GroupReply, Ended> {
+    async fn stream(
+        &mut self,
+        link: &Link,
+        rate_limiter: &RateLimiter,
+    ) -> Result<quorumail_proto::peer::GroupReply, Ended> {
         let (frames, queue) = mpsc::channel(QUEUED_CHUNKS);
         let opening = self.frame(0, self.head.clone(), Bytes::new());
         frames.try_send(opening).expect("the queue is empty");
         let mut replies = open(link, queue).await?;
-        match next_reply(&mut replies, STALL).await? {
+        match next_reply(&mut replies, STALL_TIMEOUT).await? {
             What::Installed(answer) => return Ok(answer),
             What::Taken(taken) if taken < self.acknowledged => {
                 return Err(Ended::Over("the receiver has not kept what it had".into()));
@@ -295,7 +218,7 @@ impl Outgoing {
         let (mut sent, mut turn, mut heard) = (0, None, Instant::now());
         loop {
             let to_send = self.pending.get(sent);
-            let at = to_send.map(|chunk| *turn.get_or_insert_with(|| pace.turn(chunk.data.len())));
+            let at = to_send.map(|chunk| *turn.get_or_insert_with(|| rate_limiter.turn(chunk.data.len())));
             let sends = at.is_some();
             let room = async {
                 sleep_until(at.unwrap_or_else(Instant::now)).await;
@@ -319,8 +242,8 @@ impl Outgoing {
                     (sent, turn, heard) = (sent + 1, None, Instant::now());
                 }
                 chunk = self.chunks.recv(), if reads => self.take(chunk)?,
-                () = sleep_until(heard + STALL), if sent > 0 && !installs => {
-                    return Err(Ended::Broken(format!("nothing was acknowledged for {STALL:?}")));
+                () = sleep_until(heard + STALL_TIMEOUT), if sent > 0 && !installs => {
+                    return Err(Ended::Broken(format!("nothing was acknowledged for {STALL_TIMEOUT:?}")));
                 }
             }
         }

@@ -1,18 +1,40 @@
-//! Which nodes the cluster is to have: a list with a generation, told from node to node. The newest one counts.
+//! The desired set of nodes: a list with a generation number that spreads from node to node. The highest generation wins.
 
 use std::collections::BTreeSet;
 
 use quorumail_proto::peer;
 
-use crate::config::Peer;
 use crate::machine::NodeId;
 
 /// Most nodes of a cluster; bounds what a topology from another node can make us hold.
 pub const MAX_NODES: usize = 256;
 /// Differences between two topologies that are told one by one.
-const DIFFERENCES_TOLD: usize = 8;
+const MAX_LISTED_DIFFERENCES: usize = 8;
 /// Longest address or zone in it, in bytes: a host name (RFC 1035 2.3.4) and a port.
 const MAX_TEXT: usize = 320;
+
+/// A mailnode and where it is reached.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Peer {
+    /// Its number.
+    pub id: NodeId,
+    /// `host:port` of its peer service.
+    pub address: String,
+    /// `host:port` of its admin service. Only told on, not used here.
+    pub admin: String,
+    /// Where it is: replicas of a group are put into different zones where there are enough. Nodes without one are all in
+    /// the same.
+    pub zone: String,
+    /// Whether its replicas are to move to other nodes.
+    pub leaving: bool,
+}
+
+impl Peer {
+    /// A node without zone and admin service.
+    pub fn new(id: NodeId, address: impl Into<String>) -> Peer {
+        Peer { id, address: address.into(), ..Peer::default() }
+    }
+}
 
 /// The nodes that there are to be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,15 +136,15 @@ impl Topology {
     }
 
     /// Whether two lists say the same, whatever the order of the nodes.
-    pub(crate) fn says_the_same(&self, other: &Topology) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Topology) -> bool {
         self.generation == other.generation && self.differences(other).is_empty()
     }
 
     /// Why another topology of the same generation is not taken up, and what to do.
     pub fn refuse_other(&self, other: &Topology) -> TopologyError {
         let mut differences = self.differences(other);
-        let more = differences.len().saturating_sub(DIFFERENCES_TOLD);
-        differences.truncate(DIFFERENCES_TOLD);
+        let more = differences.len().saturating_sub(MAX_LISTED_DIFFERENCES);
+        differences.truncate(MAX_LISTED_DIFFERENCES);
         if more > 0 {
             differences.push(format!("and {more} more"));
         }

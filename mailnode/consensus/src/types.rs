@@ -51,14 +51,12 @@ pub(crate) type Payload = openraft::EntryPayload<Command, u64, openraft::EmptyNo
 pub(crate) type Membership = openraft::Membership<u64, openraft::EmptyNode>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, crate::adapter::SnapshotData>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
 pub(crate) type Unreachable = openraft::errors::Unreachable<TypeConfig>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::adapter::Adapter>;
 
 /// Log id from its parts.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {

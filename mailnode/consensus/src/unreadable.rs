@@ -1,10 +1,9 @@
-//! Replicas of this node whose state could not be read in full: as a rule a message body of theirs is not what was
-//! written.
+//! Tracks the replicas on this node whose state could not be read completely, usually because a message body is corrupt.
 //!
-//! Such a replica votes, follows and applies as before, for that needs its log only. But it cannot refill another one, and
-//! as long as it leads nobody else does. So it gives the lead to a voter that is whole (`tend`), tells the others that it
-//! is not ([`Standing`](quorumail_proto::peer::Standing)), and is not given the lead back. It may still be elected: where
-//! nobody else has all of the log, a leader that cannot refill is better than none.
+//! Such a replica still votes, follows and applies, which needs only its log. But it cannot send a snapshot, and while
+//! it leads no other replica does. So it transfers leadership to an intact voter (`leadership`), reports its condition
+//! to the peers ([`Standing`](quorumail_proto::peer::Standing)), and is not given leadership back. It can still be
+//! elected: if no other replica has the whole log, a leader that cannot send snapshots is better than none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +16,9 @@ use crate::machine::{GroupId, MachineError};
 use crate::metrics::Counters;
 
 /// Between two tries to read such a replica, while no other can take the lead.
-const TRY_AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// After so long without a try it counts as whole again: the disk may have been mended, and if not, the next try tells.
-const STANDS: Duration = Duration::from_secs(3600);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Which of the replicas here could not be read.
 pub(crate) struct Unreadable {
@@ -37,7 +36,7 @@ impl Unreadable {
     pub(crate) fn note(&self, group: GroupId, error: &MachineError) {
         self.counters.snapshot_unreadable();
         let before = self.tried.lock().insert(group, Instant::now());
-        if before.is_none_or(|tried| tried.elapsed() >= STANDS) {
+        if before.is_none_or(|tried| tried.elapsed() >= EXPIRY_TIMEOUT) {
             tracing::error!(
                 group = group.0,
                 %error,
@@ -58,16 +57,16 @@ impl Unreadable {
 
     /// Whether a replica could not be read, and nothing tells that it can be now.
     pub(crate) fn is(&self, group: GroupId) -> bool {
-        self.tried.lock().get(&group).is_some_and(|tried| tried.elapsed() < STANDS)
+        self.tried.lock().get(&group).is_some_and(|tried| tried.elapsed() < EXPIRY_TIMEOUT)
     }
 
     /// Whether it is too early to try again.
     pub(crate) fn was_just_tried(&self, group: GroupId) -> bool {
-        self.tried.lock().get(&group).is_some_and(|tried| tried.elapsed() < TRY_AGAIN)
+        self.tried.lock().get(&group).is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL)
     }
 
     /// How many there are.
     pub(crate) fn count(&self) -> u64 {
-        self.tried.lock().values().filter(|tried| tried.elapsed() < STANDS).count() as u64
+        self.tried.lock().values().filter(|tried| tried.elapsed() < EXPIRY_TIMEOUT).count() as u64
     }
 }

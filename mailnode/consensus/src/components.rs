@@ -1,0 +1,44 @@
+//! The components of a node and how they depend on each other. Each owns its state and borrows the shared [`Core`].
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use crate::checkpoint::Checkpointer;
+use crate::coordinator::Coordinator;
+use crate::handshake::Handshake;
+use crate::level_upgrade::LevelUpgrade;
+use crate::node_core::Core;
+use crate::propose::Proposer;
+use crate::replicas::Replicas;
+
+/// Concurrent body reads for peers. Each body can be as large as a command, and they must not delay other reads.
+const BODIES_AT_ONCE: usize = 4;
+
+/// An assembled node. Only the public interface, the peer service and `background` see all of it.
+pub(crate) struct Components {
+    pub(crate) core: Arc<Core>,
+    pub(crate) levels: Arc<LevelUpgrade>,
+    pub(crate) handshake: Arc<Handshake>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) checkpointer: Arc<Checkpointer>,
+    pub(crate) coordinator: Arc<Coordinator>,
+    /// Limits the body reads of the peer service.
+    pub(crate) body_reads: Semaphore,
+}
+
+impl Components {
+    /// `pinned` is the oldest journal segment that is needed by a group that will not be started.
+    pub(crate) fn new(core: Core, engine: Arc<openraft::Config>, pinned: Option<u64>) -> Components {
+        let core = Arc::new(core);
+        let levels = Arc::new(LevelUpgrade::new(core.clone()));
+        let handshake = Arc::new(Handshake::new(core.clone(), levels.clone()));
+        let proposer = Arc::new(Proposer::new(core.clone()));
+        let replicas = Arc::new(Replicas::new(core.clone(), handshake.clone(), proposer.clone(), engine));
+        let checkpointer = Arc::new(Checkpointer::new(core.clone(), replicas.clone(), pinned));
+        let coordinator = Arc::new(Coordinator::new(core.clone(), levels.clone(), replicas.clone()));
+        let body_reads = Semaphore::new(BODIES_AT_ONCE);
+        Components { core, levels, handshake, proposer, replicas, checkpointer, coordinator, body_reads }
+    }
+}

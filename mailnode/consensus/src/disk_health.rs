@@ -1,0 +1,42 @@
+//! The measured health of a node's disk. The `slow_disk` task measures it, and pulses carry it to the peers.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// How a disk is, as its node tells it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DiskReport {
+    /// Median time of a sync.
+    pub(crate) sync: Duration,
+    /// Whether the node gives its leads away for it.
+    pub(crate) slow: bool,
+}
+
+/// How this node's disk is.
+#[derive(Debug, Default)]
+pub(crate) struct DiskHealth {
+    /// Median time of a sync in microseconds; zero when nothing is known.
+    sync_us: AtomicU64,
+    slow: AtomicBool,
+}
+
+impl DiskHealth {
+    /// Whether this node should lead nothing because of its disk.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.slow.load(Ordering::Relaxed)
+    }
+
+    /// Median time of a sync in microseconds; zero when nothing is known.
+    pub(crate) fn sync_us(&self) -> u64 {
+        self.sync_us.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_sync_us(&self, us: u64) {
+        self.sync_us.store(us, Ordering::Relaxed);
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_slow(&self, slow: bool) -> bool {
+        self.slow.swap(slow, Ordering::Relaxed)
+    }
+}

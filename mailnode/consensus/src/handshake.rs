@@ -1,0 +1,98 @@
+//! The client side of the Hello call, in which two nodes exchange their identity, format levels and topology.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorumail_proto::peer::HelloRequest;
+
+use crate::level_upgrade::LevelUpgrade;
+use crate::machine::NodeId;
+use crate::node_core::Core;
+use crate::topology::{self, Topology, TopologyError};
+
+/// How long another node may take to answer Hello.
+const HELLO_TIMEOUT: Duration = Duration::from_millis(1000);
+
+/// Sends Hello to peers.
+pub(crate) struct Handshake {
+    core: Arc<Core>,
+    levels: Arc<LevelUpgrade>,
+    /// Why the topology of each peer was last rejected. Bounded by the number of nodes in the current topology.
+    refused: Mutex<BTreeMap<NodeId, TopologyError>>,
+}
+
+impl Handshake {
+    pub(crate) fn new(core: Arc<Core>, levels: Arc<LevelUpgrade>) -> Handshake {
+        Handshake { core, levels, refused: Mutex::default() }
+    }
+
+    /// Asks a node for its identity and state; whichever side has the older topology adopts the newer one. Returns none
+    /// if the node does not respond or belongs to another cluster.
+    pub(crate) async fn hello(&self, node: NodeId) -> Option<quorumail_proto::peer::HelloReply> {
+        let reply = self.send_hello(node, None).await?;
+        let mine = self.core.topology();
+        if let Some(newer) = reply.topology.clone() {
+            let adopted = topology::from_wire(newer).and_then(|newer| self.core.adopt(newer));
+            self.warn_if_refused(node, adopted.err());
+        } else {
+            self.warn_if_refused(node, None);
+        }
+        if reply.topology.is_none() && reply.generation < mine.generation {
+            return self.send_hello(node, Some(&mine)).await;
+        }
+        Some(reply)
+    }
+
+    /// Warns of a topology that a node tells and that cannot be taken, once as long as it stays the same.
+    fn warn_if_refused(&self, node: NodeId, error: Option<TopologyError>) {
+        let mut refused = self.refused.lock();
+        match error {
+            None => drop(refused.remove(&node)),
+            Some(error) if refused.get(&node) == Some(&error) => {}
+            Some(error) => {
+                tracing::warn!(node, %error, "a node has a list of nodes that is not taken up");
+                refused.insert(node, error);
+            }
+        }
+    }
+
+    async fn send_hello(
+        &self,
+        node: NodeId,
+        topology_to_send: Option<&Topology>,
+    ) -> Option<quorumail_proto::peer::HelloReply> {
+        let link = self.core.links.get(node)?;
+        let mut client = link.client().ok()?;
+        let request = HelloRequest {
+            node: self.core.config.node,
+            version: self.core.config.version.clone(),
+            cluster: self.core.config.cluster.clone(),
+            generation: self.core.topology().generation,
+            fingerprint: self.core.topology().fingerprint(),
+            topology: topology_to_send.map(topology::to_wire),
+            level: self.levels.reached(),
+            min_level: self.core.config.levels.min,
+            max_level: self.core.config.levels.max,
+        };
+        match tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await {
+            Ok(Ok(reply)) => {
+                let reply = reply.into_inner();
+                if reply.cluster != self.core.config.cluster || reply.node != node {
+                    return None;
+                }
+                // The node is about to end when the level is not known.
+                self.levels.refuse_unknown(reply.level).ok()?;
+                self.levels.warn_if_outdated(node, reply.max_level);
+                Some(reply)
+            }
+            Ok(Err(status)) => {
+                let reason = link.failed(&status);
+                tracing::debug!(node, %reason, "no hello");
+                None
+            }
+            Err(_) => None,
+        }
+    }
+}

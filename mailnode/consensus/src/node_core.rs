@@ -1,0 +1,204 @@
+//! The state that all parts of a node share: settings, storage, the replicas, the links to peers, and the task tracker.
+//!
+//! State that only one component needs belongs to that component, which borrows the [`Core`]. The core knows no component.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::RwLock;
+use quorumail_journal::Journal;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::availability::Availability;
+use crate::config::{CAUGHT_UP_LAG, Config, Connector};
+use crate::disk_health::DiskHealth;
+use crate::fatal::Fatal;
+use crate::group::Group;
+use crate::link::Links;
+use crate::machine::{GroupId, NodeId, StateMachine};
+use crate::metrics::Counters;
+use crate::placement::{Placement, founding};
+use crate::snapshot_senders::SnapshotSenders;
+use crate::topology::{Peer, Topology, TopologyError};
+
+/// The shared state of a node.
+pub(crate) struct Core {
+    pub(crate) config: Config,
+    pub(crate) machine: Arc<dyn StateMachine>,
+    pub(crate) journal: Journal,
+    /// The initial placement of the groups in a new cluster.
+    pub(crate) founding: BTreeMap<GroupId, Placement>,
+    pub(crate) topology: watch::Sender<Arc<Topology>>,
+    pub(crate) groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
+    pub(crate) links: Arc<Links>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) fatal: Fatal,
+    pub(crate) disk: DiskHealth,
+    pub(crate) stop: CancellationToken,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) availability: Availability,
+    /// The groups that this node leads, sorted.
+    pub(crate) leads: watch::Sender<Vec<GroupId>>,
+}
+
+impl Core {
+    pub(crate) fn new(
+        config: Config,
+        journal: Journal,
+        machine: Arc<dyn StateMachine>,
+        connector: Arc<dyn Connector>,
+    ) -> Core {
+        let topology = config.topology.clone();
+        let counters = Arc::new(Counters::default());
+        let stop = CancellationToken::new();
+        let links = Links::new(
+            config.node,
+            &topology.nodes,
+            connector,
+            machine.clone(),
+            counters.clone(),
+            SnapshotSenders::new(config.snapshots_at_once, config.snapshot_bytes_per_second),
+            stop.clone(),
+        );
+        Core {
+            founding: founders_placement(&config),
+            topology: watch::Sender::new(Arc::new(topology)),
+            config,
+            machine,
+            journal,
+            groups: RwLock::default(),
+            links: Arc::new(links),
+            counters,
+            fatal: Fatal::new(),
+            disk: DiskHealth::default(),
+            stop,
+            tasks: TaskTracker::new(),
+            availability: Availability::new(),
+            leads: watch::Sender::new(Vec::new()),
+        }
+    }
+
+    pub(crate) fn group(&self, group: GroupId) -> Option<Arc<Group>> {
+        self.groups.read().get(&group).cloned()
+    }
+
+    /// All groups held here, in order.
+    pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
+        self.groups.read().values().cloned().collect()
+    }
+
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        self.topology.borrow().clone()
+    }
+
+    /// Takes up a topology that is newer; answers whether it is.
+    pub(crate) fn adopt(&self, mut topology: Topology) -> Result<bool, TopologyError> {
+        topology.check()?;
+        let mut outcome = Ok(true);
+        self.topology.send_if_modified(|known| {
+            if topology.founders.is_empty() {
+                topology.founders.clone_from(&known.founders);
+            }
+            if topology.generation <= known.generation {
+                let differs = topology.generation == known.generation && !known.is_equivalent(&topology);
+                outcome = match differs {
+                    true => Err(known.refuse_other(&topology)),
+                    false => Ok(false),
+                };
+                return false;
+            }
+            tracing::info!(generation = topology.generation, nodes = ?topology.ids(), "another topology");
+            self.links.set(self.config.node, &topology.nodes);
+            *known = Arc::new(topology.clone());
+            true
+        });
+        outcome
+    }
+
+    pub(crate) fn refuse_older(&self, generation: u64) -> Result<(), String> {
+        let known = self.topology().generation;
+        match generation < known {
+            true => Err(format!("the topology of generation {generation} has been replaced by {known}")),
+            false => Ok(()),
+        }
+    }
+
+    /// The replicas that have answered within the lease and are nearly caught up; for the leader.
+    pub(crate) fn in_sync(&self, group: &Group) -> Vec<NodeId> {
+        let metrics = group.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let lease = self.config.lease();
+        let vouched = group.quiet.vouches(lease);
+        let answers = |node: &NodeId| {
+            if vouched {
+                return self.links.get(*node).is_some_and(|link| link.pulse.is_fresh(lease));
+            }
+            let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(node).copied().flatten());
+            heard.is_some_and(|heard| heard.into_inner().elapsed() < lease)
+        };
+        let has_log = |node: &NodeId| {
+            let matched =
+                metrics.replication.as_ref().and_then(|matched| matched.get(node).copied().flatten());
+            matched.is_some_and(|matched| matched.index + CAUGHT_UP_LAG >= last)
+        };
+        let membership = metrics.membership_config.membership();
+        let nodes = membership.nodes().map(|(node, _)| *node);
+        nodes.filter(|node| *node == self.config.node || (answers(node) && has_log(node))).collect()
+    }
+
+    /// Whether a node, perhaps this one, gives its leads away because of its disk.
+    pub(crate) fn has_slow_disk(&self, node: NodeId) -> bool {
+        if node == self.config.node {
+            return self.disk.is_slow();
+        }
+        let lease = self.config.lease();
+        let figure = self.links.get(node).and_then(|link| link.pulse.disk(lease));
+        figure.is_some_and(|disk| disk.slow)
+    }
+
+    /// Lets the replica ask for votes, unless the node is about to go.
+    pub(crate) fn let_elect(&self, group: &Group) {
+        group.raft.runtime_config().elect(true);
+        // Looked at afterwards: whoever begins to leave meanwhile forbids it either here or after this.
+        if self.availability.is_leaving() {
+            group.raft.runtime_config().elect(false);
+        }
+    }
+
+    /// Runs a task until the node stops.
+    pub(crate) fn run(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.run_until(self.stop.clone(), task);
+    }
+
+    pub(crate) fn run_until(&self, stop: CancellationToken, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = task => {}
+            }
+        });
+    }
+
+    pub(crate) fn publish_leadership(&self) {
+        let mine = |group: &Arc<Group>| group.leader.borrow().node == Some(self.config.node);
+        let led: Vec<GroupId> = self.groups().into_iter().filter(mine).map(|group| group.id).collect();
+        self.leads.send_if_modified(|known| {
+            let changed = *known != led;
+            *known = led;
+            changed
+        });
+    }
+}
+
+/// The placement that a new cluster begins with. It depends on nothing that may be told differently later, zones for
+/// example, so that all nodes at all times agree on who founds which group.
+fn founders_placement(config: &Config) -> BTreeMap<GroupId, Placement> {
+    let founders = config.topology.founders.iter().map(|id| Peer::new(*id, "")).collect::<Vec<_>>();
+    founding(&Topology::from(founders), config.partitions, config.replicas)
+}

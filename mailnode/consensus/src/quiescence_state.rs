@@ -1,0 +1,113 @@
+//! The quiescence state of one replica. The `quiescence` module describes the protocol and makes all transitions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::machine::NodeId;
+
+/// What every replica of a quiet group has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) enum Phase {
+    #[default]
+    Awake,
+    /// Offered by this node, which leads and still sends heartbeats.
+    Offered { mark: Mark, followers: Arc<[NodeId]> },
+    /// Accepted by all followers: this node leads and is silent.
+    Leading { mark: Mark, followers: Arc<[NodeId]> },
+    /// Accepted by this node. `dismissed`: since when the leader does not name the group any more.
+    Following { leader: NodeId, mark: Mark, dismissed: Option<Instant> },
+}
+
+/// Whether a group is quiet, at one replica.
+#[derive(Debug, Default)]
+pub(crate) struct Quiet {
+    pub(crate) phase: Mutex<Phase>,
+    /// Whether the phase is another one than `Awake`.
+    pub(crate) asleep: AtomicBool,
+    /// Counts what gives the leader something to do.
+    pub(crate) activity: AtomicU64,
+    /// Told whenever the phase is `Awake` again.
+    awake: Notify,
+    /// When this replica was last woken as a quiet leader.
+    pub(crate) woken: Mutex<Option<Instant>>,
+}
+
+impl Quiet {
+    /// Notes that there is something to do.
+    pub(crate) fn touch(&self) {
+        // Ordered against `asleep`: either the group is seen asleep after this, or the activity by who puts it to sleep.
+        self.activity.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Whether the group has to be woken before it does anything.
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.asleep.load(Ordering::SeqCst)
+    }
+
+    /// Whether this replica leads a group of which all replicas were last known to follow through their pulses.
+    pub(crate) fn vouches(&self, lease: Duration) -> bool {
+        matches!(*self.phase.lock(), Phase::Leading { .. })
+            || self.woken.lock().is_some_and(|woken| woken.elapsed() < lease)
+    }
+
+    /// Whether this replica or the whole group is silent now.
+    pub(crate) fn is_quiet(&self) -> bool {
+        matches!(*self.phase.lock(), Phase::Leading { .. } | Phase::Following { .. })
+    }
+
+    /// Returns once the group is not quiet. For one task alone.
+    pub(crate) async fn is_over(&self) {
+        while self.is_quiet() {
+            self.awake.notified().await;
+        }
+    }
+
+    /// The leader whose offer this replica has accepted.
+    pub(crate) fn follows(&self) -> Option<NodeId> {
+        match &*self.phase.lock() {
+            Phase::Following { leader, .. } => Some(*leader),
+            _ => None,
+        }
+    }
+
+    /// Of a quiet leader and one that offers: what it tells its followers.
+    pub(crate) fn offer(&self, to: NodeId) -> Option<Mark> {
+        match &*self.phase.lock() {
+            Phase::Offered { mark, followers } | Phase::Leading { mark, followers } => {
+                followers.contains(&to).then_some(*mark)
+            }
+            _ => None,
+        }
+    }
+
+    /// Of a quiet follower: what it tells its leader.
+    pub(crate) fn acceptance(&self, of: NodeId) -> Option<Mark> {
+        match &*self.phase.lock() {
+            Phase::Following { leader, mark, dismissed: None } if *leader == of => Some(*mark),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn set(&self, phase: Phase) -> Phase {
+        let mut current = self.phase.lock();
+        let awake = matches!(phase, Phase::Awake);
+        self.asleep.store(!awake, Ordering::SeqCst);
+        let before = std::mem::replace(&mut *current, phase);
+        if awake {
+            // Kept for the next who waits, if nobody does.
+            self.awake.notify_one();
+        }
+        before
+    }
+}

@@ -1,0 +1,78 @@
+//! The background tasks of one replica: they track the group's leader, send heartbeats, and let a new replica rejoin.
+
+use std::sync::Arc;
+
+use openraft::async_runtime::WatchReceiver;
+
+use crate::group::{Group, current_leader};
+use crate::handshake::Handshake;
+use crate::node_core::Core;
+use crate::rejoin;
+
+/// Spawns the tasks of a replica; they end when it stops.
+pub(crate) fn spawn(core: &Arc<Core>, handshake: &Arc<Handshake>, group: &Arc<Group>) {
+    core.run_until(group.stop.clone(), watch_leader(core.clone(), group.clone()));
+    core.run_until(group.stop.clone(), send_heartbeats(core.clone(), group.clone()));
+    if !group.log.is_proven() {
+        core.run_until(
+            group.stop.clone(),
+            rejoin::learn_lowest_term(core.clone(), handshake.clone(), group.clone()),
+        );
+        let (shared, proving) = (core.clone(), group.clone());
+        core.run_until(group.stop.clone(), async move {
+            if proving.prove_when_caught_up().await {
+                shared.let_elect(&proving);
+            }
+        });
+    } else if !core.availability.is_leaving() {
+        // It was made while the node left, perhaps, and the node has thought better of it.
+        core.let_elect(group);
+    }
+}
+
+async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {
+    let mut metrics = group.raft.server_metrics();
+    loop {
+        let leader = current_leader(&group.raft);
+        let before = group.leader.send_replace(leader);
+        if before != leader {
+            group.wake().await;
+            let me = Some(core.config.node);
+            let (group, term) = (group.id.0, leader.term);
+            match (before.node == me, leader.node == me) {
+                (false, true) => {
+                    core.counters.leadership_won();
+                    tracing::info!(group, term, "this node leads the group");
+                }
+                (true, false) => {
+                    core.counters.leadership_lost();
+                    tracing::info!(group, term, leader = ?leader.node, "this node leads the group no longer");
+                }
+                _ if before.node != leader.node => {
+                    tracing::debug!(group, term, leader = ?leader.node, "the group's leader has changed");
+                }
+                _ => {}
+            }
+            core.publish_leadership();
+        }
+        if metrics.changed().await.is_err() {
+            // It is told before it happens when the node stops; otherwise the engine broke, and says no more.
+            if !core.stop.is_cancelled() {
+                core.fatal.report(format!("the engine of group {} has ended", group.id.0));
+            }
+            return;
+        }
+    }
+}
+
+/// Tells the followers that this node leads the group, as long as it does and the group is not quiet.
+async fn send_heartbeats(core: Arc<Core>, group: Arc<Group>) {
+    let mut leader = group.leader.subscribe();
+    while leader.wait_for(|leader| leader.node == Some(core.config.node)).await.is_ok() {
+        group.quiet.is_over().await;
+        if group.raft.trigger().heartbeat().await.is_err() {
+            return;
+        }
+        tokio::time::sleep(core.config.heartbeat).await;
+    }
+}

@@ -1,0 +1,72 @@
+//! The snapshot that one replica is receiving. It outlives the stream that carries it, so that `snapshot_in` can resume
+//! an interrupted transfer.
+
+use parking_lot::Mutex;
+use quorumail_proto::peer::GroupReply;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use crate::machine::SnapshotWriter;
+use crate::runtime::offload;
+
+/// What a group has of a snapshot.
+#[derive(Default)]
+pub(crate) enum Slot {
+    #[default]
+    Nothing,
+    Part(Part),
+    /// It has been installed; the answer that the sender may have missed.
+    Installed(u64, GroupReply),
+}
+
+/// The chunks of a snapshot that have come.
+pub(crate) struct Part {
+    pub(crate) snapshot: u64,
+    pub(crate) taken: u64,
+    pub(crate) writer: Box<dyn SnapshotWriter>,
+}
+
+/// The stream that is being received.
+struct Current {
+    term: u64,
+    superseded: CancellationToken,
+}
+
+/// The snapshots that come in for one group: one at a time.
+#[derive(Default)]
+pub(crate) struct Incoming {
+    current: Mutex<Option<Current>>,
+    /// Held by the stream that is being received.
+    pub(crate) slot: tokio::sync::Mutex<Slot>,
+}
+
+impl Incoming {
+    /// Takes the place of the stream before this one; the token is cancelled when another one takes this one's.
+    pub(crate) fn begin(&self, term: u64) -> Result<CancellationToken, Status> {
+        let mut current = self.current.lock();
+        if let Some(current) = &*current {
+            if current.term > term {
+                return Err(Status::failed_precondition("a newer leader has sent a snapshot"));
+            }
+            current.superseded.cancel();
+        }
+        let superseded = CancellationToken::new();
+        *current = Some(Current { term, superseded: superseded.clone() });
+        Ok(superseded)
+    }
+
+    /// Lets go of a part that has not grown since.
+    pub(crate) async fn forget(&self, snapshot: u64, taken: u64) {
+        let mut slot = self.slot.lock().await;
+        if matches!(&*slot, Slot::Part(part) if part.snapshot == snapshot && part.taken == taken) {
+            discard(std::mem::take(&mut *slot)).await;
+        }
+    }
+}
+
+/// Removing what was written takes its time.
+pub(crate) async fn discard(slot: Slot) {
+    if let Err(error) = offload(move || drop(slot)).await {
+        tracing::warn!(%error, "a snapshot that was given up could not be removed");
+    }
+}
