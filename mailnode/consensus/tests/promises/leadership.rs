@@ -1,13 +1,12 @@
-//! Who leads, and who gives leads away, over real sockets on loopback.
-
-mod kit;
+//! Which node leads a group, and when it transfers leadership, over real sockets on loopback.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kit::{CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 use quorumail_consensus::{Consensus, GroupId, NodeId};
+
+use crate::kit::{self, CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 /// Writes to all groups without end through one node.
 struct Traffic {

@@ -1,14 +1,13 @@
 //! Rolling updates to a version with another format level, and the way back that there is not, over real sockets on loopback.
 
-mod kit;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kit::toy::next_command;
-use kit::{Cluster, ONE_AT_A_TIME, PATIENCE, until};
 use quorumail_consensus::{GroupId, Levels, LogRetention, NodeId};
+
+use crate::kit::toy::next_command;
+use crate::kit::{self, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 const GROUPS: u32 = 3;
 /// What one version knows, the next one, and the one after that.

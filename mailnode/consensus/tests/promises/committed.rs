@@ -1,11 +1,10 @@
 //! The committed log, as it is read for an archive: whole, in order, and kept for as long as it is wanted.
 
-mod kit;
-
 use std::time::Duration;
 
-use kit::{Cluster, ONE_AT_A_TIME, PATIENCE};
 use quorumail_consensus::{CommittedError, Consensus, GroupId, LogRetention};
+
+use crate::kit::{Cluster, ONE_AT_A_TIME, PATIENCE};
 
 const GROUP: GroupId = GroupId(1);
 

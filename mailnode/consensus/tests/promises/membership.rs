@@ -1,15 +1,14 @@
-//! What is kept, and what goes on, while nodes come and go, over real sockets on loopback.
-
-mod kit;
+//! Durability and availability while nodes join and leave, over real sockets on loopback.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use kit::{Cluster, ONE_AT_A_TIME, PATIENCE, peers, until};
 use parking_lot::Mutex;
 use quorumail_consensus::{Consensus, GroupId, LogRetention, NodeId, ProposeError};
+
+use crate::kit::{self, Cluster, ONE_AT_A_TIME, PATIENCE, peers, until};
 
 /// Writers that go on through every change, and what they were told is kept.
 struct Writers {

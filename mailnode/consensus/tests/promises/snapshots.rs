@@ -1,11 +1,10 @@
 //! How replicas are filled that cannot catch up from the log, and what a follower that takes nothing costs.
 
-mod kit;
-
 use std::time::{Duration, Instant};
 
-use kit::{CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 use quorumail_consensus::{Config, GroupId, LogRetention, NodeId};
+
+use crate::kit::{CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 /// A body that snapshots of the state machine carry.
 const BODY: usize = 64 << 10;

@@ -1,13 +1,12 @@
 //! What is done when the disk under a replica rots: bodies come from other replicas, rotten log is left behind.
 
-mod kit;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kit::{Cluster, ONE_AT_A_TIME, PATIENCE, until};
 use quorumail_consensus::{GroupId, NodeId};
 use quorumail_journal::Journal;
+
+use crate::kit::{Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 const GROUP: GroupId = GroupId(1);
 

@@ -1,14 +1,13 @@
 //! What a healthy cluster promises, over real sockets on loopback.
 
-mod kit;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kit::{Cluster, ONE_AT_A_TIME, PATIENCE, until};
 use quorumail_consensus::{GroupId, ProposeError};
+
+use crate::kit::{Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_proposes_to_and_reads_from_every_group() {

@@ -1,19 +1,18 @@
 //! What is kept when nodes are lost, over real sockets on loopback.
 
-mod kit;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kit::{CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 use parking_lot::Mutex;
 use quorumail_consensus::{GroupId, GroupStatus, LogRetention, NodeId, ProposeError, Topology};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::RwLock;
+
+use crate::kit::{self, CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 /// Writes ids one after the other until told to stop; returns those acknowledged.
 async fn write_some(cluster: &Cluster, node: NodeId, group: u32, ids: std::ops::Range<u64>) {

@@ -1,0 +1,13 @@
+//! The promises of consensus, tested from outside on clusters that run in this process over loopback sockets.
+//!
+//! Every test holds `kit::ONE_AT_A_TIME`, because the tests measure time, pick free ports and share one log subscriber.
+
+mod cluster;
+mod committed;
+mod faults;
+mod kit;
+mod leadership;
+mod levels;
+mod membership;
+mod repair;
+mod snapshots;
