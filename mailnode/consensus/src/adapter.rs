@@ -56,7 +56,7 @@ impl Applied {
             Some((&POSITION_FORMAT, rest)) => postcard::from_bytes(rest)
                 .map_err(|error| wrong(format!("position cannot be decoded: {error}"))),
             Some((format, _)) => Err(wrong(format!(
-                "position has format {format}, and this version knows format {POSITION_FORMAT}"
+                "position has format {format}, but this version supports format {POSITION_FORMAT}"
             ))),
             None => Err(wrong("position is empty".into())),
         }
@@ -208,7 +208,7 @@ impl Adapter {
             .map_err(|error| self.stop(error))?;
         self.counters.applied(count, started.elapsed());
         if answers.len() != count {
-            let reason = format!("{} answers to {count} commands", answers.len());
+            let reason = format!("{} responses to {count} commands", answers.len());
             return Err(self.stop(MachineError { group: group.0, reason }));
         }
         Ok(answers)

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 /// The value of `leaving` for a node that declines leadership until it is restarted.
 const PERMANENT: u64 = u64::MAX;
 /// The error that peers receive while the log on this node must not grow.
-pub(crate) const READ_ONLY: &str = "the disk of this node is full: it only reads";
+pub(crate) const READ_ONLY: &str = "this node is read-only because its disk is full";
 
 /// What a node's log may still grow by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

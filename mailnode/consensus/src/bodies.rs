@@ -37,7 +37,7 @@ impl Consensus {
         match tokio::time::timeout(within, asked).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().body),
             Ok(Err(status)) => Err(link.failed(&status)),
-            Err(_) => Err(format!("no answer within {within:?}")),
+            Err(_) => Err(format!("no response within {within:?}")),
         }
     }
 }

@@ -48,8 +48,8 @@ pub(crate) async fn bootstrap(core: Arc<Core>, handshake: Arc<Handshake>, group:
     let members: BTreeMap<NodeId, openraft::EmptyNode> =
         voters.iter().map(|voter| (*voter, openraft::EmptyNode {})).collect();
     match group.raft.initialize(members).await {
-        Ok(()) => tracing::info!(group = group.id.0, ?voters, "founded the group"),
-        Err(error) => tracing::info!(group = group.id.0, %error, "the group was not founded"),
+        Ok(()) => tracing::info!(group = group.id.0, ?voters, "initialised the group"),
+        Err(error) => tracing::info!(group = group.id.0, %error, "did not initialise the group"),
     }
     core.let_elect(&group);
 }

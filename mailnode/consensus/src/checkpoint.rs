@@ -110,15 +110,13 @@ impl Checkpointer {
         let floor = needed.into_iter().fold(floor, u64::min);
         let journal = self.core.journal.clone();
         match offload(move || journal.set_floor(floor)).await {
-            Ok(Ok(())) => tracing::debug!(floor, "moved the floor of the journal"),
+            Ok(Ok(())) => tracing::debug!(floor, "advanced the journal floor"),
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::StorageFull => {
-                tracing::warn!("the disk is too full to move the floor of the journal");
+                tracing::warn!("the disk is too full to advance the journal floor");
             }
-            Ok(Err(error)) => {
-                self.core.fatal.report(format!("the floor of the journal could not be moved: {error}"))
-            }
+            Ok(Err(error)) => self.core.fatal.report(format!("failed to advance the journal floor: {error}")),
             Err(error) => {
-                self.core.fatal.report(format!("moving the floor of the journal did not finish: {error}"))
+                self.core.fatal.report(format!("advancing the journal floor did not finish: {error}"))
             }
         }
     }
@@ -166,7 +164,7 @@ pub(crate) async fn purge_upto(group: &Group, upto: u64) {
     match tokio::time::timeout(SNAPSHOT_MARK_TIMEOUT, marked).await {
         Ok(Some(())) => tracing::debug!(group = group.id.0, upto, "purging the log"),
         Ok(None) => {}
-        Err(_) => tracing::warn!(group = group.id.0, upto, "the log could not be purged in time"),
+        Err(_) => tracing::warn!(group = group.id.0, upto, "timed out purging the log"),
     }
 }
 

@@ -28,7 +28,7 @@ pub enum CommittedError {
     #[error("this node holds no replica of group {0}")]
     NotHeld(u32),
     /// It has been purged: only a new backup closes the gap.
-    #[error("the log of group {group} begins at {begins} here, and {asked} was asked for")]
+    #[error("entry {asked} was requested, but the log of group {group} starts at {begins} on this node")]
     Purged {
         /// Which group.
         group: u32,

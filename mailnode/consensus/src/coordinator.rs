@@ -122,7 +122,7 @@ impl Survey {
             };
             let lacks = |node: &&NodeId| staying.contains(node) && !led.in_sync.contains(node);
             if let Some(node) = led.voters.iter().find(lacks) {
-                return Some(format!("the replica of group {} on node {node} is not in step", group.0));
+                return Some(format!("the replica of group {} on node {node} is not in sync", group.0));
             }
         }
         None
@@ -306,7 +306,7 @@ impl Coordinator {
         }
         for outcome in join_all(calls).await {
             if let Err(reason) = outcome {
-                tracing::debug!(%reason, "a replica was not made or removed");
+                tracing::debug!(%reason, "failed to create or remove a replica");
             }
         }
     }
@@ -333,14 +333,14 @@ impl Coordinator {
         match tokio::time::timeout(STEP_TIMEOUT, asked).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(link.failed(&status)),
-            Err(_) => Err(format!("no answer from node {node}")),
+            Err(_) => Err(format!("no response from node {node}")),
         }
     }
 
     /// Brings a group one step on; says which.
     async fn advance(self: Arc<Self>, group: GroupId, target: &Placement, survey: &Survey) -> String {
         let Some((leader, led)) = survey.led.get(&group) else {
-            return "it has no leader".into();
+            return "the group has no leader".into();
         };
         let members = members_of(led);
         let generation = self.core.topology().generation;
@@ -353,7 +353,7 @@ impl Coordinator {
             }
             let created = self.ask_replica(node, group, true, generation).await;
             if let Err(reason) = created {
-                return format!("no replica could be made on node {node}: {reason}");
+                return format!("failed to create a replica on node {node}: {reason}");
             }
         }
         match self.ask_membership_change(*leader, group, target, survey).await {
@@ -385,7 +385,7 @@ impl Coordinator {
         match tokio::time::timeout(STEP_TIMEOUT, client.reshape(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().step),
             Ok(Err(status)) => Err(link.failed(&status)),
-            Err(_) => Err(format!("no answer from node {leader}")),
+            Err(_) => Err(format!("no response from node {leader}")),
         }
     }
 
@@ -405,7 +405,7 @@ impl Coordinator {
             .map(|(group, (leader, _))| self.ask_membership_change(*leader, *group, &plan[group], survey));
         for outcome in join_all(requests).await {
             if let Err(reason) = outcome {
-                tracing::debug!(%reason, "a leader was not told who is preferred");
+                tracing::debug!(%reason, "failed to send the preferred leader to a group");
             }
         }
     }
@@ -421,7 +421,7 @@ impl Coordinator {
     ) {
         let progress = |(group, target): (&GroupId, &Placement)| {
             let done = !open.contains(group);
-            let waits = if done { String::new() } else { "waits for its turn".into() };
+            let waits = if done { String::new() } else { "waiting for other groups".into() };
             let mut voters = survey.led.get(group).map(|(_, led)| led.voters.clone()).unwrap_or_default();
             voters.sort_unstable();
             let step = steps.remove(group).unwrap_or(waits);
@@ -436,7 +436,10 @@ impl Coordinator {
         });
         let was_busy = before.is_some_and(|before| before.groups.iter().any(|group| !group.done));
         if was_busy && open.is_empty() {
-            tracing::info!(generation = topology.generation, "every group is where it should be");
+            tracing::info!(
+                generation = topology.generation,
+                "all groups have reached their planned placement"
+            );
         }
     }
 }

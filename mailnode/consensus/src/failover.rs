@@ -34,7 +34,7 @@ const ATTEMPTS: usize = 10;
 /// A process has ended: the groups that it led need another leader.
 pub(crate) fn process_lost(core: &Arc<Core>, peer: NodeId, reason: &str) {
     core.counters.process_lost();
-    tracing::warn!(peer, reason, "a peer's process is gone");
+    tracing::warn!(peer, reason, "lost the process of a peer");
     for group in core.groups() {
         let leader = *group.leader.borrow();
         if leader.node == Some(peer) {

@@ -52,7 +52,7 @@ impl Handshake {
             None => drop(refused.remove(&node)),
             Some(error) if refused.get(&node) == Some(&error) => {}
             Some(error) => {
-                tracing::warn!(node, %error, "a node has a list of nodes that is not taken up");
+                tracing::warn!(node, %error, "rejected the topology of a peer");
                 refused.insert(node, error);
             }
         }
@@ -89,7 +89,7 @@ impl Handshake {
             }
             Ok(Err(status)) => {
                 let reason = link.failed(&status);
-                tracing::debug!(node, %reason, "no hello");
+                tracing::debug!(node, %reason, "hello call failed");
                 None
             }
             Err(_) => None,

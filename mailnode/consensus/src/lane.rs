@@ -104,7 +104,7 @@ impl Stream {
         let message = match reply.answer {
             Some(lane_reply::Answer::Closed(reason)) => Err(reason),
             Some(answer) => Ok(answer),
-            None => Err("an answer without content".to_owned()),
+            None => Err("empty response".to_owned()),
         };
         let closed = message.is_err();
         let Some(session) = sessions.get(&reply.session) else { return };
@@ -167,7 +167,7 @@ impl Lane {
             newest.get_or_insert_with(|| self.begin_opening()).clone()
         };
         let stream = opening.await.map_err(|(_, reason)| reason)?;
-        Ok(Session::begin(&stream, kept).ok_or("the stream broke at once")?)
+        Ok(Session::begin(&stream, kept).ok_or("the stream closed immediately")?)
     }
 
     /// Who asks may wait for less time than a slow network needs for this: it goes on, and the next one has the stream.
@@ -175,7 +175,8 @@ impl Lane {
         let counters = self.counters.clone();
         let opening = open(self.peer.clone(), self.connector.clone(), counters.clone());
         let opening = tokio::time::timeout(OPEN_TIMEOUT, opening).map(move |opened| {
-            let opened = opened.unwrap_or_else(|_| Err(format!("no stream within {OPEN_TIMEOUT:?}")));
+            let opened =
+                opened.unwrap_or_else(|_| Err(format!("failed to open a stream within {OPEN_TIMEOUT:?}")));
             opened.inspect_err(|_| counters.peer_failed()).map_err(|reason| (Instant::now(), reason))
         });
         let opening = opening.boxed().shared();
@@ -210,7 +211,7 @@ async fn open(
             let reply = tokio::select! {
                 biased;
                 reply = replies.message() => reply,
-                () = broken.cancelled() => break "given up".to_owned(),
+                () = broken.cancelled() => break "abandoned".to_owned(),
             };
             let Some(stream) = weak.upgrade() else { return };
             match reply {

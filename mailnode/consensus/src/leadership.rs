@@ -93,7 +93,7 @@ async fn balance(core: &Core, handshake: &Handshake, group: &Arc<Group>, watched
     }
     watched.try_now();
     if group.is_voter(preferred) && should_lead(handshake, group, preferred).await {
-        log_and_transfer(core, group, preferred, "giving the lead to the preferred leader").await;
+        log_and_transfer(core, group, preferred, "transferring leadership to the preferred leader").await;
     }
 }
 
@@ -116,7 +116,7 @@ async fn transfer_to_intact_replica(
     // Another one each time, should one of them not take it.
     let target = able[watched.tries % able.len()];
     if should_lead(handshake, group, target).await {
-        log_and_transfer(core, group, target, "giving the lead to a replica that is whole").await;
+        log_and_transfer(core, group, target, "transferring leadership to an intact replica").await;
     }
 }
 
@@ -137,7 +137,7 @@ pub(crate) async fn transfer(core: &Core, group: &Arc<Group>, target: NodeId) ->
     quiescence::wake(core, group).await;
     core.counters.transferred();
     if let Err(error) = group.raft.trigger().transfer_leader(target).await {
-        tracing::warn!(group = group.id.0, %error, "failed to give the lead away");
+        tracing::warn!(group = group.id.0, %error, "failed to transfer leadership");
         return false;
     }
     true
@@ -166,7 +166,7 @@ pub(crate) async fn hand_over_while_read_only(core: &Core, handshake: &Handshake
     while core.availability.is_read_only() {
         let left = transfer_all(core, handshake, READ_ONLY_HAND_OVER_TIMEOUT).await;
         if left > 0 {
-            tracing::warn!(left, "groups stay without a leader that could take commands");
+            tracing::warn!(left, "some groups still have no leader that accepts writes");
         }
         tokio::time::sleep(READ_ONLY_PAUSE).await;
     }

@@ -64,13 +64,13 @@ impl LevelUpgrade {
         let noted = offload(move || machine.reach_level(level)).await.map_err(|error| error.to_string())?;
         if let Err(error) = noted {
             // Tried again with the next request; until then this replica lags behind.
-            tracing::warn!(level, %error, "a higher format level could not be noted");
+            tracing::warn!(level, %error, "failed to record a higher format level");
             return Err(error.to_string());
         }
         self.reached.store(level, Ordering::Release);
         tracing::info!(
             level,
-            "this node takes part in a higher format level; older versions cannot use its disk any more"
+            "this node has moved to a higher format level; older versions can no longer use its disk"
         );
         Ok(())
     }
@@ -94,7 +94,7 @@ impl LevelUpgrade {
                 node,
                 level,
                 knows = max,
-                "a node runs a version that does not know the format level of the cluster; upgrade it"
+                "a node runs a version that does not support the format level of the cluster; upgrade it"
             );
         }
     }
@@ -102,19 +102,19 @@ impl LevelUpgrade {
     /// Writes the mark into the log of a group that this node leads.
     pub(crate) async fn raise_here(&self, request: RaiseRequest) -> Result<(), String> {
         self.core.refuse_older(request.generation)?;
-        let group = self.core.group(GroupId(request.group)).ok_or("the group is not held here")?;
+        let group = self.core.group(GroupId(request.group)).ok_or("this node has no replica of the group")?;
         if group.level() >= request.level {
             return Ok(());
         }
         if !group.leads(self.core.config.lease()) || !self.core.availability.accepts_leadership() {
-            return Err("this node does not lead the group, or must not write".into());
+            return Err("this node does not lead the group, or is stopping or read-only".into());
         }
         self.reach(request.level).await?;
         quiescence::note_activity(&self.core, &group).await;
         match timeout(RAISE_TIMEOUT, group.raft.client_write(Command::Level(request.level))).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("the mark is not committed after {RAISE_TIMEOUT:?}")),
+            Err(_) => Err(format!("the level mark is not committed after {RAISE_TIMEOUT:?}")),
         }
     }
 
@@ -133,7 +133,7 @@ impl LevelUpgrade {
         });
         for outcome in join_all(asks).await {
             if let Err(reason) = outcome {
-                tracing::debug!(%reason, target, "a group's format level was not raised");
+                tracing::debug!(%reason, target, "failed to raise the format level of a group");
             }
         }
     }
@@ -147,7 +147,7 @@ impl LevelUpgrade {
         match timeout(RAISE_TIMEOUT, client.raise(request)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(link.failed(&status)),
-            Err(_) => Err(format!("no answer from node {leader}")),
+            Err(_) => Err(format!("no response from node {leader}")),
         }
     }
 }

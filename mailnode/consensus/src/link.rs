@@ -71,11 +71,11 @@ impl Link {
         let mut session = self.commands.session(false).await?;
         let request = lane_frame::Request::Forward(request);
         let frame = LaneFrame { session: session.id, request: Some(request) };
-        let broke = || "the stream broke".to_owned();
+        let broke = || "the stream was interrupted".to_owned();
         session.frames().send(frame).await.map_err(|_| broke())?;
         match session.replies.recv().await.ok_or_else(broke)?? {
             lane_reply::Answer::Forward(reply) => Ok(reply),
-            _ => Err("an answer to something else".to_owned()),
+            _ => Err("unexpected response type".to_owned()),
         }
     }
 

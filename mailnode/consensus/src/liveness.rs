@@ -63,7 +63,7 @@ pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
                 failover::process_lost(&core, peer, &reason);
             }
             Err(NotOpen::Gone(reason) | NotOpen::Unclear(reason)) => {
-                tracing::debug!(peer, %reason, "no pulse stream");
+                tracing::debug!(peer, %reason, "failed to open the pulse stream");
             }
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -120,7 +120,7 @@ async fn open<'a>(
             let reason = crate::lane::status_text(&status);
             Err(if is_gone(&status) { NotOpen::Gone(reason) } else { NotOpen::Unclear(reason) })
         }
-        Err(_) => Err(NotOpen::Unclear(format!("no stream within {OPEN_TIMEOUT:?}"))),
+        Err(_) => Err(NotOpen::Unclear(format!("failed to open a stream within {OPEN_TIMEOUT:?}"))),
     }
 }
 
@@ -159,7 +159,7 @@ async fn send(
             () = link.pulse.hurry.notified() => {}
             echo = echoes.message() => match echo {
                 Ok(Some(PulseEcho {})) => continue,
-                Ok(None) => return "ended by the peer".to_owned(),
+                Ok(None) => return "closed by the peer".to_owned(),
                 Err(status) => return crate::lane::status_text(&status),
             },
         }
@@ -168,7 +168,9 @@ async fn send(
         match frames.try_reserve() {
             Ok(room) => room.send(pulses.next()),
             Err(mpsc::error::TrySendError::Full(())) => {}
-            Err(mpsc::error::TrySendError::Closed(())) => return "the transport gave up".to_owned(),
+            Err(mpsc::error::TrySendError::Closed(())) => {
+                return "the transport closed the stream".to_owned();
+            }
         }
     }
 }
@@ -189,13 +191,17 @@ pub(crate) async fn receive(
         // Its end tells nothing that the stream in the other direction does not tell as well.
         let Ok(Some(frame)) = frame else { return };
         if frame.format != FORMAT {
-            tracing::warn!(node = frame.node, format = frame.format, "a pulse of another format");
+            tracing::warn!(
+                node = frame.node,
+                format = frame.format,
+                "received a pulse in an unsupported format"
+            );
             return;
         }
         let Some(link) = core.links.get(frame.node) else { return };
         let from = frame.node;
         if link.pulse.hear(frame) {
-            failover::process_lost(&core, from, "it is back under another incarnation");
+            failover::process_lost(&core, from, "the peer has restarted");
         }
         quiescence::receive_offers(&core, from, &link.pulse.offers());
     }

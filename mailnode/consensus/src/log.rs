@@ -526,7 +526,9 @@ impl RaftLogReader<TypeConfig> for GroupLog {
                 }
                 let entries = log.read(start, end, BATCH_ENTRIES, BATCH_BYTES).await?;
                 if entries.is_empty() {
-                    return Err(io::Error::other(format!("log entry {start} to be applied is not there")));
+                    return Err(io::Error::other(format!(
+                        "log entry {start} is due to be applied but is missing"
+                    )));
                 }
                 let next = start + entries.len() as u64;
                 Ok(Some((futures::stream::iter(entries.into_iter().map(Ok)), next)))

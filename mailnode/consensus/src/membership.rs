@@ -66,9 +66,9 @@ pub(crate) async fn change_here(core: &Core, request: ReshapeRequest) -> Result<
             request.generation
         ));
     }
-    let group = core.group(GroupId(request.group)).ok_or("the group is not held here")?;
+    let group = core.group(GroupId(request.group)).ok_or("this node has no replica of the group")?;
     if !group.leads(core.config.lease()) || !core.availability.accepts_leadership() {
-        return Err("this node does not lead the group, or must not write".into());
+        return Err("this node does not lead the group, or is stopping or read-only".into());
     }
     let target = Placement { voters: request.voters, learners: request.learners };
     if target.voters.is_empty() {
@@ -109,7 +109,7 @@ async fn step(
         let nodes: BTreeMap<NodeId, openraft::EmptyNode> =
             new.iter().map(|node| (*node, openraft::EmptyNode {})).collect();
         change(group, ChangeMembers::AddNodes(nodes)).await?;
-        return Ok(format!("the replicas on {new:?} follow as learners"));
+        return Ok(format!("the replicas on {new:?} have joined as learners"));
     }
     let wanted = target.voter_set();
     if voters != wanted {
@@ -118,7 +118,7 @@ async fn step(
     let extra: BTreeSet<NodeId> = members.difference(&target.members()).copied().collect();
     if !extra.is_empty() {
         change(group, ChangeMembers::RemoveNodes(extra.clone())).await?;
-        return Ok(format!("the replicas on {extra:?} are no members any more"));
+        return Ok(format!("the replicas on {extra:?} are no longer members"));
     }
     Ok(String::new())
 }
@@ -142,7 +142,7 @@ async fn change_voters(
         return Ok(format!("the replicas on {lagging:?} are catching up"));
     }
     if wanted.intersection(&in_sync).count() <= wanted.len() / 2 {
-        return Ok("a majority of the voters to be is not in step yet".into());
+        return Ok("a majority of the new voters is not in sync yet".into());
     }
     if wanted.contains(&me) {
         change(group, ChangeMembers::ReplaceAllVoters(wanted.clone())).await?;
@@ -158,7 +158,7 @@ async fn change_voters(
     };
     core.counters.transferred();
     group.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())?;
-    Ok(format!("the lead moves to node {to}"))
+    Ok(format!("transferring leadership to node {to}"))
 }
 
 /// Changes the membership and waits until that is committed. Who is no voter any more stays as a learner.

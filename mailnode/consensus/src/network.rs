@@ -100,7 +100,7 @@ impl Network {
         };
         let answer = tokio::time::timeout(CALL_TIMEOUT, answer)
             .await
-            .map_err(|_| unreachable(format!("no answer within {CALL_TIMEOUT:?}")))?
+            .map_err(|_| unreachable(format!("no response within {CALL_TIMEOUT:?}")))?
             .map_err(|status| unreachable(link.failed(&status)))?
             .into_inner();
         wire::decode(answer.format, &answer.payload).map_err(unreachable)
@@ -159,10 +159,10 @@ impl Answers {
         let _answered = self.in_flight.recv().await?;
         let answer = match tokio::time::timeout(REPLY_TIMEOUT, self.session.replies.recv()).await {
             Ok(reply) => append_result(reply),
-            Err(_) => Err(format!("no answer within {REPLY_TIMEOUT:?}")),
+            Err(_) => Err(format!("no response within {REPLY_TIMEOUT:?}")),
         };
         if let Err(reason) = &answer {
-            tracing::debug!(session = self.session.id, %reason, "append session ends");
+            tracing::debug!(session = self.session.id, %reason, "append session ended");
         }
         Some(answer.map_err(unreachable))
     }
@@ -170,11 +170,11 @@ impl Answers {
 
 /// What a session's reply says of an append; none: the session has ended.
 fn append_result(reply: Option<SessionReply>) -> Result<AppendResult, String> {
-    match reply.ok_or("the stream broke")?? {
+    match reply.ok_or("the stream was interrupted")?? {
         lane_reply::Answer::Append(answer) => {
             wire::decode_append_result(answer.format, &answer.payload).map_err(|error| error.to_string())
         }
-        _ => Err("an answer to something else".to_owned()),
+        _ => Err("unexpected response type".to_owned()),
     }
 }
 
@@ -197,7 +197,7 @@ async fn beat(
             reply = session.replies.recv() => return append_result(reply),
             _ = turns.tick() => {
                 link.counters.append_sent(bytes);
-                session.frames().send(frame.clone()).await.map_err(|_| "the stream broke")?;
+                session.frames().send(frame.clone()).await.map_err(|_| "the stream was interrupted")?;
             }
         }
     }
@@ -218,7 +218,7 @@ async fn pump<S>(
         // There is nothing to go on with from here. The session ends without an error, which would have the engine give up
         // whatever it has begun since, such as a snapshot; it goes on with that.
         if PURGED.with(Cell::take) {
-            tracing::debug!(session, after = ?request.prev_log_id, "what was to be sent has been purged");
+            tracing::debug!(session, after = ?request.prev_log_id, "the entries to be sent have been purged");
             return;
         }
         let (append, bytes) = wire::encode_append(group.0, request);

@@ -59,10 +59,10 @@ impl Consensus {
         let topology = &config.topology;
         topology.check().map_err(|error| StartError::Config(error.to_string()))?;
         if topology.node(config.node).is_none() {
-            return Err(StartError::Config(format!("node {} is not among the nodes", config.node)));
+            return Err(StartError::Config(format!("node {} is not in the topology", config.node)));
         }
         if topology.founders.is_empty() {
-            return Err(StartError::Config("it is not said which nodes founded the cluster".into()));
+            return Err(StartError::Config("the topology lists no founding nodes".into()));
         }
         let engine = Arc::new(engine_config(&config)?);
         let pinned = recovered.oldest_without(|group| group.0 <= config.partitions);
@@ -251,7 +251,7 @@ impl Consensus {
             let raft = group.raft.clone();
             async move {
                 if let Err(error) = raft.shutdown().await {
-                    tracing::warn!(%error, "a group did not stop in order");
+                    tracing::warn!(%error, "a group did not shut down cleanly");
                 }
             }
         };
@@ -315,7 +315,7 @@ fn end_aside(core: &Core, turn: u64) {
     if !core.availability.end_aside(turn) {
         return;
     }
-    tracing::info!("the node was not ended after it had handed its leads over: it takes some again");
+    tracing::info!("the node was not stopped after stepping aside; it accepts leadership again");
     for group in core.groups().iter().filter(|group| group.log.is_proven()) {
         core.let_elect(group);
     }

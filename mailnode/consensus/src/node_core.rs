@@ -111,7 +111,7 @@ impl Core {
                 };
                 return false;
             }
-            tracing::info!(generation = topology.generation, nodes = ?topology.ids(), "another topology");
+            tracing::info!(generation = topology.generation, nodes = ?topology.ids(), "adopted a new topology");
             self.links.set(self.config.node, &topology.nodes);
             *known = Arc::new(topology.clone());
             true

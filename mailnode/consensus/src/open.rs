@@ -99,7 +99,7 @@ fn rebuild<J>(
             group: group.0,
             segment: contents.oldest_segment().unwrap_or(0),
             offset: 0,
-            reason: "its first entries are missing, and nothing says that they were purged".to_owned(),
+            reason: "its first entries are missing, and there is no record of a purge".to_owned(),
         }),
         None => Ok((journal, recovered)),
     }

@@ -44,7 +44,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Not done in time. A command may have been applied, or may still be.
-    #[error("no outcome within the time given; it may still take effect")]
+    #[error("the request timed out; it may still take effect")]
     TimedOut,
     /// Too much is waiting already. Nothing was tried.
     #[error("too many commands are waiting")]
@@ -73,9 +73,7 @@ pub(crate) enum Attempt<T> {
 
 fn not_leader<T>(forward: ForwardToLeader<TypeConfig>) -> Attempt<T> {
     match forward.reason {
-        ForwardReason::LeaseExpired => {
-            Attempt::Failed("a majority has not answered the leader lately".into())
-        }
+        ForwardReason::LeaseExpired => Attempt::Failed("the leader's lease has expired".into()),
         ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => Attempt::NotLeader(forward.leader_id),
     }
 }
@@ -188,9 +186,9 @@ impl Proposer {
         let mut hint = None;
         let mut pause = FIRST_PAUSE;
         let mut turn = 0;
-        let mut last = "nobody is known to lead the group".to_owned();
+        let mut last = "the group has no known leader".to_owned();
         let timed_out = |tried: usize, last: &str| {
-            tracing::warn!(group = group.0, attempts = tried, last, "no outcome in time");
+            tracing::warn!(group = group.0, attempts = tried, last, "request timed out");
             Err(ProposeError::TimedOut)
         };
         let mut tried = 0usize;
@@ -230,7 +228,7 @@ impl Proposer {
                     Err(_) => {
                         return timed_out(
                             tried + 1,
-                            &format!("node {leader} was still at it; before: {last}"),
+                            &format!("node {leader} had not responded yet; previous attempt: {last}"),
                         );
                     }
                 }
@@ -356,7 +354,7 @@ impl Proposer {
         if group.level() < self.core.config.levels.min {
             // The first thing that happens to a group which is founded by a version that knows no lower level.
             return Attempt::Failed(
-                "the group is about to be raised to a format level that is known here".into(),
+                "the group has not been raised to a format level that this node supports yet".into(),
             );
         }
         quiescence::note_activity(&self.core, group).await;
@@ -429,14 +427,14 @@ impl Proposer {
         {
             Some(Ok(Ok(reply))) => reply.into_inner(),
             Some(Ok(Err(status))) => return Attempt::Failed(link.failed(&status)),
-            Some(Err(_)) => return Attempt::Failed(format!("no answer from node {leader}")),
+            Some(Err(_)) => return Attempt::Failed(format!("no response from node {leader}")),
             None => return Attempt::NotLeader(None),
         };
         match reply.outcome {
             Some(read_index_reply::Outcome::Index(index)) => Attempt::Done(index),
             Some(read_index_reply::Outcome::NotLeader(other)) => Attempt::NotLeader(other.leader),
             Some(read_index_reply::Outcome::Unavailable(reason)) => Attempt::Failed(reason),
-            None => Attempt::Failed("an answer without outcome".into()),
+            None => Attempt::Failed("the response has no outcome".into()),
         }
     }
 
@@ -458,14 +456,14 @@ impl Proposer {
         let reply = match self.while_leading(group, leader, timeout(within, link.forward(request))).await {
             Some(Ok(Ok(reply))) => reply,
             Some(Ok(Err(reason))) => return Attempt::Failed(reason),
-            Some(Err(_)) => return Attempt::Failed(format!("no answer from node {leader}")),
+            Some(Err(_)) => return Attempt::Failed(format!("no response from node {leader}")),
             None => return Attempt::NotLeader(None),
         };
         match reply.outcome {
             Some(forward_reply::Outcome::Answer(answer)) => Attempt::Done(answer),
             Some(forward_reply::Outcome::NotLeader(other)) => Attempt::NotLeader(other.leader),
             Some(forward_reply::Outcome::Unavailable(reason)) => Attempt::Failed(reason),
-            None => Attempt::Failed("an answer without outcome".into()),
+            None => Attempt::Failed("the response has no outcome".into()),
         }
     }
 

@@ -133,7 +133,7 @@ pub(crate) fn encode_forgotten() -> Vec<Bytes> {
 /// Reads what a record says from its head, of a log entry only its log id.
 pub(crate) fn decode(payload: &[u8]) -> Result<Decoded, DecodeError> {
     let [kind, format, rest @ ..] = payload else {
-        return Err(DecodeError(format!("{} bytes are too few", payload.len())));
+        return Err(DecodeError(format!("the record is too short ({} bytes)", payload.len())));
     };
     if *format != FORMAT {
         return Err(unknown_format(*format));
@@ -148,12 +148,12 @@ pub(crate) fn decode(payload: &[u8]) -> Result<Decoded, DecodeError> {
         KIND_PROVEN => Decoded::Proven,
         KIND_BASE => Decoded::Base(postcard::from_bytes(rest).map_err(wrong)?),
         KIND_FORGOTTEN => Decoded::Forgotten,
-        other => return Err(DecodeError(format!("kind {other} is not known"))),
+        other => return Err(DecodeError(format!("kind {other} is unknown"))),
     })
 }
 
 fn unknown_format(format: u8) -> DecodeError {
-    DecodeError(format!("format {format}, and this version knows format {FORMAT}"))
+    DecodeError(format!("format {format}, but this version supports format {FORMAT}"))
 }
 
 /// The log index of the command that a record carries, told from its first bytes (at least [`COMMAND_OFFSET`]); none
@@ -173,7 +173,7 @@ pub fn command_index(head: &[u8]) -> Result<Option<u64>, String> {
 
 /// Log id and kind of payload, from a record's bytes after kind and version.
 fn entry_head(rest: &[u8]) -> Result<(LogId, u8), DecodeError> {
-    let short = || DecodeError("head of a log entry is cut".into());
+    let short = || DecodeError("the head of a log entry is truncated".into());
     let (term, rest) = rest.split_first_chunk::<8>().ok_or_else(short)?;
     let (index, rest) = rest.split_first_chunk::<8>().ok_or_else(short)?;
     let carried = *rest.first().ok_or_else(short)?;
@@ -193,14 +193,15 @@ pub(crate) fn decode_entry(payload: &Bytes) -> Result<Entry, DecodeError> {
         PAYLOAD_BLANK => Payload::Blank,
         PAYLOAD_COMMAND => Payload::Normal(Command::Normal(content)),
         PAYLOAD_LEVEL => {
-            let level =
-                content[..].try_into().map_err(|_| DecodeError("a level has not four bytes".into()))?;
+            let level = content[..]
+                .try_into()
+                .map_err(|_| DecodeError("a format level is not four bytes long".into()))?;
             Payload::Normal(Command::Level(u32::from_le_bytes(level)))
         }
         PAYLOAD_MEMBERSHIP => Payload::Membership(
             postcard::from_bytes(&content).map_err(|error| DecodeError(format!("membership: {error}")))?,
         ),
-        other => return Err(DecodeError(format!("payload kind {other} is not known"))),
+        other => return Err(DecodeError(format!("payload kind {other} is unknown"))),
     };
     Ok(Entry { log_id, payload })
 }

@@ -47,7 +47,7 @@ pub(crate) async fn learn_lowest_term(core: Arc<Core>, handshake: Arc<Handshake>
             })
             .collect();
         if let Some(term) = lowest_term(core.config.node, &reported) {
-            tracing::debug!(group = group.id.0, term, "leaders of this term and later ones are followed");
+            tracing::debug!(group = group.id.0, term, "following leaders from this term on");
             group.follow_from(term);
             return;
         }

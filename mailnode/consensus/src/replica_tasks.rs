@@ -42,11 +42,11 @@ async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {
             match (before.node == me, leader.node == me) {
                 (false, true) => {
                     core.counters.leadership_won();
-                    tracing::info!(group, term, "this node leads the group");
+                    tracing::info!(group, term, "this node is now the leader of the group");
                 }
                 (true, false) => {
                     core.counters.leadership_lost();
-                    tracing::info!(group, term, leader = ?leader.node, "this node leads the group no longer");
+                    tracing::info!(group, term, leader = ?leader.node, "this node is no longer the leader of the group");
                 }
                 _ if before.node != leader.node => {
                     tracing::debug!(group, term, leader = ?leader.node, "the group's leader has changed");
@@ -58,7 +58,7 @@ async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {
         if metrics.changed().await.is_err() {
             // It is told before it happens when the node stops; otherwise the engine broke, and says no more.
             if !core.stop.is_cancelled() {
-                core.fatal.report(format!("the engine of group {} has ended", group.id.0));
+                core.fatal.report(format!("the Raft engine of group {} has stopped", group.id.0));
             }
             return;
         }

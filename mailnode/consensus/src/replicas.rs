@@ -81,10 +81,7 @@ impl Replicas {
             }
         }
         for group in recovered.groups.keys() {
-            tracing::warn!(
-                group = group.0,
-                "the journal has a group that is not configured; it is left alone"
-            );
+            tracing::warn!(group = group.0, "ignoring a group that is in the journal but not configured");
         }
         let starts = held.into_iter().map(|(id, contents)| self.start_group(id, contents));
         let started: Vec<Arc<Group>> =
@@ -183,7 +180,7 @@ impl Replicas {
         self.proposer.forget_hint(id);
         self.core.groups.write().insert(id, group.clone());
         replica_tasks::spawn(&self.core, &self.handshake, &group);
-        tracing::info!(group = id.0, "made an empty replica");
+        tracing::info!(group = id.0, "created an empty replica");
         Ok(())
     }
 
@@ -202,7 +199,7 @@ impl Replicas {
         self.core.groups.write().remove(&id);
         group.stop.cancel();
         if let Err(error) = group.raft.shutdown().await {
-            tracing::warn!(group = id.0, %error, "a group did not stop in order");
+            tracing::warn!(group = id.0, %error, "a group did not shut down cleanly");
         }
         // The engine does not wait for what it has given to the state machine to apply, which still reads the log.
         let mut applied = group.applied.clone();
@@ -217,7 +214,7 @@ impl Replicas {
         }
         self.core.links.unreadable.clear(id);
         self.core.publish_leadership();
-        tracing::info!(group = id.0, ?members, "removed the replica here");
+        tracing::info!(group = id.0, ?members, "removed the local replica");
         Ok(())
     }
 
@@ -247,9 +244,9 @@ impl Replicas {
             match tokio::time::timeout(MEMBERS_TIMEOUT, asked).await {
                 Ok(Ok(reply)) => return Ok(reply.into_inner().members),
                 Ok(Err(status)) => drop(reasons.insert(node, link.failed(&status))),
-                Err(_) => drop(reasons.insert(node, "no answer".to_owned())),
+                Err(_) => drop(reasons.insert(node, "no response".to_owned())),
             }
         }
-        Err(format!("no leader of group {} could be asked: {reasons:?}", id.0))
+        Err(format!("failed to reach a leader of group {}: {reasons:?}", id.0))
     }
 }

@@ -58,25 +58,21 @@ impl Consensus {
         while let Some(group) = groups.iter().find(|group| needs(group.log.oldest_segment())) {
             if since.elapsed() > PURGE_TIMEOUT {
                 return Err(format!(
-                    "group {} has entries in it that are not applied or still being sent",
+                    "group {} has entries in the segment that are not applied or are still being sent",
                     group.id.0
                 ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.0.checkpointer.move_floor().await;
-        if is_retired() {
-            Ok(())
-        } else {
-            Err("the floor of the journal could not be moved beyond it".into())
-        }
+        if is_retired() { Ok(()) } else { Err("failed to advance the journal floor past the segment".into()) }
     }
 
     /// Ends the newest segment of the log, and begins the next one with a record.
     async fn leave_newest(&self, groups: &[Arc<Group>], segment: u64) -> Result<(), String> {
         let journal = &self.0.core.journal;
         journal.end_segment(segment).map_err(|error| error.to_string())?;
-        let group = groups.first().ok_or("there is no group here that could write to the next segment")?;
+        let group = groups.first().ok_or("this node has no replica that could write to the next segment")?;
         group.log.write_base().await.ok_or("the node is being stopped")?;
         match journal.last_of_log(0) > segment {
             true => Ok(()),

@@ -77,7 +77,7 @@ impl ShortWork {
     {
         match self.0.try_acquire() {
             Ok(_room) if is_short => {
-                catch_unwind(AssertUnwindSafe(work)).map_err(|_| "it panicked".to_owned())
+                catch_unwind(AssertUnwindSafe(work)).map_err(|_| "the task panicked".to_owned())
             }
             _ => offload(work).await.map_err(|error| error.to_string()),
         }

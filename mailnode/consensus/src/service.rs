@@ -56,7 +56,7 @@ impl PeerService {
         self.0
             .core
             .group(GroupId(group))
-            .ok_or_else(|| Status::not_found(format!("group {group} is not held here")))
+            .ok_or_else(|| Status::not_found(format!("this node has no replica of group {group}")))
     }
 }
 
@@ -125,7 +125,7 @@ impl Peer for PeerService {
         let kept_quiet =
             group.quiet.follows().and_then(pulse_of).is_some_and(|pulse| pulse.elapsed() < lease);
         if kept_quiet || group.leader_is_back(lease, leader.and_then(pulse_of)) {
-            return Err(refused("the leader is here"));
+            return Err(refused("the current leader is still alive"));
         }
         if group.quiet.is_asleep() {
             quiescence::wake(&self.0.core, &group).await;
@@ -141,7 +141,7 @@ impl Peer for PeerService {
         if *transfer.to_node_id() == self.0.core.config.node
             && (!self.0.core.availability.accepts_leadership() || !group.log.is_proven())
         {
-            return Err(refused("this node takes no leads now"));
+            return Err(refused("this node does not accept leadership at the moment"));
         }
         group.wake().await;
         let response = group.raft.handle_transfer_leader(transfer).await.map_err(refused)?;
@@ -153,7 +153,10 @@ impl Peer for PeerService {
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Self::InstallSnapshotStream>, Status> {
         let mut chunks = request.into_inner();
-        let first = chunks.message().await?.ok_or_else(|| Status::invalid_argument("no chunk"))?;
+        let first = chunks
+            .message()
+            .await?
+            .ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
         let group = self.group(first.group)?;
         let head: SnapshotHead = wire::decode(first.format, &first.meta)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -189,8 +192,8 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let config = &self.0.core.config;
         if request.cluster != config.cluster {
-            tracing::warn!(node = request.node, "a node of another cluster called");
-            return Err(Status::failed_precondition("another cluster"));
+            tracing::warn!(node = request.node, "rejected a call from a node of another cluster");
+            return Err(Status::failed_precondition("this node belongs to another cluster"));
         }
         self.0.levels.refuse_unknown(request.level).map_err(Status::failed_precondition)?;
         self.0.levels.warn_if_outdated(request.node, request.max_level);
@@ -219,7 +222,7 @@ impl Peer for PeerService {
 
     async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
         if request.get_ref().cluster != self.0.core.config.cluster {
-            return Err(Status::failed_precondition("another cluster"));
+            return Err(Status::failed_precondition("this node belongs to another cluster"));
         }
         Ok(Response::new(membership::survey_here(&self.0.core)))
     }
@@ -261,7 +264,7 @@ impl Peer for PeerService {
 }
 
 /// Why an append or a snapshot is refused by a replica that has lost its disk.
-const REJOINING: &str = "this replica does not remember enough to know that this leader is the current one";
+const REJOINING: &str = "this replica is rejoining and cannot confirm that this leader is current";
 
 impl PeerService {
     fn check_vote(&self, group: &Group, vote: &VoteRequest) -> Result<(), Status> {
@@ -357,7 +360,7 @@ impl Receiver {
             }
             Some(lane_frame::Request::Forward(request)) => {
                 let turn = self.forwarded.clone().try_acquire_owned();
-                let turn = turn.map_err(|_| "too many commands are under way".to_owned())?;
+                let turn = turn.map_err(|_| "too many forwarded commands are in progress".to_owned())?;
                 let (node, replies) = (self.node.clone(), self.replies.clone());
                 tokio::spawn(async move {
                     let _turn = turn;
@@ -376,15 +379,18 @@ impl Receiver {
                 self.sessions.remove(&session);
                 Ok(())
             }
-            None => Err("a request of an unknown kind".to_owned()),
+            None => Err("unknown request type".to_owned()),
         }
     }
 
     /// Checks that the group's replica here may take an append request, and prepares it for one.
     async fn admit(&self, append: Append) -> Result<(Arc<Group>, AppendRequest), String> {
         let group = GroupId(append.group);
-        let group =
-            self.node.core.group(group).ok_or_else(|| format!("group {} is not held here", group.0))?;
+        let group = self
+            .node
+            .core
+            .group(group)
+            .ok_or_else(|| format!("this node has no replica of group {}", group.0))?;
         if self.node.core.availability.writes() == Writes::Nothing && !append.commands.is_empty() {
             return Err(READ_ONLY.into());
         }
@@ -414,7 +420,7 @@ impl Receiver {
         }
         let requests = &self.sessions[&session];
         // The sender never has more requests in flight than there is room, unless the session is over already.
-        requests.try_send(request).map_err(|error| format!("the session does not take the request: {error}"))
+        requests.try_send(request).map_err(|error| format!("the session rejected the request: {error}"))
     }
 }
 
@@ -432,7 +438,7 @@ async fn single(group: &Group, session: u64, request: AppendRequest) -> LaneRepl
     let last = request.entries.last().map(|entry| entry.log_id).or(previous);
     match group.raft.append_entries(request).await {
         Ok(response) if response.is_conflict() && previous.is_none() => {
-            closed(session, "conflict with nothing".into())
+            closed(session, "log conflict without a previous entry".into())
         }
         Ok(response) => reply(session, &response.into_stream_result(previous, last)),
         Err(error) => closed(session, error.to_string()),

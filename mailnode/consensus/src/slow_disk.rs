@@ -132,9 +132,12 @@ pub(crate) async fn watch(core: Arc<Core>, handshake: Arc<Handshake>) {
                 match slow {
                     true => tracing::warn!(
                         sync_ms = us / 1000,
-                        "the disk is far slower than those of the other nodes: giving the leads away"
+                        "the disk is much slower than those of the other nodes; transferring leadership"
                     ),
-                    false => tracing::info!(sync_us = us, "the disk is well again: this node may lead"),
+                    false => tracing::info!(
+                        sync_us = us,
+                        "the disk is healthy again; this node accepts leadership"
+                    ),
                 }
                 core.links.hurry();
             }
@@ -164,7 +167,7 @@ async fn transfer_to_faster_disks(
                 tracing::info!(
                     group = group.id.0,
                     to = target,
-                    "giving the lead to a node with a better disk"
+                    "transferring leadership to a node with a faster disk"
                 );
                 leadership::transfer(core, &group, target).await;
             }

@@ -39,7 +39,7 @@ enum Cut {
 impl Cut {
     fn status(self) -> Status {
         match self {
-            Cut::Superseded => Status::unavailable("another stream has taken the place of this one"),
+            Cut::Superseded => Status::unavailable("superseded by another snapshot stream"),
             Cut::Stream(status) => status,
         }
     }
@@ -58,7 +58,7 @@ impl Stream {
     /// Takes the stream to its end, and tells the sender how far it has come.
     pub(crate) async fn receive(mut self, core: Arc<Core>, group: Arc<Group>) {
         if let Err(status) = self.take(&core, &group).await {
-            tracing::debug!(group = group.id.0, %status, "a snapshot does not go on over this stream");
+            tracing::debug!(group = group.id.0, %status, "snapshot stream failed");
             // The sender has gone if this fails, and nobody waits for the answer.
             let _ = self.replies.send(Err(status)).await;
         }
@@ -120,10 +120,8 @@ impl Stream {
             Ok(Ok(Some(chunk))) if chunk.snapshot == self.snapshot && chunk.number == number => {
                 Ok(chunk.data)
             }
-            Ok(Ok(Some(_))) => {
-                Err(Cut::Stream(Status::invalid_argument("a chunk of a snapshot out of turn")))
-            }
-            Ok(Ok(None)) => Err(Cut::Stream(Status::unavailable("the snapshot was cut off"))),
+            Ok(Ok(Some(_))) => Err(Cut::Stream(Status::invalid_argument("snapshot chunk out of order"))),
+            Ok(Ok(None)) => Err(Cut::Stream(Status::unavailable("the snapshot transfer was interrupted"))),
             Ok(Err(status)) => Err(Cut::Stream(status)),
             Err(_) => Err(Cut::Stream(Status::unavailable(format!("no chunk for {STALL_TIMEOUT:?}")))),
         }
@@ -135,7 +133,7 @@ impl Stream {
             biased;
             () = superseded.cancelled() => Err(Cut::Superseded),
             sent = self.replies.send(Ok(reply)) => {
-                sent.map_err(|_| Cut::Stream(Status::unavailable("the sender has gone")))
+                sent.map_err(|_| Cut::Stream(Status::unavailable("the sender has disconnected")))
             }
         }
     }

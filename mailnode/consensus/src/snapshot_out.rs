@@ -79,7 +79,7 @@ pub(crate) async fn send(
 ) -> Result<SnapshotResponse<TypeConfig>, String> {
     let to = link.peer.id;
     if links.unreadable.was_just_tried(group) {
-        return Err("the replica here cannot be read in full".into());
+        return Err("the local replica is not fully readable".into());
     }
     let mut retention = RetentionGuard::begin(&links.sending, (group, to), asked);
     let _turn = links.sending.turns.acquire().await.map_err(|error| error.to_string())?;
@@ -106,7 +106,7 @@ pub(crate) async fn send(
         if outgoing.acknowledged == 0 || since.elapsed() > RESUME_TIMEOUT {
             return Err(reason);
         }
-        tracing::debug!(group = group.0, to, %reason, chunks = outgoing.acknowledged, "a snapshot was cut off");
+        tracing::debug!(group = group.0, to, %reason, chunks = outgoing.acknowledged, "a snapshot transfer was interrupted");
         sleep(RESUME_PAUSE).await;
     }
 }
@@ -200,7 +200,7 @@ impl Outgoing {
         match next_reply(&mut replies, STALL_TIMEOUT).await? {
             What::Installed(answer) => return Ok(answer),
             What::Taken(taken) if taken < self.acknowledged => {
-                return Err(Ended::Over("the receiver has not kept what it had".into()));
+                return Err(Ended::Over("the receiver has lost the chunks that it acknowledged".into()));
             }
             What::Taken(taken) => {
                 self.acknowledge(taken)?;
@@ -211,7 +211,7 @@ impl Outgoing {
                     tracing::info!(group, to, "sending a snapshot");
                 } else if taken > 0 {
                     self.counters.snapshot_resumed();
-                    tracing::info!(group, to, chunks = taken, "going on with a snapshot");
+                    tracing::info!(group, to, chunks = taken, "resuming a snapshot transfer");
                 }
             }
         }
@@ -237,7 +237,7 @@ impl Outgoing {
                     }
                 },
                 room = room, if sends => {
-                    let room = room.map_err(|_| Ended::Broken("the transport gave up".into()))?;
+                    let room = room.map_err(|_| Ended::Broken("the transport closed the stream".into()))?;
                     room.send(self.next_frame(sent));
                     (sent, turn, heard) = (sent + 1, None, Instant::now());
                 }
@@ -259,7 +259,7 @@ impl Outgoing {
     fn take(&mut self, chunk: Option<Result<Chunk, String>>) -> Result<(), Ended> {
         let chunk = match chunk {
             Some(chunk) => chunk.map_err(Ended::Over)?,
-            None => return Err(Ended::Over("the snapshot could not be read to its end".into())),
+            None => return Err(Ended::Over("failed to read the snapshot completely".into())),
         };
         self.whole = chunk.data.is_empty();
         self.pending_bytes += chunk.data.len();
@@ -271,7 +271,8 @@ impl Outgoing {
     fn acknowledge(&mut self, taken: u64) -> Result<usize, Ended> {
         let news = taken.checked_sub(self.acknowledged).and_then(|news| usize::try_from(news).ok());
         let news = news.filter(|news| *news <= self.pending.len());
-        let news = news.ok_or_else(|| Ended::Over("the receiver claims what it was not sent".into()))?;
+        let news =
+            news.ok_or_else(|| Ended::Over("the receiver acknowledged chunks that were not sent".into()))?;
         let gone: usize = self.pending.drain(..news).map(|chunk| chunk.data.len()).sum();
         self.pending_bytes -= gone;
         self.acknowledged = taken;
@@ -285,22 +286,22 @@ async fn open(link: &Link, queue: mpsc::Receiver<SnapshotChunk>) -> Result<Strea
     match timeout(OPEN_TIMEOUT, client.install_snapshot(ReceiverStream::new(queue))).await {
         Ok(Ok(replies)) => Ok(replies.into_inner()),
         Ok(Err(status)) => Err(Ended::by(&status)),
-        Err(_) => Err(Ended::Broken(format!("no stream within {OPEN_TIMEOUT:?}"))),
+        Err(_) => Err(Ended::Broken(format!("failed to open a stream within {OPEN_TIMEOUT:?}"))),
     }
 }
 
 async fn next_reply(replies: &mut Streaming<SnapshotReply>, within: Duration) -> Result<What, Ended> {
     match timeout(within, replies.message()).await {
         Ok(reply) => what(reply),
-        Err(_) => Err(Ended::Broken(format!("no answer within {within:?}"))),
+        Err(_) => Err(Ended::Broken(format!("no response within {within:?}"))),
     }
 }
 
 fn what(reply: Result<Option<SnapshotReply>, Status>) -> Result<What, Ended> {
     match reply {
         Ok(Some(SnapshotReply { what: Some(what) })) => Ok(what),
-        Ok(Some(SnapshotReply { what: None })) => Err(Ended::Over("an answer of an unknown kind".into())),
-        Ok(None) => Err(Ended::Broken("the stream was ended by the receiver".into())),
+        Ok(Some(SnapshotReply { what: None })) => Err(Ended::Over("unknown response type".into())),
+        Ok(None) => Err(Ended::Broken("the receiver closed the stream".into())),
         Err(status) => Err(Ended::by(&status)),
     }
 }

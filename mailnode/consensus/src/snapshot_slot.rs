@@ -67,6 +67,6 @@ impl Incoming {
 /// Removing what was written takes its time.
 pub(crate) async fn discard(slot: Slot) {
     if let Err(error) = offload(move || drop(slot)).await {
-        tracing::warn!(%error, "a snapshot that was given up could not be removed");
+        tracing::warn!(%error, "failed to remove an abandoned snapshot");
     }
 }

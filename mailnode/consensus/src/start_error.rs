@@ -10,16 +10,16 @@ pub enum StartError {
     #[error(transparent)]
     Level(#[from] LevelError),
     /// The settings contradict each other.
-    #[error("consensus settings: {0}")]
+    #[error("invalid consensus settings: {0}")]
     Config(String),
     /// The state machine cannot tell where it is.
     #[error(transparent)]
     Machine(#[from] MachineError),
     /// The state machine lost what it had been durable with, and the log before it is gone.
     #[error(
-        "group {group} lost state that was safe on this disk (it knows {applied} entries, and the log begins after \
+        "group {group} lost state that was safe on this disk (it has applied {applied} entries, but the log starts after \
          {purged}); if other replicas have this node's mail, remove this node's whole data directory and start it \
-         again, and they fill it; otherwise restore a backup"
+         again to rebuild it from them; otherwise restore a backup"
     )]
     Lost {
         /// Which one.

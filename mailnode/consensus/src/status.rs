@@ -38,7 +38,7 @@ pub struct GroupStatus {
 /// `is_enough` is asked about the number of groups without a leader, and of all.
 pub(crate) fn ready_with(core: &Core, is_enough: impl Fn(usize, usize) -> bool) -> Result<(), String> {
     if core.group(GroupId(0)).is_none() {
-        return Err("this node has not been taken into the cluster yet".into());
+        return Err("this node has not joined the cluster yet".into());
     }
     let mut groups = core.groups();
     groups.retain(|group| !group.is_joining());

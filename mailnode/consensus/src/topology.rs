@@ -149,7 +149,7 @@ impl Topology {
             differences.push(format!("and {more} more"));
         }
         let reason = format!(
-            "it differs from the one of the same generation that is in use here ({}); give all nodes one list of peers, under \
+            "it differs from the topology of the same generation that this node uses ({}); give all nodes one list of peers, with \
              a generation of {} or more",
             differences.join("; "),
             self.generation + 1
@@ -173,7 +173,7 @@ impl Topology {
             return wrong("a node is listed twice".into());
         }
         if self.staying().is_empty() {
-            return wrong("no node is left that could hold the mail".into());
+            return wrong("no node would remain to store the mail".into());
         }
         for peer in &self.nodes {
             if [&peer.address, &peer.admin, &peer.zone].iter().any(|text| text.len() > MAX_TEXT) {

@@ -40,18 +40,18 @@ impl Unreadable {
             tracing::error!(
                 group = group.0,
                 %error,
-                "this replica cannot be read in full and cannot refill another one: its lead goes to a replica that is \
-                 whole. Check the disk of this node; if it stays so, empty its data directory, and it is refilled",
+                "this replica is not fully readable and cannot send snapshots; leadership moves to an intact \
+                 replica. Check this node's disk; if the error persists, empty its data directory to rebuild it",
             );
         } else {
-            tracing::debug!(group = group.0, %error, "the replica still cannot be read in full");
+            tracing::debug!(group = group.0, %error, "the replica is still not fully readable");
         }
     }
 
     /// A replica was read in full, refilled, or removed.
     pub(crate) fn clear(&self, group: GroupId) {
         if self.tried.lock().remove(&group).is_some() {
-            tracing::info!(group = group.0, "the replica here can be read in full again");
+            tracing::info!(group = group.0, "the local replica is fully readable again");
         }
     }
 

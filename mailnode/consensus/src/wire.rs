@@ -61,7 +61,7 @@ pub(crate) fn encode(message: &impl Serialize) -> Bytes {
 
 pub(crate) fn decode<T: DeserializeOwned>(format: u32, bytes: &[u8]) -> Result<T, WireError> {
     if format != FORMAT {
-        return Err(WireError(format!("format {format}, and this version knows format {FORMAT}")));
+        return Err(WireError(format!("format {format}, but this version supports format {FORMAT}")));
     }
     postcard::from_bytes(bytes).map_err(|error| WireError(error.to_string()))
 }
