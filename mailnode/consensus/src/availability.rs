@@ -82,7 +82,7 @@ impl Availability {
         Writes::from(self.writes.load(Ordering::Acquire))
     }
 
-    /// Whether this node may be given the lead of a group now.
+    /// Whether this node may be given leadership of a group now.
     pub(crate) fn accepts_leadership(&self) -> bool {
         !self.is_leaving() && !self.is_read_only()
     }

@@ -36,7 +36,8 @@ fn start_pulses(core: &Arc<Core>, incarnation: u64) {
     }
 }
 
-/// Sends the topology to all nodes when it changes, and polls for theirs, so that a node that was down learns of changes.
+/// Sends the topology to all nodes when it changes, and polls for theirs, so that a node that was down learns of
+/// changes.
 async fn spread_topology(core: Arc<Core>, handshake: Arc<Handshake>, incarnation: u64) {
     let mut changes = core.topology.subscribe();
     loop {

@@ -38,7 +38,7 @@ pub(crate) async fn bootstrap(core: Arc<Core>, handshake: Arc<Handshake>, group:
             );
             return;
         }
-        // One of them may just have told of another topology, with others to ask.
+        // One of them may just have reported a newer topology, with other nodes to ask.
         if replies.len() >= needed && core.topology().generation == topology.generation {
             break;
         }

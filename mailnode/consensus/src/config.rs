@@ -1,4 +1,5 @@
-//! The settings of a node: its identity, its peers, its timeouts and limits, and the transport options for peer connections.
+//! The settings of a node: its identity, its peers, its timeouts and limits, and the transport options for peer
+//! connections.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Plans the placement of all groups and drives the changes. The leader of the directory does this for the whole cluster,
-//! so that few groups change at a time, and none starts while another lacks a replica.
+//! Plans the placement of all groups and drives the changes. The leader of the directory does this for the whole
+//! cluster, so that few groups change at a time, and none starts while another lacks a replica.
 //!
 //! The plan is not persisted: the next leader of the directory surveys all nodes, plans again from what it finds, and
 //! continues. Every request is safe at any time, because each group's leader changes its membership by Raft's rules.
@@ -47,7 +47,7 @@ pub struct Progress {
 pub struct GroupProgress {
     /// Which one.
     pub group: GroupId,
-    /// Who votes now; empty when nobody leads the group.
+    /// The current voters; empty while the group has no leader.
     pub voters: Vec<NodeId>,
     /// Who is to vote.
     pub target: Vec<NodeId>,
@@ -188,8 +188,8 @@ impl Coordinator {
         }
     }
 
-    /// Looks, plans if there is no plan for this topology yet, and has the next steps taken. Answers whether all is as
-    /// planned, and at the format level that all nodes know.
+    /// Surveys the nodes, plans if this topology has no plan yet, and requests the next steps. Returns whether all
+    /// groups are placed as planned and at the highest format level that all nodes support.
     async fn drive(self: Arc<Self>) -> bool {
         let topology = self.core.topology();
         let survey = self.survey(&topology).await;
@@ -281,7 +281,8 @@ impl Coordinator {
         Some(placements)
     }
 
-    /// Has empty replicas made where members have none (their disk was lost), and those removed that nobody counts on.
+    /// Creates empty replicas for members that have none (their disk was lost), and removes replicas that are not
+    /// needed.
     async fn reconcile_replicas(
         self: &Arc<Self>,
         topology: &Topology,
@@ -389,7 +390,7 @@ impl Coordinator {
         }
     }
 
-    /// Tells the leaders of groups that are as planned who is preferred as leader.
+    /// Sends the preferred leader to the leaders of the groups that are placed as planned.
     async fn send_preferred_leaders(
         &self,
         plan: &BTreeMap<GroupId, Placement>,

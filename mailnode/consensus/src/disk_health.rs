@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How a disk is, as its node tells it.
+/// The health of a disk, as reported by its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DiskReport {
     /// Median time of a sync.
     pub(crate) sync: Duration,
-    /// Whether the node gives its leads away for it.
+    /// Whether the node gives up leadership because of this disk.
     pub(crate) slow: bool,
 }
 

@@ -3,8 +3,8 @@
 //!
 //! Every survivor releases its own lease of the lost leader so that it can grant votes, and all agree on which of them
 //! campaigns first. The campaign starts with a pre-vote. A voter that still hears the leader has not released its lease
-//! and rejects the pre-vote, so a false alarm on a minority changes nothing. Reads are confirmed by a majority and do not
-//! depend on clocks, so releasing a lease does not endanger them.
+//! and rejects the pre-vote, so a false alarm on a minority changes nothing. Reads are confirmed by a majority and do
+//! not depend on clocks, so releasing a lease does not endanger them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -45,7 +45,7 @@ impl Handshake {
         Some(reply)
     }
 
-    /// Warns of a topology that a node tells and that cannot be taken, once as long as it stays the same.
+    /// Warns that a peer's topology was rejected; once, for as long as the error stays the same.
     fn warn_if_refused(&self, node: NodeId, error: Option<TopologyError>) {
         let mut refused = self.refused.lock();
         match error {

@@ -1,5 +1,5 @@
-//! Planned leadership transfers: back to the preferred leader, away from an unreadable replica, and away from a node that
-//! is stopping or read-only. Elections after a failure are in `failover`.
+//! Planned leadership transfers: back to the preferred leader, away from an unreadable replica, and away from a node
+//! that is stopping or read-only. Elections after a failure are in `failover`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::quiescence;
 
 /// How often leads, memberships and failures are looked at.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(500);
-/// The preferred leader must have been in sync for so long before it is given the lead.
+/// How long the preferred leader must have been in sync before leadership returns to it.
 const HEALTHY_BEFORE_LEAD: Duration = Duration::from_secs(3);
 /// After an attempt to give a group's lead away, the next one waits for so long.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ const READ_ONLY_PAUSE: Duration = Duration::from_secs(5);
 /// The order in which the other voters are asked to take a lead goes round this many.
 const ROTATION_SIZE: u64 = 8;
 
-/// What the leader of a group remembers of those that it would give the lead to.
+/// The progress of a group's leader towards a transfer.
 #[derive(Default)]
 struct TransferState {
     in_sync_since: Option<Instant>,
@@ -77,7 +77,7 @@ pub(crate) async fn supervise(core: Arc<Core>, handshake: Arc<Handshake>) {
     }
 }
 
-/// Gives the lead back to the preferred leader once that has been well for a while.
+/// Returns leadership to the preferred leader once that has been healthy for a while.
 async fn balance(core: &Core, handshake: &Handshake, group: &Arc<Group>, watched: &mut TransferState) {
     let Some(preferred) = *group.preferred.lock() else { return };
     if preferred == core.config.node {
@@ -97,7 +97,7 @@ async fn balance(core: &Core, handshake: &Handshake, group: &Arc<Group>, watched
     }
 }
 
-/// Gives the lead of a group whose replica here cannot be read to a voter whose replica, as far as it knows, can.
+/// Transfers leadership from an unreadable local replica to a voter that reports its own as readable.
 async fn transfer_to_intact_replica(
     core: &Core,
     handshake: &Handshake,
@@ -120,7 +120,7 @@ async fn transfer_to_intact_replica(
     }
 }
 
-/// Whether a node takes leads and its replica of the group can be read in full, as far as it says.
+/// Whether a node reports that it accepts leadership and that its replica of the group is fully readable.
 async fn should_lead(handshake: &Handshake, group: &Group, other: NodeId) -> bool {
     let Some(reply) = handshake.hello(other).await else { return false };
     let unreadable = |standing: &Standing| standing.group == group.id.0 && standing.unreadable;
@@ -132,7 +132,7 @@ async fn log_and_transfer(core: &Core, group: &Arc<Group>, to: NodeId, why: &'st
     transfer(core, group, to).await;
 }
 
-/// Has the engine hand the lead over, which it does once the other one has all of the log; false when the group has ended.
+/// Asks the engine to transfer leadership once the target has the whole log. Returns false if the group has stopped.
 pub(crate) async fn transfer(core: &Core, group: &Arc<Group>, target: NodeId) -> bool {
     quiescence::wake(core, group).await;
     core.counters.transferred();
@@ -143,7 +143,7 @@ pub(crate) async fn transfer(core: &Core, group: &Arc<Group>, target: NodeId) ->
     true
 }
 
-/// Moves all leads away; returns how many are left. The caller has seen to it that no lead comes back.
+/// Transfers leadership of all groups and returns how many remain. The caller ensures that none comes back.
 pub(crate) async fn hand_over(core: &Core, handshake: &Handshake, within: Duration) -> usize {
     for group in core.groups() {
         group.raft.runtime_config().elect(false);
@@ -161,7 +161,7 @@ async fn transfer_all(core: &Core, handshake: &Handshake, within: Duration) -> u
     groups.iter().filter(led).count()
 }
 
-/// Moves leads away for as long as this node may not write, again and again: another replica may get room first.
+/// Keeps transferring leadership while this node is read-only, because another replica may regain disk space first.
 pub(crate) async fn hand_over_while_read_only(core: &Core, handshake: &Handshake) {
     while core.availability.is_read_only() {
         let left = transfer_all(core, handshake, READ_ONLY_HAND_OVER_TIMEOUT).await;
@@ -184,8 +184,7 @@ async fn hand_over_one(core: &Core, handshake: &Handshake, group: &Arc<Group>) {
         if able.iter().all(|other| tried.contains(other)) {
             tried.clear();
         }
-        // One whose disk is well, if there is one; of these the preferred leader, if it is able, else the next one round:
-        // not the same for all groups.
+        // Prefer a healthy disk, then the preferred leader, then the next node in an order that differs between groups.
         let preferred = *group.preferred.lock();
         let round =
             |other: &NodeId| other.wrapping_sub(core.config.node + u64::from(group.id.0)) % ROTATION_SIZE;

@@ -1,14 +1,14 @@
 //! Format levels: one cluster-wide number that versions everything nodes write to disk and send to each other.
 //!
-//! A program supports a range of levels, which it passes in [`Config::levels`](crate::Config::levels). Consensus does not
-//! know what a level contains. The `level_upgrade` module raises the level of a running cluster.
+//! A program supports a range of levels, which it passes in [`Config::levels`](crate::Config::levels). Consensus does
+//! not know what a level contains. The `level_upgrade` module raises the level of a running cluster.
 
 /// The level of a log before its first level mark.
 pub const FIRST_LEVEL: u32 = 1;
 /// The level from which mailboxes may forward their mail. The value of 0.1.0, kept for compatibility.
 pub const FORWARDING_LEVEL: u32 = 2;
-/// The level from which a restore may import many messages in one command, restore the identity of non-empty folders and
-/// restore queued mail exactly once. The value of 0.1.0, kept for compatibility.
+/// The level from which a restore may import many messages in one command, restore the identity of non-empty folders
+/// and restore queued mail exactly once. The value of 0.1.0, kept for compatibility.
 pub const RESTORING_LEVEL: u32 = 2;
 /// The level from which deleted mailing lists are retained for a time. The value of 0.1.0, kept for compatibility.
 pub const RETIRING_LEVEL: u32 = 2;

@@ -1,13 +1,13 @@
 //! Raises the format level of a running cluster.
 //!
 //! The level is raised once every node in the topology supports the next one. The coordinator first has the leader of
-//! each partition append a level mark to its log, and then the leader of the directory. A node that sees the mark in the
-//! directory therefore knows that it is in every log, and may propose commands of that level. A replica applies each
-//! command at the level that was in force when the command was appended.
+//! each partition append a level mark to its log, and then the leader of the directory. A node that sees the mark in
+//! the directory therefore knows that it is in every log, and may propose commands of that level. A replica applies
+//! each command at the level that was in force when the command was appended.
 //!
 //! A level is never lowered. Before a node accepts data of a higher level, it records that level durably
-//! ([`StateMachine::reach_level`](crate::StateMachine::reach_level)). A program that does not support the recorded level
-//! refuses to start, and a running node that learns of an unsupported level from a peer stops at once.
+//! ([`StateMachine::reach_level`](crate::StateMachine::reach_level)). A program that does not support the recorded
+//! level refuses to start, and a running node that learns of an unsupported level from a peer stops at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -45,7 +45,7 @@ impl LevelUpgrade {
         self.reached.load(Ordering::Acquire)
     }
 
-    /// The level at which this node may propose and tell others: no log stands below it.
+    /// The level at which this node may propose and send to peers: every log has reached it.
     pub(crate) fn level(&self) -> u32 {
         self.core.group(GroupId(0)).map_or(FIRST_LEVEL, |directory| directory.level())
     }

@@ -1,7 +1,7 @@
 //! Raft groups on top of the node's journal and the peer transport.
 //!
-//! Group 0 (the directory: up to five voters, with every other node as a learner) and the partitions (three voters each,
-//! spread over the nodes) share one journal and the connections to each peer. The crate knows nothing about mail:
+//! Group 0 (the directory: up to five voters, with every other node as a learner) and the partitions (three voters
+//! each, spread over the nodes) share one journal and the connections to each peer. The crate knows nothing about mail:
 //! commands, queries and responses are bytes. No other crate imports openraft.
 //!
 //! The set of nodes is a [`Topology`], which can change at run time ([`Consensus::reconfigure`]). The leader of the

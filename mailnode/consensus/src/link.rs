@@ -79,7 +79,7 @@ impl Link {
         }
     }
 
-    /// Answers true once: whoever gets it starts the pulses.
+    /// Returns true exactly once; that caller starts the pulses.
     pub(crate) fn begin_pulse(&self) -> bool {
         !self.pulsing.swap(true, Ordering::AcqRel)
     }

@@ -1,9 +1,9 @@
 //! Process liveness: each node sends each peer one small message (a pulse) per interval, for all groups together.
 //!
 //! Each side opens one stream for its pulses and keeps it open. When a process ends, the operating system closes its
-//! sockets at once. If a stream breaks and cannot be reopened because the peer refuses the connection or is unreachable,
-//! the process counts as lost, long before any lease expires. Slowness never counts as a loss: silence without an error
-//! is left to the leases. A peer that returns with a different incarnation was lost in between.
+//! sockets at once. If a stream breaks and cannot be reopened because the peer refuses the connection or is
+//! unreachable, the process counts as lost, long before any lease expires. Slowness never counts as a loss: silence
+//! without an error is left to the leases. A peer that returns with a different incarnation was lost in between.
 //!
 //! No acknowledgement or read depends on a pulse. A false alarm costs one round of rejected pre-votes.
 
@@ -35,13 +35,14 @@ const QUEUED_PULSES: usize = 4;
 
 /// Why there is no stream.
 enum NotOpen {
-    /// The peer's system says that nobody is there.
+    /// The peer's host refuses the connection or is unreachable.
     Gone(String),
     /// Anything else, silence above all: proves nothing.
     Unclear(String),
 }
 
-/// Keeps a stream of pulses to the peer open. `incarnation` distinguishes this process from earlier ones of the same node.
+/// Keeps a stream of pulses to the peer open. `incarnation` distinguishes this process from earlier ones of the same
+/// node.
 pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
     let peer = link.peer.id;
     // Whether the peer was there when it was last known for certain.
@@ -108,7 +109,8 @@ async fn open<'a>(
     incarnation: u64,
     link: &Link,
 ) -> Result<(mpsc::Sender<PulseFrame>, Streaming<PulseEcho>, PulseBuilder<'a>), NotOpen> {
-    // A channel of its own, so that no other traffic delays it, and a new one every time: it asks for the address anew.
+    // A dedicated channel, so that no other traffic delays it, and a new one each time, so that the address is resolved
+    // again.
     let mut client = link.fresh_client().map_err(NotOpen::Unclear)?;
     let (frames, queue) = mpsc::channel(QUEUED_PULSES);
     // The first pulse goes with the request: the receiver knows from the start whose stream it is.
@@ -188,7 +190,7 @@ pub(crate) async fn receive(
             frame = frames.message() => frame,
             () = echoes.closed() => return,
         };
-        // Its end tells nothing that the stream in the other direction does not tell as well.
+        // The outgoing stream detects a lost peer, so the end of this one needs no handling.
         let Ok(Some(frame)) = frame else { return };
         if frame.format != FORMAT {
             tracing::warn!(

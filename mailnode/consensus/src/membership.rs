@@ -18,7 +18,7 @@ use crate::node_core::Core;
 use crate::placement::Placement;
 use crate::quiescence;
 
-/// How long a change may take to be committed before the caller is told that it is not yet.
+/// How long to wait for a membership change to be committed.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Change = ChangeMembers<NodeId, openraft::EmptyNode>;
@@ -148,7 +148,7 @@ async fn change_voters(
         change(group, ChangeMembers::ReplaceAllVoters(wanted.clone())).await?;
         return Ok(format!("the voters are now {wanted:?}"));
     }
-    // The lead goes first: to a voter that stays, and if there is none, to one that has become a voter for it.
+    // Transfer leadership first: to a voter that stays or, if there is none, to one that is promoted for the purpose.
     let able = |node: &NodeId| voters.contains(node) && in_sync.contains(node);
     let stays = Some(lead).filter(able).or_else(|| wanted.iter().copied().find(able));
     let Some(to) = stays else {

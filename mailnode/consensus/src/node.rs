@@ -1,4 +1,5 @@
-//! The interface that the server uses: it starts and stops a node, and delegates each call to the responsible component.
+//! The interface that the server uses: it starts and stops a node, and delegates each call to the responsible
+//! component.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,7 +136,7 @@ impl Consensus {
         self.0.proposer.leader_of(group)
     }
 
-    /// Changes whenever this node wins or loses the lead of a group; sorted.
+    /// The groups that this node leads, sorted. Changes whenever it wins or loses leadership of one.
     pub fn watch_leads(&self) -> watch::Receiver<Vec<GroupId>> {
         self.0.core.leads.subscribe()
     }
@@ -325,7 +326,8 @@ fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let engine = openraft::Config {
         cluster_name: config.cluster.clone(),
-        // To the engine this is also how long an answer may take. So it gets that, and `replica_tasks` keeps the interval.
+        // To the engine this is also how long an answer may take. So it gets that, and `replica_tasks` keeps the
+        // interval.
         heartbeat_interval: milliseconds(config.heartbeat_timeout()),
         enable_heartbeat: false,
         election_timeout_min: milliseconds(config.election_timeout.start),

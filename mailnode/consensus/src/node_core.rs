@@ -1,6 +1,7 @@
 //! The state that all parts of a node share: settings, storage, the replicas, the links to peers, and the task tracker.
 //!
-//! State that only one component needs belongs to that component, which borrows the [`Core`]. The core knows no component.
+//! State that only one component needs belongs to that component, which borrows the [`Core`]. The core knows no
+//! component.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,7 +96,7 @@ impl Core {
         self.topology.borrow().clone()
     }
 
-    /// Takes up a topology that is newer; answers whether it is.
+    /// Adopts a topology if it is newer, and returns whether it was.
     pub(crate) fn adopt(&self, mut topology: Topology) -> Result<bool, TopologyError> {
         topology.check()?;
         let mut outcome = Ok(true);
@@ -151,7 +152,7 @@ impl Core {
         nodes.filter(|node| *node == self.config.node || (answers(node) && has_log(node))).collect()
     }
 
-    /// Whether a node, perhaps this one, gives its leads away because of its disk.
+    /// Whether a node, possibly this one, gives up leadership because of its disk.
     pub(crate) fn has_slow_disk(&self, node: NodeId) -> bool {
         if node == self.config.node {
             return self.disk.is_slow();
@@ -164,7 +165,7 @@ impl Core {
     /// Lets the replica ask for votes, unless the node is about to go.
     pub(crate) fn let_elect(&self, group: &Group) {
         group.raft.runtime_config().elect(true);
-        // Looked at afterwards: whoever begins to leave meanwhile forbids it either here or after this.
+        // Checked afterwards: a concurrent hand-over disables elections either here or after this point.
         if self.availability.is_leaving() {
             group.raft.runtime_config().elect(false);
         }
@@ -196,8 +197,8 @@ impl Core {
     }
 }
 
-/// The placement that a new cluster begins with. It depends on nothing that may be told differently later, zones for
-/// example, so that all nodes at all times agree on who founds which group.
+/// The placement of a new cluster. It depends on nothing that can change later, such as zones, so that all nodes always
+/// agree on which of them initialises each group.
 fn founders_placement(config: &Config) -> BTreeMap<GroupId, Placement> {
     let founders = config.topology.founders.iter().map(|id| Peer::new(*id, "")).collect::<Vec<_>>();
     founding(&Topology::from(founders), config.partitions, config.replicas)

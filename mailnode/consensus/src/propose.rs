@@ -1,7 +1,7 @@
 //! Routes commands and queries to a group's leader, and retries them until they succeed or their deadline passes.
 //!
-//! A command with an unknown outcome is retried with the same bytes; the state machine deduplicates it by the id that it
-//! contains. A query reads from the local replica once that has applied everything the leader had committed when the
+//! A command with an unknown outcome is retried with the same bytes; the state machine deduplicates it by the id that
+//! it contains. A query reads from the local replica once that has applied everything the leader had committed when the
 //! query arrived (Raft's ReadIndex: a majority confirms the leader, and no clock is trusted). A node without a replica
 //! forwards the query.
 

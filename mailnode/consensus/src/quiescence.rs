@@ -10,9 +10,9 @@
 //! - on a follower, when entries arrive, when the leader's process is lost or silent, or one lease after the leader
 //!   stops listing the group. If it still leads, its heartbeat arrives within that lease.
 //!
-//! Leases expire while a group is quiet. A quiet follower therefore rejects pre-votes itself while the leader's pulse is
-//! fresh, and a quiet leader renews its lease before it answers one. A node that is cut off only from the leader thus
-//! does not disrupt the others.
+//! Leases expire while a group is quiet. A quiet follower therefore rejects pre-votes itself while the leader's pulse
+//! is fresh, and a quiet leader renews its lease before it answers one. A node that is cut off only from the leader
+//! thus does not disrupt the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl Group {
         }
     }
 
-    /// Takes up what a peer offers.
+    /// Handles a peer's offer, or its absence.
     fn receive_offer(&self, peer: NodeId, offer: Option<Mark>) {
         let mut phase = self.quiet.phase.lock();
         match (&mut *phase, offer) {
@@ -126,7 +126,7 @@ pub(crate) async fn note_activity(core: &Core, group: &Group) {
     }
 }
 
-/// Wakes the group and tells its replicas. For a leader: returns when it may write, or a lease later.
+/// Wakes the group and notifies its replicas. On a leader, returns when it may write, or one lease later.
 pub(crate) async fn wake(core: &Core, group: &Group) {
     if !group.quiet.is_asleep() {
         return;

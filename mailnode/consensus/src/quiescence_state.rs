@@ -37,7 +37,7 @@ pub(crate) struct Quiet {
     pub(crate) asleep: AtomicBool,
     /// Counts what gives the leader something to do.
     pub(crate) activity: AtomicU64,
-    /// Told whenever the phase is `Awake` again.
+    /// Notified whenever the phase returns to `Awake`.
     awake: Notify,
     /// When this replica was last woken as a quiet leader.
     pub(crate) woken: Mutex<Option<Instant>>,
@@ -81,7 +81,7 @@ impl Quiet {
         }
     }
 
-    /// Of a quiet leader and one that offers: what it tells its followers.
+    /// The offer to send to a follower, if this replica is a quiet or offering leader.
     pub(crate) fn offer(&self, to: NodeId) -> Option<Mark> {
         match &*self.phase.lock() {
             Phase::Offered { mark, followers } | Phase::Leading { mark, followers } => {
@@ -91,7 +91,7 @@ impl Quiet {
         }
     }
 
-    /// Of a quiet follower: what it tells its leader.
+    /// The acceptance to send to the leader, if this replica is a quiet follower.
     pub(crate) fn acceptance(&self, of: NodeId) -> Option<Mark> {
         match &*self.phase.lock() {
             Phase::Following { leader, mark, dismissed: None } if *leader == of => Some(*mark),
@@ -105,7 +105,7 @@ impl Quiet {
         self.asleep.store(!awake, Ordering::SeqCst);
         let before = std::mem::replace(&mut *current, phase);
         if awake {
-            // Kept for the next who waits, if nobody does.
+            // Stores a permit for the next waiter if there is none now.
             self.awake.notify_one();
         }
         before

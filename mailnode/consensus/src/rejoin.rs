@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Asks until it is known which leaders the replica may follow.
 pub(crate) async fn learn_lowest_term(core: Arc<Core>, handshake: Arc<Handshake>, group: Arc<Group>) {
     while !group.log.is_proven() {
-        // Asked anew each time: nodes come and go.
+        // Read again in every round, because the topology can change.
         let mut others = core.topology().ids();
         others.retain(|other| *other != core.config.node);
         let replies = futures::future::join_all(others.iter().map(|other| handshake.hello(*other))).await;
@@ -72,7 +72,7 @@ fn lowest_term(me: NodeId, reported: &BTreeMap<NodeId, Standing>) -> Option<u64>
     let known = |standing: &Standing| {
         !standing.voters.is_empty() && answered(&standing.voters) && answered(&standing.old_voters)
     };
-    // One that votes no more, and was not told, would wait for voters of long ago.
+    // A removed voter that has not learnt of its removal would wait for outdated voters.
     let votes = |node: &NodeId| best.voters.contains(node) || best.old_voters.contains(node);
     let asked = remembering().filter(|(node, _)| votes(node)).map(|(_, standing)| standing);
     let all_known = known(best) && asked.into_iter().all(known);

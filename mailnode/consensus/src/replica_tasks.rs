@@ -25,7 +25,7 @@ pub(crate) fn spawn(core: &Arc<Core>, handshake: &Arc<Handshake>, group: &Arc<Gr
             }
         });
     } else if !core.availability.is_leaving() {
-        // It was made while the node left, perhaps, and the node has thought better of it.
+        // The replica may have been created during a step-aside that has ended since.
         core.let_elect(group);
     }
 }
@@ -56,7 +56,7 @@ async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {
             core.publish_leadership();
         }
         if metrics.changed().await.is_err() {
-            // It is told before it happens when the node stops; otherwise the engine broke, and says no more.
+            // A shutdown cancels `stop` first. Otherwise the engine has failed, and gives no reason.
             if !core.stop.is_cancelled() {
                 core.fatal.report(format!("the Raft engine of group {} has stopped", group.id.0));
             }
@@ -65,7 +65,7 @@ async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {
     }
 }
 
-/// Tells the followers that this node leads the group, as long as it does and the group is not quiet.
+/// Sends heartbeats while this node leads the group and the group is not quiet.
 async fn send_heartbeats(core: Arc<Core>, group: Arc<Group>) {
     let mut leader = group.leader.subscribe();
     while leader.wait_for(|leader| leader.node == Some(core.config.node)).await.is_ok() {

@@ -1,5 +1,5 @@
-//! The lifecycle of the replicas on this node: started from the journal, created empty for a leader to fill, and removed
-//! once their group has moved elsewhere.
+//! The lifecycle of the replicas on this node: started from the journal, created empty for a leader to fill, and
+//! removed once their group has moved elsewhere.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -33,7 +33,7 @@ const SLOW_FACTOR: u32 = 4;
 /// ... once it has been so for so many samples in a row: where all disks become slow at the same time, as on shared storage,
 /// the medians of the peers show it a little later than the first one, and their pulses later still.
 const SLOW_SAMPLES: usize = 3;
-/// A slow disk is well again below `SLOW_SYNC` or `SLOW_FACTOR` divided by this, ...
+/// A slow disk is healthy again below `SLOW_SYNC` or `SLOW_FACTOR` divided by this, ...
 const RECOVERY_FACTOR: u32 = 2;
 /// ... for so many samples in a row.
 const RECOVERY_SAMPLES: usize = 20;
@@ -176,7 +176,7 @@ async fn transfer_to_faster_disks(
     join_all(moves).await;
 }
 
-/// What the peers that are there tell of their disks.
+/// The disk reports of the live peers.
 fn peer_disks(core: &Core) -> BTreeMap<NodeId, DiskReport> {
     let lease = core.config.lease();
     let links = core.links.all().into_iter();

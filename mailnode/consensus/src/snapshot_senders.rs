@@ -1,5 +1,5 @@
-//! State shared by all snapshots that a node sends: the concurrency limit, the rate limit, and the log retained for each
-//! receiver until it has caught up.
+//! State shared by all snapshots that a node sends: the concurrency limit, the rate limit, and the log retained for
+//! each receiver until it has caught up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

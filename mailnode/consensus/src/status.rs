@@ -10,7 +10,8 @@ use crate::machine::{GroupId, NodeId};
 use crate::metrics::GroupMetrics;
 use crate::node_core::Core;
 
-/// A leader that has been silent this long is reported as absent. With a majority present, a successor is elected far sooner.
+/// A leader that has been silent this long is reported as absent. With a majority present, a successor is elected far
+/// sooner.
 const LEADER_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A group as this node sees it.
@@ -95,7 +96,7 @@ pub(crate) fn status_of(core: &Core, group: &Group) -> GroupStatus {
         (voters, learners) = (founding.voters.clone(), founding.learners.clone());
     }
     let last_log_index = metrics.last_log_index;
-    // It was told by the engine a moment ago, of an older term perhaps.
+    // The engine reported this a moment ago, possibly for an older term.
     let leader = *group.leader.borrow();
     GroupStatus {
         group: group.id,

@@ -1,4 +1,5 @@
-//! The desired set of nodes: a list with a generation number that spreads from node to node. The highest generation wins.
+//! The desired set of nodes: a list with a generation number that spreads from node to node. The highest generation
+//! wins.
 
 use std::collections::BTreeSet;
 

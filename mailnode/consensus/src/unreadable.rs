@@ -1,4 +1,5 @@
-//! Tracks the replicas on this node whose state could not be read completely, usually because a message body is corrupt.
+//! Tracks the replicas on this node whose state could not be read completely, usually because a message body is
+//! corrupt.
 //!
 //! Such a replica still votes, follows and applies, which needs only its log. But it cannot send a snapshot, and while
 //! it leads no other replica does. So it transfers leadership to an intact voter (`leadership`), reports its condition
