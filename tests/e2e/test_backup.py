@@ -615,11 +615,11 @@ def test_wrong_requests_say_what_to_do(three, tmp_path):
     assert "no mailbox nobody@example.org" in place.run(
         "restore", "--mailbox", "alice@example.org", "--into", "nobody@example.org", dev=three, fails=True)
     until = place.run("restore", "--all", "--until", "2001-01-01T00:00:00Z", "--to-maildir", str(tmp_path / "m"), fails=True)
-    assert "2001-01-01" in until and "no complete backup from before it" in until, until
+    assert "2001-01-01" in until and "no complete backup before that time" in until, until
     # Without an archive an instant after the backup cannot be restored either, but the backup can.
     now = datetime.datetime.now(datetime.UTC).isoformat()
     until = place.run("restore", "--all", "--until", now, "--to-maildir", str(tmp_path / "m"), fails=True)
-    assert f"the newest from before it is {place.list()[0]['id']}" in until, until
+    assert f"the newest one before that time is {place.list()[0]['id']}" in until, until
 
 
 def told(place, dev, *command):

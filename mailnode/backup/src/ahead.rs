@@ -130,7 +130,7 @@ impl Iterator for ReadAhead {
         Some(match &self.span.found {
             Found::Part(pack, start, part) => {
                 let sealed = slice(part, *start, place.record);
-                let cut_off = || RepositoryError::damaged(pack.object(), "it is cut off");
+                let cut_off = || RepositoryError::damaged(pack.object(), "it is truncated");
                 let body = sealed.ok_or_else(cut_off);
                 let body = body.and_then(|sealed| self.bodies.shared.open(*pack, place, sealed));
                 body.map_err(|error| Unread::Lost(error.to_string()))

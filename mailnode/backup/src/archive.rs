@@ -137,15 +137,14 @@ impl RunBuilder {
     pub fn push(&mut self, index: u64, command: Option<(Timestamp, &[u8])>) -> Result<(), RepositoryError> {
         if index != self.next {
             let reason = format!(
-                "log index {index} was archived after {}: the archive has no gaps",
+                "log index {index} was archived after {}: archived entries must be contiguous",
                 self.next.wrapping_sub(1)
             );
             return Err(RepositoryError::BadConfiguration(reason));
         }
         if let Some((at, command)) = command {
             if self.plain.len() + ENTRY_HEAD + command.len() > MAX_PLAIN {
-                let reason =
-                    format!("a run of the archive would be longer than {MAX_PLAIN} bytes; close it earlier");
+                let reason = format!("an archive run would exceed {MAX_PLAIN} bytes; close it earlier");
                 return Err(RepositoryError::BadConfiguration(reason));
             }
             let len = u32::try_from(command.len()).expect("it is shorter than a run");
@@ -193,7 +192,7 @@ fn check_uid(cluster_uid: &str) -> Result<(), RepositoryError> {
         && cluster_uid.bytes().all(is_plain)
         && !cluster_uid.bytes().all(|byte| byte == b'.');
     if !is_uid {
-        let reason = format!("the archive cannot be kept for a cluster with the uid `{cluster_uid}`");
+        let reason = format!("invalid cluster uid `{cluster_uid}` for a continuous archive");
         return Err(RepositoryError::BadConfiguration(reason));
     }
     Ok(())
@@ -293,7 +292,10 @@ pub(crate) fn commands<'a>(
             }
             None => {
                 offset = plain.len();
-                Some(Err(RepositoryError::damaged(run.object(), "a command in it cannot be read")))
+                Some(Err(RepositoryError::damaged(
+                    run.object(),
+                    "it contains a command that cannot be decoded",
+                )))
             }
         }
     })
@@ -467,7 +469,7 @@ impl Repository {
             let told = match self.read_shipped(&listed.name).await {
                 Ok(told) => told,
                 Err(error) if error.is_damage() => {
-                    tracing::warn!(object = listed.name, %error, "what a node told of the archive cannot be read");
+                    tracing::warn!(object = listed.name, %error, "the archive status reported by a node cannot be decoded");
                     continue;
                 }
                 Err(error) => return Err(error),

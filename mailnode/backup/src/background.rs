@@ -55,7 +55,7 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 #[cfg(target_os = "linux")]
 fn yield_to_others() {
     if let Err(error) = rustix::process::setpriority_process(None, LEAST) {
-        tracing::debug!(%error, "a backup goes on with the priority of mail");
+        tracing::debug!(%error, "failed to lower the priority of a backup thread; it runs at the same priority as mail");
     }
 }
 

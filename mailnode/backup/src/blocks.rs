@@ -90,7 +90,7 @@ impl RepositoryBodies {
             .enable_all()
             .build()
             .map_err(|error| {
-                RepositoryError::BadConfiguration(format!("no thread can be started: {error}"))
+                RepositoryError::BadConfiguration(format!("failed to start a thread: {error}"))
             })?;
         let repository = repository.reconnect()?;
         let shared = Reading {
@@ -134,12 +134,12 @@ impl Bodies for RepositoryBodies {
     }
 
     fn keep(&self, _: u32, _: Vec<(BodyId, Bytes)>) -> Result<Vec<BodyRef>, String> {
-        Err("a loaded backup takes no bodies".to_owned())
+        Err("a loaded backup does not accept new message bodies".to_owned())
     }
 }
 
 fn unknown() -> RepositoryError {
-    RepositoryError::damaged("the loaded backup", "a body lies nowhere")
+    RepositoryError::damaged("the loaded backup", "a message body has no location")
 }
 
 impl Reading {
@@ -155,7 +155,7 @@ impl Reading {
         if plain.len() != body.len as usize {
             return Err(RepositoryError::damaged(
                 pack.object(),
-                format!("the blob at {offset} has another length than the state says"),
+                format!("the length of the blob at {offset} does not match the recorded length"),
             ));
         }
         Ok(plain)
@@ -209,7 +209,7 @@ impl Reading {
             let to = usize::try_from((end - first).min(block.len() as u64)).unwrap_or(usize::MAX);
             let part = block
                 .get(from..to)
-                .ok_or_else(|| RepositoryError::damaged(pack.object(), "it is cut off"))?;
+                .ok_or_else(|| RepositoryError::damaged(pack.object(), "it is truncated"))?;
             whole.extend_from_slice(part);
         }
         Ok(whole.freeze())

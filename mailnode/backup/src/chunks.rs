@@ -47,7 +47,11 @@ pub(crate) fn pairs<'a>(
         if pair.is_none() {
             rest = &[];
         }
-        Some(pair.ok_or_else(|| RepositoryError::damaged(object, "a pair of its state is cut off")))
+        Some(
+            pair.ok_or_else(|| {
+                RepositoryError::damaged(object, "a key-value pair of its state is truncated")
+            }),
+        )
     })
 }
 

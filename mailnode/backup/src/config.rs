@@ -195,14 +195,16 @@ impl BackupKey {
         let bad =
             |reason: &str| Err(RepositoryError::BadConfiguration(format!("the encryption key {reason}")));
         if bytes.len() > MAX_KEY {
-            return bad("is longer than 4096 bytes; give 32 random bytes, in base64 or hex if you like");
+            return bad("is longer than 4096 bytes; provide 32 random bytes, optionally in base64 or hex");
         }
         let text =
             std::str::from_utf8(bytes).ok().map(str::trim).filter(|text| !text.chars().any(char::is_control));
         let Some(text) = text else {
             return match bytes.try_into() {
                 Ok(key) => Ok(Self(Arc::new(Kind::Random(key)))),
-                Err(_) => bad("is neither text nor 32 bytes; give 32 random bytes, or their base64 or hex"),
+                Err(_) => {
+                    bad("is neither text nor 32 bytes; provide 32 random bytes, optionally in base64 or hex")
+                }
             };
         };
         if let Some(key) = hex(text).or_else(|| BASE64_STANDARD.decode(text).ok()?.try_into().ok()) {
@@ -210,7 +212,7 @@ impl BackupKey {
         }
         if text.chars().count() < MIN_PASSPHRASE {
             return bad(
-                "is a passphrase of fewer than 20 characters; give a longer one, or 32 random bytes in base64",
+                "is a passphrase of fewer than 20 characters; provide a longer one, or 32 random bytes in base64",
             );
         }
         Ok(Self(Arc::new(Kind::Passphrase(text.to_owned()))))
@@ -298,7 +300,7 @@ mod tests {
         ));
         for bad in [&b"too short"[..], b"", &[0; 31], &[0xff; 33], &[b'x'; 5000]] {
             let error = BackupKey::parse(bad).unwrap_err();
-            assert!(error.reason() == "BadConfiguration" && error.to_string().contains("give"), "{error}");
+            assert!(error.reason() == "BadConfiguration" && error.to_string().contains("provide"), "{error}");
         }
     }
 

@@ -11,20 +11,22 @@ pub enum RepositoryError {
     #[error("{0}")]
     BadConfiguration(String),
     /// There is none at this place.
-    #[error("there is no backup repository at {location}; check bucket and prefix, or make the first backup")]
+    #[error(
+        "there is no backup repository at {location}; check the bucket and prefix, or create the first backup"
+    )]
     NoRepository {
         /// Where it was looked for.
         location: String,
     },
     /// The bucket is not there, or is another one's.
-    #[error("the bucket of {location} does not exist; make it, or correct its name, endpoint and region")]
+    #[error("the bucket of {location} does not exist; create it, or correct its name, endpoint and region")]
     WrongBucket {
         /// Where.
         location: String,
     },
     /// The credentials are not accepted.
     #[error(
-        "{location} refuses the credentials ({reason}); correct access key, secret key, region or the bucket's policy"
+        "{location} rejected the credentials ({reason}); check the access key, secret key, region and bucket policy"
     )]
     AccessDenied {
         /// Where.
@@ -34,7 +36,8 @@ pub enum RepositoryError {
     },
     /// Nothing more fits.
     #[error(
-        "{location} has no room left ({reason}); give it more room, or delete backups and keep fewer of them where it still takes small objects"
+        "{location} is out of space ({reason}); add capacity or, if it still accepts small objects, delete backups \
+         and keep fewer"
     )]
     Full {
         /// Where.
@@ -44,7 +47,7 @@ pub enum RepositoryError {
     },
     /// The bucket lies elsewhere.
     #[error(
-        "the bucket of {location} does not lie in region {region}; set its region{}",
+        "the bucket of {location} is not in region {region}; set its region{}",
         .right.as_ref().map(|right| format!(", {right}")).unwrap_or_default()
     )]
     WrongRegion {
@@ -57,7 +60,8 @@ pub enum RepositoryError {
     },
     /// No connection, or no answer in time; TLS as well.
     #[error(
-        "{location} cannot be reached ({reason}); check endpoint, network and certificate (a private CA must be given)"
+        "{location} cannot be reached ({reason}); check the endpoint, network and certificate (a private CA must be \
+         configured)"
     )]
     Unreachable {
         /// Where.
@@ -67,8 +71,8 @@ pub enum RepositoryError {
     },
     /// The key opens no slot of the repository.
     #[error(
-        "the encryption key does not open the repository at {location}, which is locked with {known}; give the key that it was made \
-         with, or name another prefix for a new repository"
+        "the encryption key does not open the repository at {location}, which is encrypted with {known}; provide \
+         the key it was created with, or use another prefix for a new repository"
     )]
     WrongKey {
         /// Where.
@@ -89,7 +93,7 @@ pub enum RepositoryError {
         known: u32,
     },
     /// An object is not what was written.
-    #[error("{object} is damaged: {what}; run a verification to see what it touches")]
+    #[error("{object} is damaged: {what}; run a verification to see what is affected")]
     Damaged {
         /// Which object.
         object: String,
@@ -97,17 +101,18 @@ pub enum RepositoryError {
         what: String,
     },
     /// An object that others refer to is gone.
-    #[error("{object} is missing from the repository; run a verification to see what it touches")]
+    #[error("{object} is missing from the repository; run a verification to see what is affected")]
     Missing {
         /// Which object.
         object: String,
     },
     /// There is no such backup.
-    #[error("there is no backup {0}; list the backups to see which there are")]
+    #[error("there is no backup {0}; list the backups to see which exist")]
     NoBackup(BackupId),
     /// A continuous archive leads on from what is to be removed.
     #[error(
-        "a continuous archive leads on from what is to be deleted: not every instant from {} to {} could be restored any more",
+        "a continuous archive depends on the backups to be deleted: some points in time from {} to {} would no \
+         longer be restorable",
         instant(*.from),
         instant(*.to)
     )]
@@ -119,7 +124,7 @@ pub enum RepositoryError {
     },
     /// Somebody else holds the repository.
     #[error(
-        "the repository is in use by {holder}; try again when it is done, or after {seconds} s without a sign of it"
+        "the repository is in use by {holder}; try again when it has finished, or after {seconds} s without a lock renewal"
     )]
     Busy {
         /// Who, as told by themselves.
@@ -128,10 +133,10 @@ pub enum RepositoryError {
         seconds: u64,
     },
     /// The lease ran out before the work was done, so others may have removed what it relied upon.
-    #[error("the lease on the repository was lost before the backup was complete; make another backup")]
+    #[error("the lease on the repository was lost before the backup completed; run another backup")]
     LeaseLost,
     /// The time given for the whole was used up.
-    #[error("not done within the deadline of {seconds} s; raise the deadline or the rate limit")]
+    #[error("not finished within the deadline of {seconds} s; raise the deadline or the rate limit")]
     DeadlineExceeded {
         /// The deadline.
         seconds: u64,
@@ -162,8 +167,11 @@ pub enum RepositoryError {
         match .backup {
             _ if !.windows.is_empty() => format!("points in time can be restored in {}", .windows.iter()
                 .map(|(from, to)| format!("[{}, {}]", instant(*from), instant(*to))).collect::<Vec<_>>().join(", ")),
-            Some(id) => format!("without a continuous archive only backups as they are can, and the newest from before it is {id}"),
-            None => "there is no complete backup from before it".to_owned(),
+            Some(id) => format!(
+                "without a continuous archive only the backups themselves can be restored, and the newest one \
+                 before that time is {id}"
+            ),
+            None => "there is no complete backup before that time".to_owned(),
         }
     )]
     OutsideWindow {

@@ -122,7 +122,7 @@ impl FromStr for BackupId {
         }
         let shown: String = text.chars().take(64).collect();
         Err(RepositoryError::BadConfiguration(format!(
-            "`{shown}` does not name a backup; names are like 20261125T174800Z-1a2b3c"
+            "`{shown}` is not a valid backup name; names look like 20261125T174800Z-1a2b3c"
         )))
     }
 }

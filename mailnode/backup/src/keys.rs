@@ -35,7 +35,7 @@ pub(crate) struct Slot {
 }
 
 impl Twice for Slot {
-    const WHAT: &'static str = "slot of a key";
+    const WHAT: &'static str = "key slot";
 
     fn checksum(&mut self) -> &mut Option<String> {
         &mut self.checksum
@@ -95,7 +95,7 @@ impl Slot {
             Sealer::new(&derived).open(nonce, id.as_bytes(), &mut sealed)?.try_into().ok()
         };
         let master = open();
-        master.map(Some).ok_or_else(|| RepositoryError::damaged(format!("keys/{id}"), "its seal is broken"))
+        master.map(Some).ok_or_else(|| RepositoryError::damaged(format!("keys/{id}"), "it failed decryption"))
     }
 }
 

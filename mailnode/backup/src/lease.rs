@@ -125,7 +125,10 @@ impl Repository {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("it took longer than {KEEP_WITHIN:?}"),
         };
-        tracing::warn!(error, "a prune cannot be kept away: see to it that none runs until this has ended");
+        tracing::warn!(
+            error,
+            "pruning cannot be locked out: make sure that no prune runs until this operation has finished"
+        );
         None
     }
 
@@ -256,7 +259,7 @@ static RELEASES: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 pub async fn settle(within: Duration) {
     RELEASES.close();
     if tokio::time::timeout(within, RELEASES.wait()).await.is_err() {
-        tracing::warn!("a lock was left in the backup repository; it is dead in a quarter of an hour");
+        tracing::warn!("a lock was left in the backup repository; it expires in 15 minutes");
     }
     RELEASES.reopen();
 }

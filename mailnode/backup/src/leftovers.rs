@@ -146,7 +146,7 @@ fn start(hash: &Hash) -> u64 {
 async fn bodies(repository: &Repository, pack: PackId, bytes: u64) -> Result<Vec<BlobRef>, RepositoryError> {
     match pack::bodies(repository, pack, bytes).await {
         Err(error) if error.is_damage() => {
-            tracing::debug!(%error, "a pack is not used again");
+            tracing::debug!(%error, "a leftover pack will not be reused");
             Ok(Vec::new())
         }
         read => read,

@@ -181,8 +181,10 @@ async fn open(dir: PathBuf, bodies: Arc<RepositoryBodies>) -> Result<Store, Repo
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
         };
         if !is_free {
-            let reason =
-                format!("{} is not an empty directory; a backup is loaded into a fresh one", dir.display());
+            let reason = format!(
+                "{} is not an empty directory; a backup can only be loaded into an empty one",
+                dir.display()
+            );
             return Err(RepositoryError::BadConfiguration(reason));
         }
         Ok(Store::open(&dir, bodies)?)
@@ -238,7 +240,8 @@ impl Loading<'_> {
         }
         let (chunks, chunks_in) = mpsc::channel(WAITING);
         let (runs, runs_in) = mpsc::channel(WAITING);
-        let lost = self.bodies.add(Origin::Lost("the table of where bodies lie is damaged there".to_owned()));
+        let lost =
+            self.bodies.add(Origin::Lost("the body location table is damaged at that entry".to_owned()));
         let mut filler = Filler {
             loader: self.store.load(group.group),
             packs: self.packs.clone(),
@@ -293,7 +296,8 @@ impl Loading<'_> {
             Some(blob) => (blob.pack.object(), self.repository.read_blob(kind, &blob).await),
             None => {
                 let object = self.manifest.id.object();
-                let error = RepositoryError::damaged(&object, "a root names a pack that is not in its table");
+                let error =
+                    RepositoryError::damaged(&object, "a root refers to a pack that is not in its table");
                 (object, Err(error))
             }
         }

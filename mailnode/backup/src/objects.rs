@@ -213,7 +213,7 @@ impl Objects {
             if !may_pass || tries >= TRIES || since.elapsed() >= self.retry_for {
                 return Err(error);
             }
-            tracing::warn!(name, error = %told, "to be tried again");
+            tracing::warn!(name, error = %told, "retrying");
             tokio::time::sleep(Duration::from_millis(100 << tries)).await;
             tries += 1;
         }
@@ -238,7 +238,7 @@ impl Objects {
             if !is_lost(&error) {
                 // The store drops what is not completed by itself in time; we need not insist.
                 if let Err(error) = store.abort_multipart(&path, &upload).await {
-                    tracing::debug!(name, %error, "an upload that failed could not be given up");
+                    tracing::debug!(name, %error, "failed to abort an unsuccessful upload");
                 }
                 return Err(error);
             }
@@ -486,7 +486,7 @@ impl Objects {
             }
             // Behind its end: of a directory, and of S3 (416).
             _ if whole.contains("Requested range was invalid") || whole.contains("InvalidRange") => {
-                RepositoryError::damaged(name, "it is cut off")
+                RepositoryError::damaged(name, "it is truncated")
             }
             _ => RepositoryError::StorageFailed { action, object: name.to_owned(), reason },
         }

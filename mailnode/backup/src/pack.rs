@@ -124,7 +124,7 @@ pub(crate) fn open(keys: &Keys, kind: Kind, blob: &BlobRef, sealed: &[u8]) -> Re
     if hash != blob.hash {
         return Err(RepositoryError::damaged(
             blob.pack.object(),
-            format!("at {} lies another blob", blob.offset),
+            format!("unexpected blob at {}", blob.offset),
         ));
     }
     Ok(plain)
@@ -143,7 +143,7 @@ pub(crate) fn open_at(
     let mut sealed = sealed.to_vec();
     let opened = keys.pack(pack).open(nonce(offset as usize), &[], &mut sealed);
     let (hash, plain) =
-        unwrap(kind, opened.ok_or_else(|| damaged("its seal is broken"))?).map_err(damaged)?;
+        unwrap(kind, opened.ok_or_else(|| damaged("it failed decryption"))?).map_err(damaged)?;
     if keys.hash(&plain) != hash {
         return Err(damaged("its checksum is wrong"));
     }
@@ -167,11 +167,11 @@ pub(crate) fn check(keys: &Keys, id: PackId, bytes: &[u8]) -> Result<Checked, Re
     for entry in &entries {
         let (start, stop) = (entry.offset as usize, entry.offset as usize + entry.len as usize);
         if start != next || stop > end {
-            return Err(damaged("its table of contents does not fit it"));
+            return Err(damaged("its table of contents does not match its size"));
         }
         next = stop;
         let kind =
-            kind_of(entry.kind).ok_or_else(|| damaged("its table of contents names an unknown kind"))?;
+            kind_of(entry.kind).ok_or_else(|| damaged("its table of contents lists an unknown kind"))?;
         checked.blobs += 1;
         let blob = BlobRef { hash: entry.hash, pack: id, offset: entry.offset, len: entry.len };
         if let Err(error) = open(keys, kind, &blob, &bytes[start..stop]) {
@@ -191,7 +191,7 @@ pub(crate) async fn bodies(
     bytes: u64,
 ) -> Result<Vec<BlobRef>, RepositoryError> {
     if bytes < (HEADER_LEN + FOOTER_LEN) as u64 {
-        return Err(RepositoryError::damaged(id.object(), "it is cut off"));
+        return Err(RepositoryError::damaged(id.object(), "it is truncated"));
     }
     let objects = &repository.0.objects;
     let from = bytes.saturating_sub(END_BYTES);
@@ -214,14 +214,14 @@ pub(crate) async fn bodies(
 fn contents(keys: &Keys, id: PackId, bytes: &[u8]) -> Result<(Vec<Entry>, usize), RepositoryError> {
     let damaged = |what: &str| RepositoryError::damaged(id.object(), what);
     if bytes.len() < HEADER_LEN + FOOTER_LEN {
-        return Err(damaged("it is cut off"));
+        return Err(damaged("it is truncated"));
     }
     if bytes[..4] != MAGIC {
-        return Err(damaged("it is no pack"));
+        return Err(damaged("it is not a pack"));
     }
     check_format(&id.object(), bytes[4])?;
     if bytes[5..8] != [0; 3] || bytes[8..HEADER_LEN] != id.0 {
-        return Err(damaged("its header is wrong"));
+        return Err(damaged("its header is invalid"));
     }
     let (start, len) = footer(id, bytes, bytes.len() as u64)?;
     Ok((table(keys, id, start, &bytes[start..start + len])?, start))
@@ -229,7 +229,7 @@ fn contents(keys: &Keys, id: PackId, bytes: &[u8]) -> Result<(Vec<Entry>, usize)
 
 /// Where the table of contents of a pack of this length starts, and its length; `end` are the last bytes of the pack.
 fn footer(id: PackId, end: &[u8], bytes: u64) -> Result<(usize, usize), RepositoryError> {
-    let damaged = || RepositoryError::damaged(id.object(), "its footer is wrong");
+    let damaged = || RepositoryError::damaged(id.object(), "its footer is invalid");
     let footer = end.last_chunk::<FOOTER_LEN>().ok_or_else(damaged)?;
     let number = |at: usize| {
         let bytes = footer[at..at + 4].try_into().expect("four bytes of twelve");
@@ -249,7 +249,7 @@ fn table(keys: &Keys, id: PackId, start: usize, sealed: &[u8]) -> Result<Vec<Ent
     let damaged = |what: &str| RepositoryError::damaged(id.object(), what);
     let mut sealed = sealed.to_vec();
     let opened = keys.pack(id).open(nonce(start), &[], &mut sealed);
-    let opened = opened.ok_or_else(|| damaged("the seal of its table of contents is broken"))?;
+    let opened = opened.ok_or_else(|| damaged("its table of contents failed decryption"))?;
     let (_, plain) = unwrap(Kind::Contents, opened).map_err(damaged)?;
     decode(&id.object(), &plain)
 }

@@ -42,7 +42,7 @@ impl Parent {
         let root = match root {
             Ok(root) => root,
             Err(error) if error.is_damage() => {
-                tracing::warn!(group, %error, "the backup before cannot be read; all is stored anew");
+                tracing::warn!(group, %error, "the previous backup cannot be read; uploading everything again");
                 return Ok(None);
             }
             Err(error) => return Err(error),
@@ -98,7 +98,7 @@ impl Parent {
         match read {
             Ok(run) => Ok(Some(run)),
             Err(error) if error.is_damage() => {
-                tracing::warn!(%error, "a part of the backup before cannot be read; its bodies are stored anew");
+                tracing::warn!(%error, "part of the previous backup cannot be read; uploading its bodies again");
                 Ok(None)
             }
             Err(error) => Err(error),

@@ -117,7 +117,7 @@ impl Repository {
 
 async fn give_back(lease: Lease) {
     if let Err(error) = lease.release().await {
-        tracing::warn!(%error, "the lock of a prune was left behind; it is dead in a quarter of an hour");
+        tracing::warn!(%error, "a prune lock was left behind; it expires in 15 minutes");
     }
 }
 
@@ -228,7 +228,7 @@ impl Pruning<'_> {
         for Listed { name, .. } in self.repository.0.objects.list("backups/").await? {
             let id = name["backups/".len()..].to_owned();
             if !known.contains(&id) {
-                unreadable.push(Unreadable { id, reason: "it is listed and could not be read".to_owned() });
+                unreadable.push(Unreadable { id, reason: "it is listed but could not be read".to_owned() });
             }
         }
         Ok(There { backups, numbers, unreadable })

@@ -47,7 +47,7 @@ struct Head {
 }
 
 impl Twice for Head {
-    const WHAT: &'static str = "head of a repository";
+    const WHAT: &'static str = "repository header";
 
     fn checksum(&mut self) -> &mut Option<String> {
         &mut self.checksum
@@ -168,7 +168,7 @@ impl Repository {
                     return Ok(Self::opened(config, objects, master, head, key_id));
                 }
                 Ok(Some(_)) => {
-                    problem = Some(RepositoryError::damaged(HEAD, "it does not fit the master key"));
+                    problem = Some(RepositoryError::damaged(HEAD, "it does not match the master key"));
                 }
                 Ok(None) => known.push(name[KEYS.len()..].to_owned()),
                 Err(error) if error.is_damage() => problem = Some(error),
@@ -176,7 +176,7 @@ impl Repository {
             }
         }
         let known = match known.as_slice() {
-            [] => "no key that is still there".to_owned(),
+            [] => "a key that no longer exists".to_owned(),
             known => format!("the keys {}", known.join(", ")),
         };
         Err(problem.unwrap_or(RepositoryError::WrongKey { location: objects.location().to_owned(), known }))
@@ -254,7 +254,7 @@ impl Repository {
         let name = format!("{KEYS}{id}");
         if !self.0.objects.put_new(&name, twice::encode(&slot).into()).await? {
             // A slot of the same key, sealed with another nonce: nothing to add, once it is known to open.
-            tracing::debug!(id, "the key opens the repository already");
+            tracing::debug!(id, "the key already opens the repository");
         }
         twice::mend::<Slot>(&self.0.objects, &name).await?;
         Ok(id)
@@ -363,8 +363,7 @@ impl Repository {
         parent: Option<&Manifest>,
     ) -> Result<(Resources, u64), RepositoryError> {
         if json.len() > MAX_RESOURCES {
-            let reason =
-                format!("the resources have {} bytes, and at most {MAX_RESOURCES} are kept", json.len());
+            let reason = format!("the resources are {} bytes, over the limit of {MAX_RESOURCES}", json.len());
             return Err(RepositoryError::BadConfiguration(reason));
         }
         let keys = &self.0.keys;
@@ -374,7 +373,7 @@ impl Repository {
             // Read back: of what is damaged there is to be another copy.
             match self.resources(parent).await {
                 Ok(_) => return Ok((*known, 0)),
-                Err(error) if error.is_damage() => tracing::warn!(%error, "resources are stored anew"),
+                Err(error) if error.is_damage() => tracing::warn!(%error, "uploading the resources again"),
                 Err(error) => return Err(error),
             }
         }
@@ -481,7 +480,7 @@ impl Repository {
         let range = u64::from(blob.offset)..u64::from(blob.offset) + u64::from(blob.len);
         let sealed = self.0.objects.get_range(&blob.pack.object(), range).await?;
         if sealed.len() != blob.len as usize {
-            return Err(RepositoryError::damaged(blob.pack.object(), "it is cut off"));
+            return Err(RepositoryError::damaged(blob.pack.object(), "it is truncated"));
         }
         pack::open(&self.0.keys, kind, blob, &sealed)
     }

@@ -34,7 +34,7 @@ pub(crate) fn connect(s3: &S3, limits: &Limits, moved: &Moved) -> Result<AmazonS
         return Err(bad(format!("the endpoint `{}` must start with https:// or http://", s3.endpoint)));
     }
     if s3.bucket.is_empty() {
-        return Err(bad("no bucket is given; name the bucket that backups go to".to_owned()));
+        return Err(bad("no bucket is configured; specify the bucket for backups".to_owned()));
     }
     let transport =
         Transport { client: client(s3, limits)?, patience: limits.request_timeout, moved: moved.clone() };
@@ -59,7 +59,7 @@ fn client(s3: &S3, limits: &Limits) -> Result<reqwest::Client, RepositoryError> 
         let certificates = reqwest::Certificate::from_pem_bundle(pem);
         let certificates = certificates.map_err(|error| bad(format!("the CA cannot be read: {error}")))?;
         if certificates.is_empty() {
-            return Err(bad("the CA holds no certificate; give it as PEM".to_owned()));
+            return Err(bad("the CA contains no certificate; provide it in PEM format".to_owned()));
         }
         builder = builder.tls_certs_only(certificates);
     }

@@ -112,15 +112,17 @@ impl Keys {
     ) -> Result<Bytes, RepositoryError> {
         let damaged = |what: &str| RepositoryError::damaged(name, what);
         let (header, rest) =
-            sealed.split_at_checked(OBJECT_HEADER).ok_or_else(|| damaged("it is cut off"))?;
+            sealed.split_at_checked(OBJECT_HEADER).ok_or_else(|| damaged("it is truncated"))?;
         if header[..4] != OBJECT_MAGIC {
-            return Err(damaged("it is no object of a backup repository"));
+            return Err(damaged("it is not a backup repository object"));
         }
         check_format(name, header[4])?;
-        let nonce = header[8..].try_into().map_err(|_| damaged("it is cut off"))?;
+        let nonce = header[8..].try_into().map_err(|_| damaged("it is truncated"))?;
         let mut rest = rest.to_vec();
-        let opened =
-            self.object(name).open(nonce, header, &mut rest).ok_or_else(|| damaged("its seal is broken"))?;
+        let opened = self
+            .object(name)
+            .open(nonce, header, &mut rest)
+            .ok_or_else(|| damaged("it failed decryption"))?;
         let (hash, plain) = unwrap(kind, opened).map_err(damaged)?;
         if self.hash(&plain) != hash {
             return Err(damaged("its checksum is wrong"));
@@ -157,7 +159,7 @@ impl Sealer {
 pub(crate) fn check_format(object: &str, found: u8) -> Result<(), RepositoryError> {
     match found {
         1..=FORMAT => Ok(()),
-        0 => Err(RepositoryError::damaged(object, "it says format 0")),
+        0 => Err(RepositoryError::damaged(object, "it has invalid format 0")),
         found => Err(RepositoryError::NewerFormat {
             object: object.to_owned(),
             found: found.into(),
@@ -207,19 +209,19 @@ fn decompress(content: &[u8], len: usize) -> io::Result<Vec<u8>> {
 
 /// The hash in an envelope, and its content. The error says what is wrong.
 pub(crate) fn unwrap(kind: Kind, envelope: &[u8]) -> Result<(Hash, Bytes), &'static str> {
-    let (head, content) = envelope.split_at_checked(ENVELOPE_LEN).ok_or("its envelope is cut off")?;
+    let (head, content) = envelope.split_at_checked(ENVELOPE_LEN).ok_or("its envelope is truncated")?;
     if head[0] != kind as u8 {
-        return Err("it is of another kind than expected");
+        return Err("it has an unexpected kind");
     }
-    let len = u32::from_le_bytes(head[2..6].try_into().map_err(|_| "its envelope is cut off")?) as usize;
-    let hash = head[6..].try_into().map_err(|_| "its envelope is cut off")?;
+    let len = u32::from_le_bytes(head[2..6].try_into().map_err(|_| "its envelope is truncated")?) as usize;
+    let hash = head[6..].try_into().map_err(|_| "its envelope is truncated")?;
     if len > MAX_PLAIN {
-        return Err("it is longer than any blob may be");
+        return Err("it exceeds the maximum blob size");
     }
     let plain = match head[1] {
         0 => content.to_vec(),
         1 => decompress(content, len).map_err(|_| "it cannot be decompressed")?,
-        _ => return Err("it is compressed in an unknown way"),
+        _ => return Err("it uses an unknown compression method"),
     };
     if plain.len() != len {
         return Err("its length is wrong");

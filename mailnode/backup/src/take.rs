@@ -137,7 +137,7 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
                 0
             } else {
                 log_index(&position)
-                    .ok_or(StoreError::Damaged("the position of the group is not understood"))?
+                    .ok_or(StoreError::Damaged("the position of the group cannot be decoded"))?
             };
             let io = Io {
                 repository,
@@ -280,8 +280,7 @@ struct Packer {
 impl Packer {
     fn add(&mut self, io: &mut Io, kind: Kind, hash: Hash, plain: &[u8]) -> Result<BlobRef, RepositoryError> {
         if plain.len() > MAX_PLAIN {
-            let reason =
-                format!("a body of {} bytes is longer than the {MAX_PLAIN} that a backup takes", plain.len());
+            let reason = format!("a body of {} bytes exceeds the backup limit of {MAX_PLAIN}", plain.len());
             return Err(StoreError::Bodies(reason).into());
         }
         let writer = match self.open.take() {

@@ -49,7 +49,7 @@ impl Moved {
 pub(crate) enum TransportError {
     #[error("nothing was sent or received for {} s", .0.as_secs())]
     Stalled(Duration),
-    #[error("the bucket lies in region {0}")]
+    #[error("the bucket is in region {0}")]
     OtherRegion(String),
     #[error("{0}")]
     Untrusted(String),

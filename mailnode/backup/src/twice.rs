@@ -51,7 +51,7 @@ fn checked<T: Twice>(object: &str, bytes: &[u8]) -> Result<Read<T>, RepositoryEr
     struct Format {
         format: u8,
     }
-    let bad = |_| RepositoryError::damaged(object, format!("it is no {}", T::WHAT));
+    let bad = |_| RepositoryError::damaged(object, format!("it is not a valid {}", T::WHAT));
     check_format(object, serde_json::from_slice::<Format>(bytes).map_err(bad)?.format)?;
     let mut value: T = serde_json::from_slice(bytes).map_err(bad)?;
     let told = value.checksum().take();
@@ -81,7 +81,7 @@ pub(crate) async fn read<T: Twice>(objects: &Objects, name: &str) -> Result<T, R
     match (original, found::<T>(objects, &copy_of(name)).await?) {
         (Ok(_), Ok(copy)) => Ok(copy.value),
         (Err(error), Ok(copy)) => {
-            tracing::warn!(%error, "its copy is used; a verification of the repository mends it");
+            tracing::warn!(%error, "using the redundant copy; a verification of the repository repairs it");
             Ok(copy.value)
         }
         (original, Err(_)) => original.map(|read| read.value),
@@ -112,9 +112,9 @@ pub(crate) async fn mend<T: Twice>(
     let written = objects.put(&bad, encode(&good).into()).await;
     if let Err(error) = &written {
         // Whoever may only read learns what is wrong all the same.
-        tracing::warn!(object = bad, %error, "it could not be written anew");
+        tracing::warn!(object = bad, %error, "it could not be rewritten");
     }
     let mended =
-        if written.is_ok() { "it was written anew from the other copy" } else { "the other copy is whole" };
+        if written.is_ok() { "it was rewritten from the other copy" } else { "the other copy is intact" };
     Ok(what.map(|what| (bad, format!("{what}; {mended}"))))
 }

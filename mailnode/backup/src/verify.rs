@@ -443,7 +443,7 @@ impl Verifying<'_> {
         manifest: &Manifest,
     ) -> Result<BlobRef, RepositoryError> {
         root.blob(hash, at).ok_or_else(|| {
-            RepositoryError::damaged(manifest.id.object(), "a root names a pack that is not in its table")
+            RepositoryError::damaged(manifest.id.object(), "a root refers to a pack that is not in its table")
         })
     }
 

@@ -76,7 +76,7 @@ pub(crate) async fn attempt(
                 continue;
             }
             Err(error) => {
-                tracing::error!(queue_id = %picked.id, %error, "a delivery broke off");
+                tracing::error!(queue_id = %picked.id, %error, "a delivery was aborted");
                 continue;
             }
         };
@@ -174,17 +174,15 @@ impl Context {
             let outcome = match timeout(LOCAL_WITHIN, delivery).await {
                 Ok(Ok(())) => Outcome::Delivered(None),
                 Ok(Err(LocalFailure::NotYet)) => {
-                    Outcome::Deferred(Reason::own("4.3.0 the mailbox may be on its way back"))
+                    Outcome::Deferred(Reason::own("4.3.0 the mailbox may be awaiting restore"))
                 }
-                Ok(Err(LocalFailure::NoSuchUser)) => {
-                    Outcome::Failed(Reason::own("5.1.1 there is no such mailbox here"))
-                }
+                Ok(Err(LocalFailure::NoSuchUser)) => Outcome::Failed(Reason::own("5.1.1 user unknown")),
                 Ok(Err(LocalFailure::Refused(text))) => Outcome::Failed(Reason::own(text)),
                 Ok(Err(LocalFailure::OverQuota)) => {
                     Outcome::Deferred(Reason::own("4.2.2 the mailbox is full"))
                 }
                 Ok(Err(LocalFailure::Unavailable(error))) => Outcome::Unknown(error),
-                Err(_) => Outcome::Unknown("the mailbox did not answer in time".to_owned()),
+                Err(_) => Outcome::Unknown("mailbox delivery timed out".to_owned()),
             };
             (recipient, outcome)
         };
@@ -217,12 +215,13 @@ impl Context {
             Ok(Ok((host, results))) => {
                 let outcomes = results.into_iter().map(|result| outcome(&host, result));
                 // A client that answers for too few has not said that the others were delivered.
-                let missing =
-                    || Outcome::Deferred(Reason::own("4.4.2 the host did not answer for this recipient"));
+                let missing = || {
+                    Outcome::Deferred(Reason::own("4.4.2 no reply from the remote host for this recipient"))
+                };
                 recipients.into_iter().zip(outcomes.chain(std::iter::repeat_with(missing))).collect()
             }
             Ok(Err(outcome)) => all(recipients, outcome),
-            Err(_) => all(recipients, Outcome::Deferred(Reason::own("4.4.2 the delivery took too long"))),
+            Err(_) => all(recipients, Outcome::Deferred(Reason::own("4.4.2 delivery timed out"))),
         }
     }
 
@@ -243,19 +242,19 @@ impl Context {
                 let hosts = route::to_relay(relay, &*self.resolver).await;
                 (hosts, relay.tls, relay.credentials.as_ref())
             }
-            (_, None) => return Err(Outcome::Deferred(Reason::own("4.3.5 there is no relay"))),
+            (_, None) => return Err(Outcome::Deferred(Reason::own("4.3.5 no relay host is configured"))),
         };
         let hosts = hosts.map_err(|failure| match failure {
             route::RouteFailure::BackHere(domain) if self.queue.lacks_accounts() => {
-                Outcome::Deferred(Reason::own(format!("4.3.0 the domain {domain} may be on its way back")))
+                Outcome::Deferred(Reason::own(format!("4.3.0 the domain {domain} may be awaiting restore")))
             }
-            route::RouteFailure::BackHere(domain) => Outcome::Failed(Reason::own(format!(
-                "5.4.6 the mail for {domain} leads back to this host, which does not take it"
-            ))),
+            route::RouteFailure::BackHere(domain) => {
+                Outcome::Failed(Reason::own(format!("5.4.6 mail for {domain} loops back to myself")))
+            }
             route::RouteFailure::Permanent(text) => Outcome::Failed(Reason::own(text)),
             route::RouteFailure::Temporary(text) => Outcome::Deferred(Reason::own(text)),
         })?;
-        let mut last = "4.4.1 there was no host to try".to_owned();
+        let mut last = "4.4.1 no mail host available".to_owned();
         for host in hosts {
             match self.transport.send(&host, envelope, body.clone(), tls, credentials).await {
                 Ok(results) => return Ok((host, results)),
@@ -288,7 +287,7 @@ impl Context {
             self.report(picked, entry, &settlement, &original).await;
         }
         for reason in &settlement.dropped {
-            tracing::warn!(queue_id = %picked.id, reason, "a report could not be delivered and is dropped");
+            tracing::warn!(queue_id = %picked.id, reason, "dropping an undeliverable bounce");
         }
         let Settlement { done, changed, events, .. } = settlement;
         let command = CommandId(rand::random());
@@ -336,7 +335,7 @@ impl Context {
             size: u32::try_from(body.len()).expect("a report is bounded by its parts"),
             eight_bit: !body.is_ascii(),
         };
-        tracing::info!(queue_id = %picked.id, report = %id, recipients = failed.len(), "the sender is told");
+        tracing::info!(queue_id = %picked.id, report = %id, recipients = failed.len(), "sending a bounce to the sender");
         let queue = || self.queue.report(picked.partition, report.clone(), body.clone(), command);
         insist(picked.id, queue).await;
     }
@@ -362,7 +361,7 @@ async fn insist<T, F: Future<Output = Result<T, Unavailable>>>(id: QueueId, act:
         match act().await {
             Ok(value) => return value,
             Err(error) => {
-                tracing::warn!(queue_id = %id, %error, "an outcome cannot be recorded yet");
+                tracing::warn!(queue_id = %id, %error, "a delivery result cannot be recorded yet");
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(longest);
             }

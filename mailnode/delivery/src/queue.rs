@@ -22,7 +22,7 @@ pub enum LocalFailure {
     #[error("there is no such mailbox")]
     NoSuchUser,
     /// Nobody has the address, and whoever had it may be on their way back. Tried again.
-    #[error("the mailbox may be on its way back")]
+    #[error("the mailbox may be awaiting restore")]
     NotYet,
     /// A mailing list does not take it, for this reason, which begins with an enhanced status code. For good.
     #[error("{0}")]

@@ -30,10 +30,10 @@ pub enum LookupFailure {
     #[error("the name does not exist")]
     NoSuchName,
     /// The name exists, but has no such records.
-    #[error("the name has no such records")]
+    #[error("the name has no records of this type")]
     NoRecords,
     /// The answer may be another one later.
-    #[error("DNS failed: {0}")]
+    #[error("DNS lookup failed: {0}")]
     Temporary(String),
 }
 

@@ -25,7 +25,7 @@ pub(crate) enum RouteFailure {
 pub(crate) async fn to_relay(relay: &Relay, resolver: &dyn Resolver) -> Result<Vec<Host>, RouteFailure> {
     // A relay whose name is wrong is an error of the configuration, not of the mail: never permanent.
     let addresses = resolver.addresses(&relay.host).await.map_err(|error| {
-        RouteFailure::Temporary(format!("4.4.3 the relay {} has no address: {error}", relay.host))
+        RouteFailure::Temporary(format!("4.4.3 address lookup for relay host {} failed: {error}", relay.host))
     })?;
     let hosts = addresses
         .into_iter()
@@ -47,9 +47,7 @@ pub(crate) async fn to_domain(
             return Err(RouteFailure::Permanent(format!("5.1.2 the domain {domain} does not exist")));
         }
         Err(error @ LookupFailure::Temporary(_)) => {
-            return Err(RouteFailure::Temporary(format!(
-                "4.4.3 the mail hosts of {domain} cannot be found: {error}"
-            )));
+            return Err(RouteFailure::Temporary(format!("4.4.3 MX lookup for {domain} failed: {error}")));
         }
     };
     let mut names = in_order(records, domain, config)?;
@@ -67,7 +65,9 @@ fn in_order(
     let null = records.iter().all(|record| record.host.is_empty());
     records.retain(|record| !record.host.is_empty());
     if null {
-        return Err(RouteFailure::Permanent(format!("5.1.10 the domain {domain} takes no mail (null MX)")));
+        return Err(RouteFailure::Permanent(format!(
+            "5.1.10 the domain {domain} does not accept mail (null MX)"
+        )));
     }
     records.shuffle(&mut rand::rng());
     records.sort_by_key(|record| record.preference);
@@ -107,12 +107,10 @@ async fn resolve(
     hosts.truncate(MAX_HOSTS);
     match (hosts.is_empty(), temporary) {
         (false, _) => Ok(hosts),
-        (true, Some(error)) => {
-            Err(RouteFailure::Temporary(format!("4.4.3 the mail hosts of {domain} have no address: {error}")))
-        }
-        (true, None) => {
-            Err(RouteFailure::Permanent(format!("5.4.4 no mail host of {domain} has an address")))
-        }
+        (true, Some(error)) => Err(RouteFailure::Temporary(format!(
+            "4.4.3 address lookup for the MX hosts of {domain} failed: {error}"
+        ))),
+        (true, None) => Err(RouteFailure::Permanent(format!("5.4.4 no MX host of {domain} has an address"))),
     }
 }
 

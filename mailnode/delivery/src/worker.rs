@@ -81,7 +81,7 @@ impl Worker {
                 () = next(&mut led) => {}
                 Some(ended) = tasks.join_next(), if !tasks.is_empty() => {
                     if let Err(error) = ended {
-                        tracing::error!(%error, "the delivery of a partition broke off and is started again");
+                        tracing::error!(%error, "the delivery worker of a partition failed; restarting it");
                     }
                 }
             }
@@ -111,7 +111,7 @@ struct Partition {
 
 impl Partition {
     async fn run(mut self) {
-        tracing::debug!(partition = %self.id, "delivery starts");
+        tracing::debug!(partition = %self.id, "delivery started");
         let changed = self.context.queue.changed();
         loop {
             let mut notified = std::pin::pin!(changed.notified());
@@ -125,10 +125,10 @@ impl Partition {
         let grace = self.context.config.limits.stop_grace;
         let ended = async { while self.attempts.join_next().await.is_some() {} };
         if tokio::time::timeout(grace, ended).await.is_err() {
-            tracing::warn!(partition = %self.id, left = self.attempts.len(), "deliveries are broken off");
+            tracing::warn!(partition = %self.id, left = self.attempts.len(), "aborting deliveries in progress");
             self.attempts.shutdown().await;
         }
-        tracing::debug!(partition = %self.id, "delivery ends");
+        tracing::debug!(partition = %self.id, "delivery stopped");
     }
 
     /// Starts attempts of what is due. Answers when to look again, and whether there may be more at once.
@@ -173,7 +173,7 @@ impl Partition {
                 () = self.stop.cancelled() => return false,
                 Some(ended) = self.attempts.join_next(), if !self.attempts.is_empty() => {
                     if let Err(error) = ended {
-                        tracing::error!(partition = %self.id, %error, "an attempt broke off");
+                        tracing::error!(partition = %self.id, %error, "a delivery attempt was aborted");
                     }
                     if more && self.attempts.len() <= enough {
                         return true;

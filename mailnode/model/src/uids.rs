@@ -15,7 +15,7 @@ const WORDS: usize = BLOCK as usize / 64;
 const RUNS: u8 = 1;
 /// First byte of a value: a bit for each UID follows.
 const BITS: u8 = 2;
-const DAMAGED: StoreError = StoreError::Damaged("the holes of a folder cannot be decoded");
+const DAMAGED: StoreError = StoreError::Damaged("the UID gaps of a folder cannot be decoded");
 
 /// The block that a UID belongs to.
 pub fn block(uid: Uid) -> u32 {

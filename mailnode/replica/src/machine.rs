@@ -67,7 +67,7 @@ impl StateMachine for Machine {
     fn reach_level(&self, level: u32) -> Result<(), MachineError> {
         (self.note_level)(level).map_err(|error| MachineError {
             group: 0,
-            reason: format!("failed to note that format level {level} is in use: {error}"),
+            reason: format!("failed to record that format level {level} is in use: {error}"),
         })
     }
 

@@ -56,7 +56,7 @@ impl Mender {
             let body = match self.consensus.fetch_body(node, group, lost.body.0, ANSWER_WITHIN).await {
                 Ok(Some(body)) => body,
                 Ok(None) => {
-                    reasons.push(format!("node {node} has it not"));
+                    reasons.push(format!("node {node} does not have it"));
                     continue;
                 }
                 Err(reason) => {
@@ -71,7 +71,7 @@ impl Mender {
             }
         }
         if doubtful.iter().any(|(body, _)| *body != doubtful[0].0) {
-            reasons.push("the others say different things, and it cannot be told who is right".to_owned());
+            reasons.push("the other replicas disagree, and the correct copy cannot be determined".to_owned());
         } else if let Some((body, node)) = doubtful.pop() {
             return self.keep(lost, body, node).await;
         }
@@ -108,7 +108,7 @@ impl Mender {
         }
         let (lost, body) = (*lost, body.clone());
         match self.blocking(move |this| this.bodies.would_mend(&lost, &body)).await? {
-            Some(false) => Err("what it sent does not fit the checksum of what was lost".to_owned()),
+            Some(false) => Err("the data it sent does not match the checksum of the lost record".to_owned()),
             Some(true) => Ok(true),
             None => Ok(false),
         }

@@ -30,7 +30,7 @@ pub async fn leave_behind(consensus: &Consensus, journal: &Journal, segments: &m
                 left.retired += 1;
                 tracing::warn!(
                     segment,
-                    "the logs have left a segment behind because something in it had rotted"
+                    "the logs were compacted past a segment that contains corrupt records"
                 );
             }
             Err(reason) => {
@@ -38,7 +38,7 @@ pub async fn leave_behind(consensus: &Consensus, journal: &Journal, segments: &m
                 tracing::error!(
                     segment,
                     reason,
-                    "a segment in which something has rotted is still needed; tried again"
+                    "a segment with corrupt records is still needed; will retry"
                 );
             }
         }

@@ -51,7 +51,7 @@ pub fn look(
     let rot = match store.judge(segment, &found, is_log) {
         Ok(findings) => Some(Rot { findings, lost_from, is_log }),
         Err(error) => {
-            tracing::error!(segment, %error, "it cannot be told who needs what has rotted in a segment");
+            tracing::error!(segment, %error, "cannot determine which groups need the corrupt records of a segment");
             None
         }
     };

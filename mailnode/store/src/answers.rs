@@ -173,7 +173,7 @@ fn uids_from<V: View>(
     let start = keys::holes(mailbox, folder.id, uids::block(from));
     let mut holes = Vec::new();
     view.scan(&prefix, &start, &mut |key, value| {
-        let block = keys::last_block(key).ok_or(StoreError::Damaged("a key of holes is too short"))?;
+        let block = keys::last_block(key).ok_or(StoreError::Damaged("a UID gap key is too short"))?;
         holes.push((block, Bytes::copy_from_slice(value)));
         Ok(ControlFlow::Continue(()))
     })?;
@@ -363,7 +363,7 @@ fn queue_entries<V: View>(view: &V, ids: &[QueueId]) -> Result<Vec<QueueEntry>, 
     let mut entries = Vec::with_capacity(ids.len());
     for id in ids {
         let value = view.get(&keys::queue(*id))?;
-        let value = value.ok_or(StoreError::Damaged("the queue index names an entry that is not there"))?;
+        let value = value.ok_or(StoreError::Damaged("the queue index refers to a missing entry"))?;
         entries.push(records::decode::<Queued>(&value)?.entry);
     }
     Ok(entries)

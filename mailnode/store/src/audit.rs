@@ -121,30 +121,30 @@ impl Store {
 
         let told = chunks::waiting(&view).map_err(failed)?;
         if told != chunks {
-            return Err(format!("{told} chunks are said to wait, but there are {chunks}"));
+            return Err(format!("{told} pending chunks are recorded, but {chunks} were counted"));
         }
         for (id, (told_posts, told_subscribers)) in lists {
             let counted = (posts.remove(&id).unwrap_or(0), subscribers.remove(&id).unwrap_or(0));
             if counted != (told_posts, told_subscribers) {
                 return Err(format!(
-                    "list {id} says {told_posts} posts and {told_subscribers} addresses, but {counted:?} were counted"
+                    "list {id} records {told_posts} posts and {told_subscribers} addresses, but {counted:?} were counted"
                 ));
             }
         }
         if !posts.is_empty() || !subscribers.is_empty() {
-            return Err("there are posts or addresses of lists that count none".to_owned());
+            return Err("posts or addresses exist for lists that record none".to_owned());
         }
         for (id, told) in &vaults {
             let counted = kept.remove(id).unwrap_or_default();
             let same = VaultHead { last: told.last, ..counted.clone() } == *told;
             if !same || counted.last > told.last || !heads.contains_key(id) {
                 return Err(format!(
-                    "mailbox {id:?} says that it keeps {told:?}, but {counted:?} was counted"
+                    "mailbox {id:?} records deleted mail of {told:?}, but {counted:?} was counted"
                 ));
             }
         }
         if let Some(left) = kept.first_key_value() {
-            return Err(format!("deleted mail is kept of a mailbox that does not say so: {left:?}"));
+            return Err(format!("deleted mail exists for a mailbox that records none: {left:?}"));
         }
         let sum = vaults.values().fold(Usage::default(), |sum, head| Usage {
             bytes: sum.bytes + head.bytes,
@@ -152,7 +152,7 @@ impl Store {
         });
         let told = self.kept_deleted(group).map_err(failed)?;
         if told != sum {
-            return Err(format!("{told:?} is said to be kept, but {sum:?} is"));
+            return Err(format!("deleted mail of {told:?} is recorded, but {sum:?} was counted"));
         }
         let counts: BTreeMap<BodyId, u64> =
             table.iter().map(|(id, entry)| (*id, entry.state.references)).collect();
@@ -180,7 +180,7 @@ impl Store {
                 changes: 0,
             };
             if counted != told {
-                return Err(format!("folder {id:?} says {told:?}, but {counted:?} was counted"));
+                return Err(format!("folder {id:?} records {told:?}, but {counted:?} was counted"));
             }
             let sum = sums.entry(id.0).or_default();
             *sum = (sum.0 + u64::from(state.messages), sum.1 + state.bytes, sum.2 + 1);
@@ -194,7 +194,9 @@ impl Store {
         let told: BTreeMap<_, _> =
             heads.iter().map(|(id, head)| (*id, (head.messages, head.bytes, head.folders))).collect();
         if told != sums {
-            return Err(format!("mailboxes say {told:?} (messages, bytes, folders), but hold {sums:?}"));
+            return Err(format!(
+                "mailboxes record {told:?} (messages, bytes, folders), but contain {sums:?}"
+            ));
         }
         Ok(())
     }

@@ -174,7 +174,7 @@ impl StateLoader {
             Some(&keys::MESSAGE) => Ok(PairKind::Message),
             Some(&keys::BODY) => match BodyState::split(value)? {
                 (state, []) => body_kind(key, &state),
-                _ => Err(StoreError::Damaged("a body of a backup is not what replicas agree on")),
+                _ => Err(StoreError::Damaged("a body entry in a backup is not valid replicated state")),
             },
             Some(tag) if !keys::is_known(*tag) => Err(StoreError::UnknownKind(*tag)),
             _ => Ok(PairKind::Other),
@@ -184,10 +184,10 @@ impl StateLoader {
     /// Puts a pair, of any kind but [`PairKind::Body`].
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         if key.is_empty() || keys::is_local(key) {
-            return Err(StoreError::Damaged("a backup holds what is a replica's own"));
+            return Err(StoreError::Damaged("a backup contains replica-local data"));
         }
         if matches!(Self::kind(key, value)?, PairKind::Body(..)) {
-            return Err(StoreError::Damaged("a body of a backup came without its place"));
+            return Err(StoreError::Damaged("a body in a backup has no location"));
         }
         self.stage(key, value.to_vec())
     }
@@ -195,10 +195,12 @@ impl StateLoader {
     /// Puts a pair of kind [`PairKind::Body`], and where the store's [`Bodies`](crate::Bodies) find it.
     pub fn put_body(&mut self, key: &[u8], value: &[u8], place: BodyRef) -> Result<(), StoreError> {
         let PairKind::Body(_, len) = Self::kind(key, value)? else {
-            return Err(StoreError::Damaged("what is no body came with a place"));
+            return Err(StoreError::Damaged("an entry that is not a body has a location"));
         };
         if place.len != len {
-            return Err(StoreError::Damaged("a body of a backup has another length than the state says"));
+            return Err(StoreError::Damaged(
+                "the length of a body in a backup does not match the recorded length",
+            ));
         }
         let (state, _) = BodyState::split(value)?;
         self.stage(key, BodyEntry { state, place: Some(place) }.encode())
@@ -236,5 +238,5 @@ fn body_kind(key: &[u8], state: &BodyState) -> Result<PairKind, StoreError> {
 }
 
 fn body_of(key: &[u8]) -> Result<BodyId, StoreError> {
-    keys::body_of(key).ok_or(StoreError::Damaged("a key of a body is none"))
+    keys::body_of(key).ok_or(StoreError::Damaged("a body key is invalid"))
 }

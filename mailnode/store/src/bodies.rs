@@ -44,7 +44,7 @@ impl KeptHead {
 
     fn not_understood(head: &[u8]) -> String {
         let found = head.first().copied().unwrap_or_default();
-        format!("a kept body has format {found}, and this version knows format {}", Self::FORMAT)
+        format!("a kept body has format {found}, and this version supports format {}", Self::FORMAT)
     }
 
     pub(crate) fn encode(&self) -> [u8; Self::LEN] {
@@ -97,7 +97,7 @@ impl Segments for JournalBodies {
     fn sealed(&self) -> Vec<Segment> {
         let floor = self.journal.stats().floor;
         let segments = self.journal.segments().unwrap_or_else(|error| {
-            tracing::warn!(%error, "the segments of the journal cannot be told; nothing is compacted");
+            tracing::warn!(%error, "failed to list the journal segments; skipping compaction");
             Vec::new()
         });
         let free = |info: &SegmentInfo| info.sealed && (info.class == Class::Kept || info.number < floor);

@@ -93,7 +93,7 @@ impl BodyEntry {
             return Ok(Self { state, place: None });
         }
         let (segment, record_offset, record_len, offset) = postcard::from_bytes(rest)
-            .map_err(|_| StoreError::Damaged("where a body lies cannot be decoded"))?;
+            .map_err(|_| StoreError::Damaged("the location of a body cannot be decoded"))?;
         let record = quorumail_journal::Position { segment, offset: record_offset, len: record_len };
         let place = Some(BodyRef { record, offset, len: state.len });
         Ok(Self { state, place })
@@ -107,7 +107,7 @@ pub(crate) fn find<V: View>(view: &V, id: BodyId) -> Result<Option<BodyEntry>, S
 
 /// The entry of a body that something refers to.
 pub(crate) fn named<V: View>(view: &V, id: BodyId) -> Result<BodyEntry, StoreError> {
-    find(view, id)?.ok_or(StoreError::Damaged("a body that is referred to is not in the table"))
+    find(view, id)?.ok_or(StoreError::Damaged("a referenced body is not in the table"))
 }
 
 /// Enters a body with its first reference, unless it brings one.

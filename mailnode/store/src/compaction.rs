@@ -255,7 +255,7 @@ impl Compactor {
                 tracing::warn!(
                     segment = segment.number,
                     reason,
-                    "a segment cannot tell what is in it; the tables of bodies are read"
+                    "failed to list the contents of a segment; scanning the body tables instead"
                 );
                 self.store.live_in(segment.number)?
             }
@@ -284,7 +284,7 @@ impl Compactor {
             tracing::error!(
                 segment,
                 left,
-                "the records of a segment do not tell of all bodies in it; it stays"
+                "the records of a segment do not account for all of its bodies; keeping it"
             );
             self.damaged.insert(segment);
             return Ok(());
@@ -317,7 +317,7 @@ impl Compactor {
                         group,
                         body = body.0,
                         reason,
-                        "a body cannot be read; its segment stays"
+                        "a body cannot be read; keeping its segment"
                     );
                     self.damaged.insert(segment);
                     return Ok(None);
@@ -433,7 +433,7 @@ impl Store {
                 continue;
             }
             if copy.len != entry.state.len {
-                return Err(StoreError::Bodies("a body was not kept as it is".to_owned()));
+                return Err(StoreError::Bodies("a body was not stored unchanged".to_owned()));
             }
             entry.place = Some(*copy);
             batch.put(keys::in_space(*space, &keys::body(live.body)), entry.encode());

@@ -94,7 +94,7 @@ fn read_checkpoint(dir: &Path) -> Result<u64, StoreError> {
 }
 
 fn lost() -> StoreError {
-    StoreError::Damaged("the index lost what had been safe on disk")
+    StoreError::Damaged("the index lost data that had been synced to disk")
 }
 
 fn try_open(dir: &Path) -> Result<Opened, StoreError> {
@@ -109,7 +109,7 @@ fn try_open(dir: &Path) -> Result<Opened, StoreError> {
             Some(value) => u64::from_be_bytes(
                 (*value)
                     .try_into()
-                    .map_err(|_| StoreError::Damaged("the checkpoint's number has not 8 bytes"))?,
+                    .map_err(|_| StoreError::Damaged("the checkpoint number is not 8 bytes"))?,
             ),
             None => 0,
         };
@@ -166,7 +166,7 @@ fn search(dir: &Path, journal: &Path, backup: &Path, safe: u64) -> Result<Option
         write_part(backup, journal, cut).map_err(fjall::Error::from)?;
         match try_open(dir) {
             Ok(index) if index.checkpoint >= safe => {
-                tracing::warn!(kept = cut, dropped = used - cut, "the index goes on before the damage");
+                tracing::warn!(kept = cut, dropped = used - cut, "the index resumes from before the damage");
                 return Ok(Some(index));
             }
             Ok(_) => too_old = Some(cut),

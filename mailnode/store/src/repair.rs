@@ -48,7 +48,7 @@ impl Reads<'_> {
         let lost = LostBody { group: self.group, body, place };
         let whole = repair.body(lost).map_err(|error| format!("{reason}; {error}"))?;
         if whole.len() != place.len as usize {
-            return Err(format!("{reason}; what came instead has {} bytes", whole.len()));
+            return Err(format!("{reason}; the replacement has {} bytes", whole.len()));
         }
         Ok(prefix.map_or_else(|| whole.clone(), |prefix| whole.slice(..whole.len().min(prefix as usize))))
     }
@@ -94,7 +94,7 @@ impl Store {
     pub fn restore(&self, lost: &LostBody, bytes: Bytes) -> Result<(), StoreError> {
         let (wanted, found) = (lost.place.len, bytes.len());
         if found != wanted as usize {
-            return Err(StoreError::Bodies(format!("a body of {wanted} bytes came back with {found}")));
+            return Err(StoreError::Bodies(format!("a body of {wanted} bytes was returned with {found}")));
         }
         let live = Live { group: lost.group, body: lost.body, place: lost.place };
         self.move_bodies(lost.group, vec![(live, bytes)])

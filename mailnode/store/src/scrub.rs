@@ -63,7 +63,7 @@ impl Store {
             view.scan(&[keys::BODY], &[keys::BODY], &mut |key, value| {
                 let place = BodyEntry::decode(value)?.place;
                 if let Some(place) = place.filter(|place| place.record.segment == segment) {
-                    let body = keys::body_of(key).ok_or(StoreError::Damaged("a key of a body is none"))?;
+                    let body = keys::body_of(key).ok_or(StoreError::Damaged("a body key is invalid"))?;
                     found.push(Live { group: group.number, body, place });
                 }
                 Ok(ControlFlow::Continue(()))
@@ -89,7 +89,7 @@ impl JournalBodies {
     pub fn leave(&self, segment: u64) -> bool {
         let is_log = Class::of(segment) == Class::Log;
         if !is_log && let Err(error) = self.journal.end_segment(segment) {
-            tracing::warn!(segment, %error, "a segment in which something has rotted could not be ended");
+            tracing::warn!(segment, %error, "failed to close a segment that contains corrupt records");
         }
         is_log && segment >= self.journal.stats().floor
     }

@@ -213,7 +213,7 @@ impl SnapshotWriter {
     pub fn write(&mut self, chunk: Bytes) -> Result<(), StoreError> {
         let mut rest = chunk;
         if self.complete {
-            return Err(StoreError::Damaged("a snapshot goes on after its end"));
+            return Err(StoreError::Damaged("a snapshot has trailing data"));
         }
         match take(&mut rest, 1)?[0] {
             SNAPSHOT_FORMAT => {}
@@ -244,7 +244,7 @@ impl SnapshotWriter {
             self.count += 1;
         }
         if !rest.is_empty() {
-            return Err(StoreError::Damaged("a snapshot goes on after its end"));
+            return Err(StoreError::Damaged("a snapshot has trailing data"));
         }
         self.stage(plain, states, bodies)
     }
@@ -253,7 +253,7 @@ impl SnapshotWriter {
         let count = take(rest, 8)?.get_u64_le();
         let hash = take(rest, blake3::OUT_LEN)?;
         if count != self.count || hash != self.hasher.finalize().as_bytes()[..] {
-            return Err(StoreError::Damaged("a snapshot is not what was sent"));
+            return Err(StoreError::Damaged("a snapshot does not match what was sent"));
         }
         self.complete = true;
         Ok(())
@@ -269,7 +269,7 @@ impl SnapshotWriter {
         let mut batch = Batch::default();
         for (key, value) in plain {
             if key.first() == Some(&keys::BODY) && BodyState::split(&value)?.0.parts.is_empty() {
-                return Err(StoreError::Damaged("a body of a snapshot came without its bytes"));
+                return Err(StoreError::Damaged("a body in a snapshot has no data"));
             }
             batch.put(keys::in_space(self.space, &key), &value[..]);
         }
@@ -282,7 +282,7 @@ impl SnapshotWriter {
         if kept.len() != states.len()
             || kept.iter().zip(&states).any(|(body, (_, state))| body.len != state.len)
         {
-            return Err(StoreError::Bodies("bodies were not kept as they came".to_owned()));
+            return Err(StoreError::Bodies("bodies were not stored as received".to_owned()));
         }
         for ((id, state), place) in states.into_iter().zip(kept) {
             let key = keys::in_space(self.space, &keys::body(id));
@@ -294,7 +294,7 @@ impl SnapshotWriter {
     /// Replaces the group's state, durably, together with `position`.
     pub fn finish(mut self, position: &[u8]) -> Result<(), StoreError> {
         if !self.complete {
-            return Err(StoreError::Damaged("a snapshot ends too early"));
+            return Err(StoreError::Damaged("a snapshot ends prematurely"));
         }
         self.store.take_over(self.group, self.space, position, || self.finished = true)
     }
@@ -316,13 +316,13 @@ impl Drop for SnapshotWriter {
 fn state_of(key: &[u8], state: &[u8], len: usize) -> Result<(BodyId, BodyState), StoreError> {
     match (body_of(key)?, BodyState::split(state)?) {
         (id, (state, [])) if state.len as usize == len && state.parts.is_empty() => Ok((id, state)),
-        _ => Err(StoreError::Damaged("a body of a snapshot is not what its frame says")),
+        _ => Err(StoreError::Damaged("a body in a snapshot does not match its frame")),
     }
 }
 
 /// The body that a key of the table names.
 fn body_of(key: &[u8]) -> Result<BodyId, StoreError> {
-    keys::body_of(key).ok_or(StoreError::Damaged("a key of a body is none"))
+    keys::body_of(key).ok_or(StoreError::Damaged("a body key is invalid"))
 }
 
 fn length(len: usize) -> Result<u32, StoreError> {
@@ -331,7 +331,7 @@ fn length(len: usize) -> Result<u32, StoreError> {
 
 fn take(bytes: &mut Bytes, len: usize) -> Result<Bytes, StoreError> {
     if bytes.len() < len {
-        return Err(StoreError::Damaged("a chunk of a snapshot is cut off"));
+        return Err(StoreError::Damaged("a snapshot chunk is truncated"));
     }
     Ok(bytes.split_to(len))
 }

@@ -270,7 +270,7 @@ impl Store {
             && let Err(error) = self.keep_digests(&group, view.space, (*mailbox, *folder), fresh)
         {
             // They are computed again the next time.
-            tracing::warn!(group = group.number, %error, "digests could not be kept");
+            tracing::warn!(group = group.number, %error, "failed to store digests");
         }
         Ok(reply)
     }
@@ -542,7 +542,7 @@ pub(crate) fn queue_index<V: View>(view: &V) -> Result<QueueIndex, StoreError> {
 }
 
 fn space_number(value: &[u8]) -> Result<u32, StoreError> {
-    let bytes: [u8; 4] = value.try_into().map_err(|_| StoreError::Damaged("a number has not four bytes"))?;
+    let bytes: [u8; 4] = value.try_into().map_err(|_| StoreError::Damaged("a number is not four bytes"))?;
     Ok(u32::from_be_bytes(bytes))
 }
 

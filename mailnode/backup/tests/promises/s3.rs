@@ -599,7 +599,7 @@ async fn a_bucket_that_fills_fails_the_backup_and_once_it_has_room_the_next_one_
     }
     let taken = take_group(&repository, node.source(GROUP), None, |_| {}, CancellationToken::new()).await;
     let error = taken.unwrap_err();
-    assert!(error.reason() == "StorageFull" && error.to_string().contains("give it more room"), "{error}");
+    assert!(error.reason() == "StorageFull" && error.to_string().contains("add capacity"), "{error}");
     // What is there stays as it was: nothing that counts as a backup has come.
     assert_eq!(repository.list().await.unwrap().backups, [first.info()]);
     assert_loads(&repository, &first, &before).await;

@@ -72,7 +72,7 @@ async fn an_unknown_mailbox_is_reported_at_once() {
     let reports = scene.world.reports.lock();
     assert_eq!(reports.len(), 1);
     assert!(reports[0].1.contains("Status: 5.1.1\r\n"));
-    assert!(reports[0].1.contains("Diagnostic-Code: x-quorumail; 5.1.1 there is no such mailbox here\r\n"));
+    assert!(reports[0].1.contains("Diagnostic-Code: x-quorumail; 5.1.1 user unknown\r\n"));
 }
 
 #[tokio::test]
