@@ -172,7 +172,7 @@ def test_what_is_not_for_the_list_is_refused_or_waits(three):
     # A list without moderators: it would wait for nobody.
     with pytest.raises(smtplib.SMTPDataError) as refused:
         post(three, "inner", sender="dora")
-    assert refused.value.smtp_code == 550 and b"nobody decides" in refused.value.smtp_error
+    assert refused.value.smtp_code == 550 and b"has no moderator" in refused.value.smtp_error
     # Somebody who only says that they are a member, and somebody who is none.
     forged = mail.message("alice@example.org", "announce@example.org", "forged")
     mail.send(three.node(0)["smtp"], forged)
@@ -185,7 +185,7 @@ def test_what_is_not_for_the_list_is_refused_or_waits(three):
     assert "not a member" in held["forged"]["reason"] and "bytes" in held["large"]["reason"]
     assert stranger["X-Token"] in command(three, "show", "announce@example.org", held["let me in"]["id"])
     # By mail, by command, and away.
-    notice = mail.wait_for(lambda: [m for m in found(three, "carol", "Subject", "A message to announce@example.org waits")
+    notice = mail.wait_for(lambda: [m for m in found(three, "carol", "Subject", "A message to announce@example.org requires approval")
                                     if held["let me in"]["id"] in m.get_content()], what="a notice")[0]
     assert notice["Auto-Submitted"] == "auto-generated"
     answer(three, "carol", notice, "approve")
@@ -197,9 +197,9 @@ def test_what_is_not_for_the_list_is_refused_or_waits(three):
     assert found(three, "bob", "X-Token", forged["X-Token"]) == []
     assert state(three, "announce")["held"] == 0
     # Who logged in learns what became of a message; who was only named in one does not.
-    told = one(three, "dora", "Subject", "Your message to announce@example.org did not pass").get_content()
-    assert "refused by a moderator" in told and "buy this" in told, told
-    assert found(three, "alice", "Subject", "Your message to announce@example.org did not pass") == []
+    told = one(three, "dora", "Subject", "Your message to announce@example.org was not distributed").get_content()
+    assert "rejected by a moderator" in told and "buy this" in told, told
+    assert found(three, "alice", "Subject", "Your message to announce@example.org was not distributed") == []
     again = command(three, "refuse", "announce@example.org", held["forged"]["id"], check=False)
     assert again.returncode == 1 and b"1 of 1 were not there" in again.stderr
 
@@ -261,7 +261,7 @@ def test_who_has_several_addresses_is_one_member(three):
     one(three, "carol", "X-Token", sent["X-Token"])
     one(three, "erin", "X-Token", sent["X-Token"])
     post(three, "twice-leave", sender="erin")
-    one(three, "erin", "Subject", "Your membership of twice@example.org")
+    one(three, "erin", "Subject", "Your subscription to twice@example.org")
     assert state(three, "twice")["members"] == 1
     post(three, "twice", sender="erin", subject="let me in again")
     mail.wait_for(lambda: state(three, "twice")["held"] == 1, what="a message that waits")
@@ -271,10 +271,10 @@ def test_who_has_several_addresses_is_one_member(three):
     # Who writes in the name of others does not learn which of them is a member.
     mail.send(three.node(0)["smtp"], mail.message("dora@example.org", "twice-join@example.org", "let me in"))
     with pytest.raises(smtplib.SMTPDataError) as refused:
-        answer(three, "dora", one(three, "dora", "Subject", "Confirm that you want to join twice@example.org"), "yes")
-    assert b"nobody joins" in refused.value.smtp_error
+        answer(three, "dora", one(three, "dora", "Subject", "Confirm your subscription to twice@example.org"), "yes")
+    assert b"does not accept subscriptions" in refused.value.smtp_error
     post(three, "twice-join", sender="erin")
-    answer(three, "erin", one(three, "erin", "Subject", "Confirm that you want to join twice@example.org"), "yes")
+    answer(three, "erin", one(three, "erin", "Subject", "Confirm your subscription to twice@example.org"), "yes")
     assert state(three, "twice")["members"] == 2
     # The same by command.
     command(three, "remove", "twice@example.org", "erin@example.org")
@@ -334,17 +334,17 @@ def test_who_is_in_several_lists_of_a_list_gets_a_message_once(three):
 def test_people_come_and_go_by_mail(three):
     # Confirmed by the person, then by a moderator.
     post(three, "open-join", sender="dora")
-    confirm = one(three, "dora", "Subject", "Confirm that you want to join open@example.org")
+    confirm = one(three, "dora", "Subject", "Confirm your subscription to open@example.org")
     answer(three, "dora", confirm, "yes")
-    notice = one(three, "carol", "Subject", "Somebody wants to join open@example.org")
+    notice = one(three, "carol", "Subject", "Subscription request for open@example.org")
     assert state(three, "open")["asking"] == 1
     answer(three, "carol", notice, "Approve.")
-    one(three, "dora", "Subject", "Your membership of open@example.org")
+    one(three, "dora", "Subject", "Your subscription to open@example.org")
     sent = post(three, "open", subject="to the new one")
     one(three, "dora", "X-Token", sent["X-Token"])
     # Who is named in the resource leaves as well, and stays away while the resource changes.
     post(three, "open-leave", sender="bob")
-    one(three, "bob", "Subject", "Your membership of open@example.org")
+    one(three, "bob", "Subject", "Your subscription to open@example.org")
     members = {m["address"]: m for m in json.loads(command(three, "members", "open@example.org", "-o", "json"))}
     assert members["bob@example.org"]["left"] and members["dora@example.org"]["joined"]
     sent = post(three, "open", subject="without one")
@@ -353,7 +353,7 @@ def test_people_come_and_go_by_mail(three):
     # From elsewhere, or in another's name: only who gets the question can answer it.
     msg = mail.message("carol@example.org", "open-leave@example.org", "I am not carol")
     mail.send(three.node(0)["smtp"], msg)
-    asked = one(three, "carol", "Subject", "Confirm that you want to leave open@example.org")
+    asked = one(three, "carol", "Subject", "Confirm that you want to unsubscribe from open@example.org")
     wrong = mail.message("dora@example.org", asked["Reply-To"].addresses[0].addr_spec, "yes")
     with pytest.raises(smtplib.SMTPDataError):
         mail.submit(three.node(0)["submission"], "dora@example.org", PASSWORD, wrong)
@@ -378,14 +378,14 @@ def test_who_was_told_to_try_again_is_asked_to_confirm_when_they_do(tmp_path):
                 os.kill(pid, signal.SIGKILL)
         mail.wait_for(lambda: all(node["ready"] for node in dev.status()["nodes"]), within=60, every=0.5, what="all nodes")
         mail.send(dev.node(0)["smtp"], msg)
-        one(dev, "alice", "Subject", "Confirm that you want to leave news@example.org")
+        one(dev, "alice", "Subject", "Confirm that you want to unsubscribe from news@example.org")
 
 
 def test_what_a_list_tells_people_goes_where_they_forward_it_and_does_not_wait_for_nobody(three):
     # Anybody can ask in the name of somebody who is not there: no person has to look after that.
     mail.send(three.node(0)["smtp"], mail.message("nobody@example.org", "open-leave@example.org", "let me go"))
     post(three, "distant", sender="alice", subject="is anybody there?")
-    notice = one(three, "dora", "Subject", "A message to distant@example.org waits")
+    notice = one(three, "dora", "Subject", "A message to distant@example.org requires approval")
     answer(three, "dora", notice, "refuse")
     assert state(three, "distant")["held"] == 0
     mail.wait_for(lambda: waiting(three) == 0, what="the end of the queue")
@@ -623,8 +623,8 @@ def test_lists_are_counted(three):
 def test_what_a_list_remembers_comes_back_with_a_backup(three, tmp_path):
     post(three, "kept-join", sender="dora")
     post(three, "kept-leave", sender="bob")
-    one(three, "bob", "Subject", "Your membership of kept@example.org")
-    one(three, "dora", "Subject", "Your membership of kept@example.org")
+    one(three, "bob", "Subject", "Your subscription to kept@example.org")
+    one(three, "dora", "Subject", "Your subscription to kept@example.org")
     sent = post(three, "kept", subject="one bounces")
     one(three, "dora", "X-Token", sent["X-Token"])
     mail.wait_for(lambda: bounces(three, "nobody@example.org", "kept") == 1, what="the bounce")
@@ -711,8 +711,8 @@ def test_lists_that_were_deleted_with_their_domain_come_back_with_all_that_they_
     with Dev(tmp_path, {"domain.yaml": domain}) as dev:
         post(dev, "kept-leave", sender="bob")
         post(dev, "kept-join", sender="dora")
-        one(dev, "bob", "Subject", "Your membership of kept@example.org")
-        one(dev, "dora", "Subject", "Your membership of kept@example.org")
+        one(dev, "bob", "Subject", "Your subscription to kept@example.org")
+        one(dev, "dora", "Subject", "Your subscription to kept@example.org")
         sent = post(dev, "kept")
         one(dev, "dora", "X-Token", sent["X-Token"])
         members = command(dev, "members", "kept@example.org", "-o", "json")

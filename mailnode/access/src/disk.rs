@@ -171,19 +171,19 @@ impl Disk {
                     changed
                 });
             }
-            Err(error) => tracing::warn!(%error, "the free space of the disk cannot be told"),
+            Err(error) => tracing::warn!(%error, "failed to determine free disk space"),
         }
     }
 }
 
 fn told(room: Room, free: u64) {
     match room {
-        Room::Enough => tracing::info!(free, "the disk has room again"),
+        Room::Enough => tracing::info!(free, "disk space is available again"),
         Room::NoNewMail => tracing::error!(free, "the disk is nearly full: new mail is refused"),
         Room::ReadOnly => {
-            tracing::error!(free, "the disk is full: this node takes no commands until there is room")
+            tracing::error!(free, "the disk is full: this node rejects commands until space is freed")
         }
-        Room::Full => tracing::error!(free, "the disk is full: this node only reads until there is room"),
+        Room::Full => tracing::error!(free, "the disk is full: this node is read-only until space is freed"),
     }
 }
 

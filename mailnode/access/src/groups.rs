@@ -128,7 +128,8 @@ impl Groups {
         }
         let op = Op::Found(Founding(rand::random_range(1..=u64::MAX)));
         self.propose(DIRECTORY, random_command(), op, Bytes::new(), within).await?;
-        let missing = || CommandFailure::Unavailable("this node does not know the cluster yet".to_owned());
+        let missing =
+            || CommandFailure::Unavailable("this node does not know the cluster identity yet".to_owned());
         self.known_founding().await?.ok_or_else(missing)
     }
 
@@ -162,7 +163,7 @@ impl Groups {
             Ok(())
         };
         tokio::time::timeout(DIRECTORY_TIMEOUT, wait).await.unwrap_or_else(|_| {
-            Err(QueryFailure::Unavailable("the directory did not answer in time".to_owned()))
+            Err(QueryFailure::Unavailable("the directory did not respond in time".to_owned()))
         })
     }
 

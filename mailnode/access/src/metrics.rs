@@ -11,13 +11,13 @@ use crate::{
 
 /// Writes the metrics of the data's file system.
 pub fn sample_disk(text: &mut Exposition, disk: &Disk) {
-    text.gauge("disk_free_bytes", "Free bytes of the data's file system.").value(disk.free());
+    text.gauge("disk_free_bytes", "Free bytes on the data file system.").value(disk.free());
     text.gauge(
         "disk_room",
-        "What the free bytes allow: 2 everything, 1 everything but new mail, 0 only reading.",
+        "Operations that free disk space allows: 2 all, 1 all except new mail, 0 reads only.",
     )
     .value(disk.room().allows());
-    text.gauge("disk_size_bytes", "Size of the data's file system.").value(disk.size());
+    text.gauge("disk_size_bytes", "Size of the data file system.").value(disk.size());
 }
 
 /// Writes the metrics of proposals, queries and replication.
@@ -36,60 +36,59 @@ pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
         &metrics.latency_buckets,
         metrics.latency_seconds_sum,
     );
-    text.gauge("proposal_pending_bytes", "Bytes of commands being proposed.")
-        .value(metrics.pending_proposal_bytes);
+    text.gauge("proposal_pending_bytes", "Bytes of pending proposals.").value(metrics.pending_proposal_bytes);
     let mut queries = text.counter("queries_total", "Reads through consensus, by outcome.");
     queries.labelled("outcome", "ok", metrics.queries).labelled("outcome", "failed", metrics.queries_failed);
     for (name, help, value) in [
-        ("proposal_retries_total", "Repeated attempts of commands.", metrics.proposal_retries),
+        ("proposal_retries_total", "Proposal retries.", metrics.proposal_retries),
         ("proposal_bytes_total", "Bytes of acknowledged commands.", metrics.proposal_bytes),
-        ("forwarded_total", "Commands and reads sent to another node.", metrics.forwarded),
-        ("applied_total", "Commands applied by the replicas here.", metrics.applied),
-        ("apply_batches_total", "Batches in which they were applied.", metrics.apply_batches),
-        ("leads_won_total", "Times that this node became a leader.", metrics.leads_won),
-        ("leads_lost_total", "Times that it ceased to be one.", metrics.leads_lost),
-        ("lead_transfers_total", "Leads handed over by plan.", metrics.transfers),
+        ("forwarded_total", "Commands and reads forwarded to another node.", metrics.forwarded),
+        ("applied_total", "Commands applied by local replicas.", metrics.applied),
+        ("apply_batches_total", "Batches of commands applied by local replicas.", metrics.apply_batches),
+        ("leads_won_total", "Times this node gained leadership of a group.", metrics.leads_won),
+        ("leads_lost_total", "Times this node lost leadership of a group.", metrics.leads_lost),
+        ("lead_transfers_total", "Planned leadership transfers.", metrics.transfers),
         ("append_sent_bytes_total", "Bytes of commands sent to followers.", metrics.append_bytes_sent),
         (
             "append_received_bytes_total",
-            "Bytes of commands taken from leaders.",
+            "Bytes of commands received from leaders.",
             metrics.append_bytes_received,
         ),
-        ("peer_connects_total", "Streams to peers opened.", metrics.peer_connects),
-        ("peer_failures_total", "Calls to peers that failed.", metrics.peer_failures),
+        ("peer_connects_total", "Streams opened to peers.", metrics.peer_connects),
+        ("peer_failures_total", "Failed calls to peers.", metrics.peer_failures),
         (
             "peer_processes_lost_total",
-            "Times that a peer's process was found to be gone.",
+            "Times a peer process was detected as terminated.",
             metrics.processes_lost,
         ),
         ("snapshots_sent_total", "Snapshots sent.", metrics.snapshots_sent),
         (
             "snapshots_resumed_total",
-            "Times that a snapshot went on after its connection had broken.",
+            "Snapshot transfers resumed after a connection failure.",
             metrics.snapshots_resumed,
         ),
         (
             "snapshots_unreadable_total",
-            "Snapshots not sent because the replica here cannot be read in full.",
+            "Snapshots not sent because the local replica is partly unreadable.",
             metrics.snapshots_unreadable,
         ),
         ("snapshots_installed_total", "Snapshots installed.", metrics.snapshots_installed),
         ("snapshot_sent_bytes_total", "Bytes of snapshots sent.", metrics.snapshot_bytes_sent),
-        ("checkpoints_total", "Checkpoints of the index.", metrics.checkpoints),
+        ("checkpoints_total", "Index checkpoints.", metrics.checkpoints),
         ("log_disk_reads_total", "Log entries read back from disk.", metrics.log_disk_reads),
     ] {
         text.counter(name, help).value(value);
     }
-    text.gauge("unreadable_replicas", "Replicas here that cannot be read in full and should not lead.")
+    text.gauge("unreadable_replicas", "Local replicas that are partly unreadable and should not be leader.")
         .value(metrics.unreadable_replicas);
     text.counter("apply_seconds_total", "Time spent applying commands.").value(metrics.apply_seconds_sum);
-    text.gauge("append_in_flight_bytes", "Bytes of commands sent to followers and not yet answered.")
+    text.gauge("append_in_flight_bytes", "Bytes of commands sent to followers and not yet acknowledged.")
         .value(metrics.append_in_flight_bytes);
     text.gauge("snapshot_in_flight_bytes", "Bytes held in memory for snapshots being sent.")
         .value(metrics.snapshot_in_flight_bytes);
-    text.gauge("disk_slow", "Whether this node gives its leads away because its disk is slow.")
+    text.gauge("disk_slow", "Whether this node transfers leadership away because its disk is slow.")
         .value(u8::from(metrics.disk_is_slow));
-    text.gauge("disk_sync_median_seconds", "Median time of a sync lately, by which disks are compared.")
+    text.gauge("disk_sync_median_seconds", "Median duration of recent syncs, used to compare disks.")
         .value(metrics.disk_sync_seconds);
 }
 
@@ -99,7 +98,7 @@ pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
     let status = groups.consensus.status();
     let mut family = text.gauge(
         "group_has_leader",
-        "Whether this node has heard from a leader of the group, or leads it, in the last seconds.",
+        "Whether this node is the leader of the group or has heard from one in the last few seconds.",
     );
     for group in &status {
         family.labelled("group", group.group.0, u8::from(group.leader.is_some()));
@@ -112,23 +111,22 @@ pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
         kept.messages += of_group.messages;
         kept.bytes += of_group.bytes;
     }
-    text.gauge("deleted_mail_messages", "Deleted messages that can be brought back, of the groups led here.")
+    text.gauge("deleted_mail_messages", "Recoverable deleted messages in groups led by this node.")
         .value(kept.messages);
-    text.gauge(
-        "deleted_mail_bytes",
-        "Bytes of deleted messages that can be brought back, of the groups led here.",
-    )
-    .value(kept.bytes);
-    let mut family = text.gauge("group_leads", "Whether this node leads the group.");
+    text.gauge("deleted_mail_bytes", "Bytes of recoverable deleted messages in groups led by this node.")
+        .value(kept.bytes);
+    let mut family = text.gauge("group_leads", "Whether this node is the leader of the group.");
     for group in &status {
         let leads = led.iter().any(|led| led.group == group.group);
         family.labelled("group", group.group.0, u8::from(leads));
     }
-    let mut family = text.gauge("group_voters", "Replicas that the group should have, told by its leader.");
+    let mut family =
+        text.gauge("group_voters", "Replicas that the group should have, reported by its leader.");
     for group in &led {
         family.labelled("group", group.group.0, group.voters.len());
     }
-    let mut family = text.gauge("group_voters_in_sync", "Replicas that keep up, told by the leader.");
+    let mut family =
+        text.gauge("group_voters_in_sync", "In-sync replicas of the group, reported by its leader.");
     for group in &led {
         let in_sync = group.in_sync.as_deref().unwrap_or_default();
         let voters = in_sync.iter().filter(|node| group.voters.contains(node)).count();
@@ -137,26 +135,33 @@ pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
     let progress = groups.consensus.progress();
     let moving =
         progress.as_ref().map_or(0, |progress| progress.groups.iter().filter(|group| !group.done).count());
-    text.gauge("groups_moving", "Groups whose members are to change, told by the node that plans it.")
-        .value(moving);
+    text.gauge(
+        "groups_moving",
+        "Groups with a pending membership change, reported by the node that plans the changes.",
+    )
+    .value(moving);
     let paused = progress.is_some_and(|progress| progress.paused.is_some());
-    text.gauge("groups_moving_paused", "Whether no change is begun because a group lacks a replica.")
-        .value(u8::from(paused));
+    text.gauge(
+        "groups_moving_paused",
+        "Whether membership changes are paused because a group is missing a replica.",
+    )
+    .value(u8::from(paused));
     let generation = groups.consensus.watch_topology().borrow().generation;
     text.gauge("topology_generation", "Generation of the topology that this node follows.").value(generation);
     let consensus = &groups.consensus;
     text.gauge("format_level", "Format level at which this node writes.").value(consensus.level());
-    text.gauge("format_level_known", "Highest format level that this version knows.")
+    text.gauge("format_level_known", "Highest format level that this version supports.")
         .value(consensus.levels().max);
-    let mut family = text.gauge("group_applied_index", "Log index applied here.");
+    let mut family = text.gauge("group_applied_index", "Last log index applied by the local replica.");
     for (group, metrics) in &node.groups {
         family.labelled("group", group.0, metrics.applied_index);
     }
-    let mut family = text.gauge("group_quiet", "Whether the group has nothing to do and is silent.");
+    let mut family =
+        text.gauge("group_quiet", "Whether the group is quiescent (idle and sending no messages).");
     for (group, metrics) in &node.groups {
         family.labelled("group", group.0, u8::from(metrics.quiet));
     }
-    let mut family = text.gauge("group_may_vote", "Whether the replica here remembers enough to vote.");
+    let mut family = text.gauge("group_may_vote", "Whether the local replica has enough state to vote.");
     for (group, metrics) in &node.groups {
         family.labelled("group", group.0, u8::from(metrics.may_vote));
     }
@@ -170,11 +175,11 @@ pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
 pub fn sample_store(text: &mut Exposition, groups: &Groups) {
     let directory = groups.directory();
     text.gauge("directory_domains", "Domains served.").value(directory.domains().len());
-    text.gauge("directory_mailboxes", "Mailboxes, deleted ones not counted.")
+    text.gauge("directory_mailboxes", "Mailboxes, excluding deleted ones.")
         .value(directory.mailboxes().len());
     text.gauge("directory_lists", "Mailing lists.").value(directory.lists().len());
     let (held, expanding) = groups.list_totals();
-    text.gauge("list_waiting", "Messages to mailing lists that wait, in partitions that this node leads.")
+    text.gauge("list_waiting", "Pending mailing list posts in partitions led by this node.")
         .labelled("state", "held", held)
         .labelled("state", "expanding", expanding);
     let classes = groups.queue_totals();
@@ -182,13 +187,13 @@ pub fn sample_store(text: &mut Exposition, groups: &Groups) {
         Waits::In(class) => class_name(*class),
         Waits::ForRoom => "full",
     };
-    let mut family = text.gauge("queue_recipients", "Recipients that wait, in queues that this node leads.");
+    let mut family = text.gauge("queue_recipients", "Queued recipients in partitions led by this node.");
     for (class, (recipients, _)) in &classes {
         family.labelled("class", label(class), recipients);
     }
     let now = groups::now().0;
     let mut family =
-        text.gauge("queue_oldest_seconds", "Age of the oldest entry in queues that this node leads.");
+        text.gauge("queue_oldest_seconds", "Age of the oldest queue entry in partitions led by this node.");
     for (class, (_, oldest)) in &classes {
         let age = oldest.map_or(0.0, |at| now.saturating_sub(at.0).max(0) as f64 / 1e3);
         family.labelled("class", label(class), age);

@@ -58,7 +58,7 @@ impl Signer {
             authentication::sign(&message, &domain, &keys, at)
         });
         signed.await.unwrap_or_else(|error| {
-            tracing::error!(%error, "a message could not be signed");
+            tracing::error!(%error, "failed to DKIM-sign a message");
             String::new()
         })
     }

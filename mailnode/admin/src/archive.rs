@@ -20,7 +20,9 @@ pub(crate) fn archive(
 ) -> Result<ArchiveStatus, Status> {
     if request.stop {
         if request.repository.is_some() {
-            return Err(Status::invalid_argument("the archive cannot begin and end at once"));
+            return Err(Status::invalid_argument(
+                "the archive cannot be started and stopped in the same request",
+            ));
         }
         if archiver.stop(&request.policy) {
             return Ok(ArchiveStatus::default());
@@ -39,7 +41,7 @@ pub(crate) fn archive(
         };
         if !LAG.contains(&max_lag) {
             return Err(Status::invalid_argument(format!(
-                "what is committed can be shipped within {:?} to {:?}, not within {max_lag:?}",
+                "the maximum archive lag must be between {:?} and {:?}, not {max_lag:?}",
                 LAG.start(),
                 LAG.end()
             )));

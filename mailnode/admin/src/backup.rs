@@ -108,16 +108,16 @@ impl Backups {
         let mut config = repository(request.repository)?;
         config.limits.gives_way = Some(self.mail.gives_way());
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted(format!("this node backs up {AT_ONCE} groups already"))
+            Status::resource_exhausted(format!("this node is already backing up {AT_ONCE} groups"))
         })?;
         let current =
             tokio::time::timeout(CATCH_UP_TIMEOUT, groups.consensus.catch_up(group, CATCH_UP_TIMEOUT));
         match current.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                return Err(Status::unavailable(format!("the replica is not current: {error}")));
+                return Err(Status::unavailable(format!("the replica is not up to date: {error}")));
             }
-            Err(_) => return Err(Status::unavailable("the replica did not become current in time")),
+            Err(_) => return Err(Status::unavailable("timed out waiting for the replica to catch up")),
         }
         let (tell, told) = mpsc::channel(UNTOLD);
         let job = Job {
@@ -155,7 +155,7 @@ impl Job {
         let outcome = tokio::select! {
             biased;
             () = tell.closed() => Err(None),
-            () = stop.cancelled() => Err(Some(Status::unavailable("this node is being stopped"))),
+            () = stop.cancelled() => Err(Some(Status::unavailable("this node is shutting down"))),
             () = tick => Err(None),
             never = self.backups.mail.watch() => match never {},
             taken = self.take(progress, cancel) => taken.map_err(|error| Some(refused(&error))),
@@ -177,8 +177,8 @@ impl Job {
             }
             Err(status) => {
                 totals.failed.fetch_add(1, Relaxed);
-                let reason = status.as_ref().map_or("the caller went away", |status| status.message());
-                tracing::warn!(group = self.group.0, reason, "a backup of a group was not finished");
+                let reason = status.as_ref().map_or("the caller disconnected", |status| status.message());
+                tracing::warn!(group = self.group.0, reason, "a group backup did not finish");
                 if let Some(status) = status {
                     let _ = tell.send(Err(status)).await;
                 }
@@ -244,9 +244,9 @@ fn refused(error: &RepositoryError) -> Status {
 }
 
 pub(crate) fn repository(given: Option<BackupRepository>) -> Result<RepositoryConfig, Status> {
-    let missing = |what| Status::invalid_argument(format!("the request names no {what}"));
+    let missing = |what| Status::invalid_argument(format!("the request specifies no {what}"));
     let given = given.ok_or_else(|| missing("repository"))?;
-    let location = match given.location.ok_or_else(|| missing("place of the repository"))? {
+    let location = match given.location.ok_or_else(|| missing("repository location"))? {
         backup_repository::Location::S3(s3) => Location::S3(S3 {
             endpoint: s3.endpoint,
             bucket: s3.bucket,
@@ -260,7 +260,7 @@ pub(crate) fn repository(given: Option<BackupRepository>) -> Result<RepositoryCo
         backup_repository::Location::Directory(directory) => {
             let path = PathBuf::from(directory);
             if !path.is_absolute() {
-                return Err(Status::invalid_argument("the directory of a repository needs an absolute path"));
+                return Err(Status::invalid_argument("the repository directory must be an absolute path"));
             }
             Location::Directory(path)
         }
@@ -308,7 +308,7 @@ pub(crate) async fn rest_of<T>(
     while let Some(more) = stream.message().await? {
         let more = piece(more);
         if body.len() + more.len() > MAX_QUEUED {
-            return Err(Status::invalid_argument(format!("the message has more than {MAX_QUEUED} bytes")));
+            return Err(Status::invalid_argument(format!("the message is larger than {MAX_QUEUED} bytes")));
         }
         body.extend_from_slice(&more);
     }
@@ -317,8 +317,10 @@ pub(crate) async fn rest_of<T>(
 
 /// The entry, with every recipient waiting for a person.
 fn held(entry: admin::QueueEntry, eight_bit: bool, now: Timestamp) -> Result<QueueEntry, Status> {
-    let id =
-        entry.id.parse().map_err(|_| Status::invalid_argument(format!("{:?} is no queue id", entry.id)))?;
+    let id = entry
+        .id
+        .parse()
+        .map_err(|_| Status::invalid_argument(format!("{:?} is not a valid queue id", entry.id)))?;
     let recipients = entry.recipients.iter().map(|recipient| {
         Ok(QueueRecipient {
             address: parse_address(&recipient.address)?,

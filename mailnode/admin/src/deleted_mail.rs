@@ -30,7 +30,7 @@ pub(crate) async fn list(
     let query = Query::Deleted { mailbox: record.id, after: request.after, limit, prefix };
     let reply = groups.query(Groups::group(record.partition), &query, TIMEOUT).await.map_err(unreadable)?;
     let Reply::Deleted(messages, kept) = reply else {
-        return Err(Status::internal("the partition answered something else"));
+        return Err(Status::internal("the partition returned an unexpected response"));
     };
     Ok(ListDeletedResponse {
         messages: messages.into_iter().map(told).collect(),
@@ -41,7 +41,7 @@ pub(crate) async fn list(
 
 pub(crate) async fn undelete(groups: &Groups, request: UndeleteRequest) -> Result<UndeleteResponse, Status> {
     if request.numbers.len() > MAX_UNDELETED {
-        let text = format!("at most {MAX_UNDELETED} messages are brought back at a time");
+        let text = format!("at most {MAX_UNDELETED} messages can be undeleted per request");
         return Err(Status::invalid_argument(text));
     }
     let record = mailbox::record(groups, &request.address).await?;
@@ -55,7 +55,7 @@ pub(crate) async fn undelete(groups: &Groups, request: UndeleteRequest) -> Resul
     let applied = groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await;
     match applied.map_err(failed)? {
         Applied::Undeleted { messages } => Ok(UndeleteResponse { messages }),
-        other => Err(Status::internal(format!("the partition answered {other:?}"))),
+        other => Err(Status::internal(format!("the partition returned {other:?}"))),
     }
 }
 

@@ -79,7 +79,8 @@ async fn make(groups: &Groups, round: Vec<(usize, Planned)>, results: &mut [Opti
 async fn make_one(groups: &Groups, op: Op) -> DirectoryResult {
     let level = groups.consensus.level();
     if matches!(op, Op::RetireList { .. }) && level < RETIRING_LEVEL {
-        let text = "a mailing list is deleted once every mailnode runs this version; `quorumail status` shows which one does not";
+        let text = "a mailing list can be deleted only after every mailnode runs this version; \
+                    `quorumail status` shows which one does not";
         return result(Code::NotYet, text.to_owned(), 0);
     }
     let (op, lacks) = at_level(op, level);
@@ -97,7 +98,8 @@ fn at_level(op: Op, level: u32) -> (Op, Option<&'static str>) {
         Op::PutForwardingMailbox { record, partitions, .. } if level < FORWARDING_LEVEL => {
             // Its mail stays there meanwhile. By its revision nobody takes it for what was wanted.
             let record = MailboxRecord { revision: format!("{}-", record.revision), ..record };
-            let lacks = "its mail is forwarded once every mailnode runs this version; `quorumail status` shows which one does not";
+            let lacks = "forwarding starts only after every mailnode runs this version; \
+                         `quorumail status` shows which one does not";
             (Op::PutMailbox { record, partitions }, Some(lacks))
         }
         op => (op, None),
@@ -116,7 +118,8 @@ pub(crate) async fn expect(groups: &Groups, seconds: u64) -> Result<(), Status> 
     }
     if !is_expecting && !directory.domains().is_empty() && groups.consensus.level() < RESTORING_LEVEL {
         return Err(Status::unimplemented(
-            "mail for who is unknown is put off once every mailnode runs this version; `quorumail status` shows which one does not",
+            "mail for unknown recipients is deferred only after every mailnode runs this version; `quorumail \
+             status` shows which one does not",
         ));
     }
     let millis = i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX);
@@ -161,7 +164,9 @@ async fn open(groups: &Groups, op: Op, partition: PartitionId) -> DirectoryResul
     match opened {
         Ok(_) => result(Code::Ok, String::new(), partition.0),
         // The account is there; the caller sends the change again, which does no harm.
-        Err(error) => result(Code::Unavailable, format!("folders could not be made: {error}"), partition.0),
+        Err(error) => {
+            result(Code::Unavailable, format!("folders could not be created: {error}"), partition.0)
+        }
     }
 }
 
@@ -274,7 +279,7 @@ fn mailing_list(put: admin::MailingList) -> Result<ListRecord, String> {
 fn list_secret(bytes: &[u8]) -> Result<ListSecret, String> {
     match bytes {
         [] => Ok(ListSecret(rand::random())),
-        bytes => bytes.try_into().map(ListSecret).map_err(|_| "the secret of a list has 32 bytes".to_owned()),
+        bytes => bytes.try_into().map(ListSecret).map_err(|_| "a list secret must be 32 bytes".to_owned()),
     }
 }
 
@@ -380,7 +385,7 @@ pub(crate) async fn usage(
         for records in records.chunks(USAGE_BATCH) {
             let query = Query::Usage(records.iter().map(|record| record.id).collect());
             let Reply::Usage(found) = groups.query(group, &query, TIMEOUT).await.map_err(unreadable)? else {
-                return Err(Status::internal("a partition gave an answer of the wrong kind"));
+                return Err(Status::internal("a partition returned an unexpected response type"));
             };
             usage.extend(records.iter().zip(found).map(|(record, found)| admin::Usage {
                 address: record.address.to_string(),

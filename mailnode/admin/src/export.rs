@@ -54,9 +54,7 @@ async fn elsewhere(
     mut request: ExportMailboxRequest,
 ) -> Result<Items, Status> {
     if request.forwarded {
-        return Err(Status::unavailable(
-            "the node that was asked for the mailbox does not hold it; try again",
-        ));
+        return Err(Status::unavailable("the node queried for the mailbox does not hold it; try again"));
     }
     request.forwarded = true;
     let consensus = &service.groups.consensus;
@@ -65,7 +63,7 @@ async fn elsewhere(
     nodes.extend(placed.into_iter().flat_map(|placed| placed.voters));
     nodes.retain(|node| *node != service.node);
     let topology = consensus.watch_topology().borrow().clone();
-    let mut last = Status::unavailable("no node is known that holds the mailbox; try again");
+    let mut last = Status::unavailable("no known node holds the mailbox; try again");
     let mut tried = Vec::new();
     for node in nodes {
         let Some(peer) = topology.nodes.iter().find(|peer| peer.id == node && !tried.contains(&peer.id))
@@ -82,7 +80,7 @@ async fn elsewhere(
         };
         let mut client = AdminClient::new(channel);
         let asked = tokio::time::timeout(TIMEOUT, client.export_mailbox(request.clone())).await;
-        match asked.unwrap_or_else(|_| Err(Status::unavailable("a node did not answer in time"))) {
+        match asked.unwrap_or_else(|_| Err(Status::unavailable("a node did not respond in time"))) {
             Ok(answer) => return Ok(Box::pin(answer.into_inner().map(|item| item.map_err(relayed)))),
             Err(status) if status.code() == tonic::Code::NotFound => return Err(relayed(status)),
             Err(status) => last = relayed(status),

@@ -60,7 +60,7 @@ pub(crate) async fn run(service: &AdminService, mut items: Streaming<ImportItem>
     let permit = mailbox::room()?;
     let first = tokio::time::timeout(STALLED, items.message()).await.map_err(|_| stalled())??;
     let Some(Item::Start(start)) = first.and_then(|item| item.item) else {
-        return Err(Status::invalid_argument("an import begins with the mailbox that it goes into"));
+        return Err(Status::invalid_argument("an import must begin with the target mailbox"));
     };
     let (group, mailbox) = mailbox::place(&service.groups, &start.address).await?;
     let (send, receive) = mpsc::channel(ANSWERS);
@@ -93,7 +93,7 @@ pub(crate) async fn find(
 ) -> Result<FindImportedResponse, Status> {
     if request.sources.len() > MAX_SOURCES {
         return Err(Status::invalid_argument(format!(
-            "at most {MAX_SOURCES} sources are looked for at a time"
+            "at most {MAX_SOURCES} sources can be looked up per request"
         )));
     }
     let (group, mailbox) = mailbox::place(groups, &request.address).await?;
@@ -102,14 +102,14 @@ pub(crate) async fn find(
     let reply = groups.query(group, &query, TIMEOUT).await.map_err(unreadable)?;
     match reply {
         Reply::Imported(known) => Ok(FindImportedResponse { known }),
-        _ => Err(Status::internal("the partition answered something else")),
+        _ => Err(Status::internal("the partition returned an unexpected response")),
     }
 }
 
 fn source(bytes: Vec<u8>) -> Result<u128, Status> {
     let bytes: [u8; 16] = bytes
         .try_into()
-        .map_err(|_| Status::invalid_argument("a message that gets a new UID needs a source of 16 bytes"))?;
+        .map_err(|_| Status::invalid_argument("a message that gets a new UID requires a 16-byte source"))?;
     Ok(u128::from_be_bytes(bytes))
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn running<T: Send + 'static>(
 
 fn stalled() -> Status {
     Status::deadline_exceeded(
-        "nothing came for too long; send again, what is there already is not added twice",
+        "timed out waiting for data; send again, messages already imported are not duplicated",
     )
 }
 
@@ -201,7 +201,7 @@ impl Import {
                 coming.add(&piece)?;
                 self.begin()
             }
-            (_, Some(_)) => Err(Status::invalid_argument("a message is shorter than was said")),
+            (_, Some(_)) => Err(Status::invalid_argument("a message is shorter than its declared size")),
             (Some(Item::Folder(folder)), None) => self.prepare(folder).await,
             (Some(Item::Message(message)), None) => {
                 if self.disk.is_nearly_full() {
@@ -212,14 +212,15 @@ impl Import {
                 self.coming = Some(Coming::new(message, current));
                 self.begin()
             }
-            _ => Err(Status::invalid_argument("an item of the import is out of place")),
+            _ => Err(Status::invalid_argument("an import item is out of order")),
         }
     }
 
     /// Makes the folder.
     async fn prepare(&mut self, import: ImportFolder) -> Result<(), Status> {
         let uids = import.uids();
-        let folder = import.folder.ok_or_else(|| Status::invalid_argument("a folder is empty"))?;
+        let folder =
+            import.folder.ok_or_else(|| Status::invalid_argument("a folder item specifies no folder"))?;
         let source = (uids != Uids::New).then(|| FolderSource {
             uid_validity: UidValidity(folder.uid_validity),
             uid_next: match folder.uid_next {
@@ -319,7 +320,7 @@ impl Import {
         let sent = tokio::time::timeout(STALLED, self.send.send(Ok(answer))).await;
         match sent {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(Status::cancelled("the caller went away")),
+            Ok(Err(_)) => Err(Status::cancelled("the caller disconnected")),
             Err(_) => Err(stalled()),
         }
     }
@@ -329,7 +330,7 @@ impl Coming {
     fn new(message: MailMessage, current: &Current) -> Self {
         let refused = match &current.refused {
             None if message.size > MAX_MESSAGE => {
-                Some(format!("the message has {} bytes, more than {MAX_MESSAGE}", message.size))
+                Some(format!("the message is {} bytes, over the limit of {MAX_MESSAGE}", message.size))
             }
             other => other.clone(),
         };
@@ -339,7 +340,7 @@ impl Coming {
     fn add(&mut self, piece: &[u8]) -> Result<(), Status> {
         self.came += piece.len() as u64;
         if self.came > self.message.size {
-            return Err(Status::invalid_argument("a message is longer than was said"));
+            return Err(Status::invalid_argument("a message is longer than its declared size"));
         }
         if self.refused.is_none() {
             self.body.extend_from_slice(piece);
@@ -357,7 +358,7 @@ async fn take_up(target: &Target, was: &MailFolder, special_use: Option<SpecialU
     let Target { groups, group, mailbox } = target;
     let reply = groups.query(*group, &Query::Folders(*mailbox), TIMEOUT).await.map_err(unreadable)?;
     let Reply::Folders(there) = reply else {
-        return Err(Status::internal("the partition answered something else"));
+        return Err(Status::internal("the partition returned an unexpected response"));
     };
     for op in taking_up(*mailbox, &there, was, special_use) {
         match groups.propose(*group, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
@@ -423,8 +424,8 @@ pub(crate) fn answer(number: u64, wanted: u32, was: Result<(Uid, RestoredAs), Re
 }
 
 pub(crate) fn unexpected(applied: &Applied) -> Status {
-    tracing::error!(?applied, "a partition gave an answer of the wrong kind");
-    Status::internal("a partition gave an answer of the wrong kind")
+    tracing::error!(?applied, "a partition returned an unexpected response type");
+    Status::internal("a partition returned an unexpected response type")
 }
 
 /// The flags that the store takes: other servers have some that it does not.

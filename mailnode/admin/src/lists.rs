@@ -127,7 +127,7 @@ fn held_out(post: &ListPost) -> Option<HeldPost> {
 }
 
 fn parse_id(text: &str) -> Result<QueueId, Status> {
-    text.parse().map_err(|_| Status::invalid_argument(format!("{text:?} names no held message")))
+    text.parse().map_err(|_| Status::invalid_argument(format!("{text:?} is not a valid held message id")))
 }
 
 /// One held post with its message.
@@ -135,7 +135,7 @@ pub(crate) async fn held(lists: &Lists, request: GetHeldPostRequest) -> Result<G
     let record = named(lists, &request.list).await?;
     let found = lists.post_body(&record, parse_id(&request.id)?).await.map_err(not_done)?;
     let held = found.and_then(|(post, body)| Some((held_out(&post)?, body)));
-    let (post, body) = held.ok_or_else(|| Status::not_found("no such message waits"))?;
+    let (post, body) = held.ok_or_else(|| Status::not_found("no such held message"))?;
     Ok(GetHeldPostResponse { post: Some(post), body: body.slice(..body.len().min(SHOWN)).into() })
 }
 
@@ -143,13 +143,13 @@ pub(crate) async fn held(lists: &Lists, request: GetHeldPostRequest) -> Result<G
 pub(crate) async fn act(lists: &Lists, request: ActOnListRequest) -> Result<u32, Status> {
     let action = request.action();
     if request.subjects.len() > MAX_SUBJECTS {
-        return Err(Status::invalid_argument(format!("at most {MAX_SUBJECTS} at a time")));
+        return Err(Status::invalid_argument(format!("at most {MAX_SUBJECTS} per request")));
     }
     let record = named(lists, &request.list).await?;
     let mut changed = 0;
     for subject in &request.subjects {
         let done = match action {
-            Action::Unspecified => return Err(Status::invalid_argument("no action was named")),
+            Action::Unspecified => return Err(Status::invalid_argument("no action was specified")),
             Action::Resume => resume(lists, &record, subject).await?,
             Action::Remove => remove(lists, &record, subject).await?,
             Action::Approve => decide(lists, &record, subject, Decision::Approve).await?,
@@ -226,7 +226,7 @@ pub(crate) async fn restore_members(
     request: RestoreListMembersRequest,
 ) -> Result<u32, Status> {
     if request.addresses.len() > MAX_SUBJECTS {
-        return Err(Status::invalid_argument(format!("at most {MAX_SUBJECTS} at a time")));
+        return Err(Status::invalid_argument(format!("at most {MAX_SUBJECTS} per request")));
     }
     let record = named(lists, &request.list).await?;
     let there = lists.subscribers(&record).await.map_err(not_done)?;

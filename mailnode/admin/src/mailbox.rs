@@ -19,7 +19,9 @@ static STREAMS: Semaphore = Semaphore::const_new(AT_ONCE);
 /// Room for one more stream, until dropped.
 pub(crate) fn room() -> Result<SemaphorePermit<'static>, Status> {
     STREAMS.try_acquire().map_err(|_| {
-        Status::unavailable(format!("this node exports and imports {AT_ONCE} mailboxes already; try again"))
+        Status::unavailable(format!(
+            "this node is already exporting or importing {AT_ONCE} mailboxes; try again"
+        ))
     })
 }
 
@@ -60,7 +62,7 @@ pub(crate) fn special_use_in(name: &str) -> Result<Option<SpecialUse>, Status> {
         return Ok(None);
     }
     let found = SPECIAL.iter().find(|(known, _)| *known == name).map(|(_, special_use)| Some(*special_use));
-    found.ok_or_else(|| Status::invalid_argument(format!("{name:?} is no special use of a folder")))
+    found.ok_or_else(|| Status::invalid_argument(format!("{name:?} is not a valid special-use attribute")))
 }
 
 pub(crate) fn folder_out(info: &FolderInfo) -> MailFolder {

@@ -43,12 +43,12 @@ pub(crate) async fn list(
 pub(crate) async fn act(service: &AdminService, request: ActOnQueueRequest) -> Result<u32, Status> {
     let groups = &service.groups;
     let action = match request.action() {
-        Action::Unspecified => return Err(Status::invalid_argument("no action was named")),
+        Action::Unspecified => return Err(Status::invalid_argument("no action was specified")),
         action => action,
     };
     let class = class_in(request.class)?;
     let entries = if request.ids.is_empty() {
-        let class = class.ok_or_else(|| Status::invalid_argument("neither ids nor a class was named"))?;
+        let class = class.ok_or_else(|| Status::invalid_argument("neither ids nor a class was specified"))?;
         listed(groups, Some(class), ACT_LIMIT).await?
     } else {
         let ids = request.ids.iter().map(|id| parse_id(id)).collect::<Result<Vec<_>, _>>()?;
@@ -157,8 +157,8 @@ async fn report(
         status: EnhancedStatus::FAILED,
         remote_mta: None,
         diagnostic: match recipient.last_error.as_str() {
-            "" => "delivery was given up by an administrator".to_owned(),
-            last => format!("delivery was given up by an administrator; the last attempt: {last}"),
+            "" => "delivery was cancelled by an administrator".to_owned(),
+            last => format!("delivery was cancelled by an administrator; last error: {last}"),
         },
         is_reply: false,
     });
@@ -227,7 +227,7 @@ fn changed_recipient(
 }
 
 fn parse_id(text: &str) -> Result<QueueId, Status> {
-    text.parse().map_err(|_| Status::invalid_argument(format!("{text:?} is no queue id")))
+    text.parse().map_err(|_| Status::invalid_argument(format!("{text:?} is not a valid queue id")))
 }
 
 fn class_in(class: i32) -> Result<Option<QueueClass>, Status> {

@@ -36,18 +36,11 @@ impl ListMetrics {
         let register = Registrar::new(registry, "list");
         let plain = |name: &str, help: &str| register.counter(name, help, &[]).with_label_values::<&str>(&[]);
         Self {
-            posts: register.counter(
-                "posts_total",
-                "Messages to mailing lists, by what came of them.",
-                &["outcome"],
-            ),
-            copies: plain("copies_total", "Copies for members that were queued."),
-            archived: plain("archived_total", "Messages put into archives."),
-            bounces: plain("bounces_total", "Reports of a lasting failure that came back from members."),
-            suspended: plain(
-                "suspended_total",
-                "Members that get nothing any more because their mail came back.",
-            ),
+            posts: register.counter("posts_total", "Mailing list posts, by outcome.", &["outcome"]),
+            copies: plain("copies_total", "Copies queued for list members."),
+            archived: plain("archived_total", "Messages added to list archives."),
+            bounces: plain("bounces_total", "Hard bounces received for list members."),
+            suspended: plain("suspended_total", "List members suspended because of bounces."),
         }
     }
 

@@ -29,10 +29,10 @@ impl Lists {
         incoming: &Incoming<'_>,
     ) -> Result<(), ListFailure> {
         let Some(approve) = decision(&incoming.body) else {
-            let text = "begin the text with the word approve or the word refuse";
+            let text = "the reply must begin with the word approve or refuse";
             return Err(refused(550, "5.6.0", text));
         };
-        let gone = || refused(550, "5.7.1", "nothing waits under this address any more");
+        let gone = || refused(550, "5.7.1", "no request is pending for this address");
         let held =
             self.posts(record).await?.into_iter().filter(|post| matches!(post.state, PostState::Held(_)));
         if let Some(post) = held.into_iter().find(|post| token::of_post(record, post.id) == token) {
@@ -69,7 +69,7 @@ impl Lists {
         let found = directory.list(record.id).map(|record| moderators(&record)).unwrap_or_default();
         let somebody = found.iter().any(learns);
         if !somebody && found.iter().any(|(_, may_come)| *may_come) {
-            let text = format!("who decides on messages to {} may be on their way back", record.address);
+            let text = format!("the moderators of {} may be awaiting restore", record.address);
             return Err(ListFailure::Unavailable(text));
         }
         Ok(somebody)
@@ -85,18 +85,19 @@ impl Lists {
         let answer = list::part(&record.address, "moderate", &token::of_post(record, post.id));
         let author = if post.author.is_empty() { "somebody" } else { &post.author };
         let text = format!(
-            "A message to the mailing list {} waits for you: {why}.\r\n\r\n  From:    {author}\r\n  Subject: {}\r\n  Id:      {}\r\n\r\n\
-             Answer this message. When the first word of your answer is approve, the\r\nmessage goes to the members; when it is refuse, it goes \
-             away. Without an\r\nanswer it goes away after {} days.\r\n",
+            "A message to the mailing list {} requires your approval: {why}.\r\n\r\n  From:    {author}\r\n  \
+             Subject: {}\r\n  Id:      {}\r\n\r\nReply to this message with approve as the first word to distribute \
+             the message\r\nto the members, or with refuse to reject it. Without a reply, it is discarded\r\nafter \
+             {} days.\r\n",
             record.address,
             post.subject,
             post.id,
             worker::HELD_DAYS,
         );
         let id = entry_id(record, "held", post.id, "");
-        let subject = format!("A message to {} waits", record.address);
+        let subject = format!("A message to {} requires approval", record.address);
         if let Err(error) = self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await {
-            tracing::warn!(post = %post.id, ?error, "moderators could not be told of a held message");
+            tracing::warn!(post = %post.id, ?error, "failed to notify moderators of a held message");
         }
     }
 
@@ -134,19 +135,16 @@ impl Lists {
         let Some(author) = author else { return Ok(()) };
         let why = match decision {
             Decision::Expire => {
-                format!(
-                    "waited for a moderator for {} days, and nobody decided: it went away",
-                    worker::HELD_DAYS
-                )
+                format!("was discarded after waiting {} days for moderator approval", worker::HELD_DAYS)
             }
-            Decision::Approve | Decision::Refuse => "was refused by a moderator".to_owned(),
+            Decision::Approve | Decision::Refuse => "was rejected by a moderator".to_owned(),
         };
         let text = format!(
             "Your message to the mailing list {}\r\n{why}.\r\n\r\n  Subject: {}\r\n",
             record.address, post.subject
         );
         let id = entry_id(record, "refused", post.id, "");
-        let subject = format!("Your message to {} did not pass", record.address);
+        let subject = format!("Your message to {} was not distributed", record.address);
         let told = self.send_notice(record, id, &[&author], &subject, &text, None).await;
         told.map_err(|failure| match failure {
             ListFailure::Refused(_, _, text) | ListFailure::Full(text) | ListFailure::Unavailable(text) => {

@@ -39,13 +39,13 @@ pub fn judge(list: &ListRecord, author: Standing, size: usize) -> Judgement {
     };
     if !may {
         let why = match list.posting {
-            Posting::Moderated => "every message to this list is looked at",
+            Posting::Moderated => "all posts to this list are moderated",
             _ => "the author is not a member",
         };
         return Judgement::Hold(why.to_owned());
     }
     if list.max_bytes != 0 && size as u64 > list.max_bytes && !decides {
-        return Judgement::Hold(format!("the message has {size} bytes, and {} are the most", list.max_bytes));
+        return Judgement::Hold(format!("the message is {size} bytes, over the limit of {}", list.max_bytes));
     }
     Judgement::Relay
 }

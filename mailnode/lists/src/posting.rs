@@ -39,7 +39,7 @@ impl Lists {
             return Err(refused(
                 554,
                 LOOP,
-                format!("the message has been through list {} already", record.address),
+                format!("mail loop detected: the message has already passed through list {}", record.address),
             ));
         }
         // Lists that have each other for moderators, here or in two clusters, would tell each other of their notices without end.
@@ -48,7 +48,7 @@ impl Lists {
             || list::is_automatic_answer(&incoming.body)
             || incoming.author.address.as_ref().is_some_and(is_notice)
         {
-            return Err(refused(550, "5.7.1", "answers by programs do not go to a mailing list"));
+            return Err(refused(550, "5.7.1", "automatic replies are not accepted by mailing lists"));
         }
         let standing = match incoming.author.address.as_ref().filter(|_| incoming.author.is_shown) {
             // The other list has decided, and nobody would learn of a refusal.
@@ -63,12 +63,12 @@ impl Lists {
         let prohibited = |text: String| Err(refused(550, "5.7.2", text));
         match policy::judge(record, standing, incoming.body.len()) {
             Judgement::Relay => Ok(Judgement::Relay),
-            Judgement::Refuse => prohibited(format!("only owners may write to list {}", record.address)),
+            Judgement::Refuse => prohibited(format!("only owners may post to list {}", record.address)),
             Judgement::Hold(why) => {
                 if self.has_moderator(record).await? {
                     return Ok(Judgement::Hold(why));
                 }
-                prohibited(format!("{why}, and nobody decides on messages to list {}", record.address))
+                prohibited(format!("{why}, and list {} has no moderator", record.address))
             }
         }
     }
@@ -165,7 +165,11 @@ impl Lists {
         incoming: &Incoming<'_>,
     ) -> Result<(), ListFailure> {
         if list::has_passed(&incoming.body, &list::part(&record.address, "owner", "")) {
-            return Err(refused(554, LOOP, "the message has been to the owners already"));
+            return Err(refused(
+                554,
+                LOOP,
+                "mail loop detected: the message has already been sent to the list owners",
+            ));
         }
         let owners = record.members.iter().filter(|member| member.role == ListRole::Owner);
         let owners: Vec<&Address> = owners.map(|member| &member.address).collect();

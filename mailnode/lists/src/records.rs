@@ -92,5 +92,5 @@ impl Lists {
 }
 
 fn wrong_kind() -> ListFailure {
-    ListFailure::Unavailable("a partition gave an answer of the wrong kind".to_owned())
+    ListFailure::Unavailable("a partition returned an unexpected response type".to_owned())
 }

@@ -36,13 +36,17 @@ impl Lists {
         let is_known = incoming.author.is_ours && incoming.author.is_shown;
         // Others learn it when they confirm: whoever writes in somebody's name must not be told here whether that is a member.
         if asked == Asked::Join && is_known && !self.may_join(record, who) {
-            return Err(refused(550, "5.7.1", format!("nobody joins list {} by mail", record.address)));
+            return Err(refused(
+                550,
+                "5.7.1",
+                format!("list {} does not accept subscriptions by mail", record.address),
+            ));
         }
         if asked == Asked::Join
             && record.subscription == Subscription::Approve
             && !self.has_moderator(record).await?
         {
-            let text = format!("nobody decides on who joins list {}", record.address);
+            let text = format!("list {} has no moderator to approve subscriptions", record.address);
             return Err(refused(550, "5.7.1", text));
         }
         let at_once = match asked {
@@ -59,12 +63,12 @@ impl Lists {
         let token = token::confirmation(record, asked, who, groups::now());
         let confirm = list::part(&record.address, "confirm", &token);
         let (verb, subject) = match asked {
-            Asked::Join => ("receive the messages of", "Confirm that you want to join"),
-            Asked::Leave => ("receive no more messages of", "Confirm that you want to leave"),
+            Asked::Join => ("subscribed to", "Confirm your subscription to"),
+            Asked::Leave => ("unsubscribed from", "Confirm that you want to unsubscribe from"),
         };
         let text = format!(
-            "Somebody, perhaps you, asked that {who}\r\n{verb} the mailing list {}.\r\n\r\nIf that is what you want, answer this \
-             message as it is, within three days.\r\nOtherwise do nothing.\r\n",
+            "We received a request for {who} to be\r\n{verb} the mailing list {}.\r\n\r\nTo confirm, reply to this \
+             message within three days; no changes are needed.\r\nOtherwise, ignore this message.\r\n",
             record.address
         );
         let id = entry_id(record, "confirm", incoming.id, &who.key());
@@ -88,10 +92,18 @@ impl Lists {
         let now = groups::now();
         let found = who.map(|who| (who, token::confirmed(record, token, who, now)));
         let Some((who, asked)) = found.into_iter().find_map(|(who, asked)| Some((who, asked?))) else {
-            return Err(refused(550, "5.7.1", "this is not for you to confirm, or no more"));
+            return Err(refused(
+                550,
+                "5.7.1",
+                "the confirmation has expired or is not valid for this sender",
+            ));
         };
         if asked == Asked::Join && !self.may_join(record, who) {
-            return Err(refused(550, "5.7.1", format!("nobody joins list {} by mail", record.address)));
+            return Err(refused(
+                550,
+                "5.7.1",
+                format!("list {} does not accept subscriptions by mail", record.address),
+            ));
         }
         if asked == Asked::Join && record.subscription == Subscription::Approve {
             self.change(record, incoming.id, who, SubscriberChange::Ask).await?;
@@ -118,16 +130,16 @@ impl Lists {
                 } else {
                     self.change(record, id, who, SubscriberChange::Join { listed: false }).await?;
                 }
-                "is now a member of"
+                "is now subscribed to"
             }
             Asked::Leave => {
                 self.take_out(record, who, id).await?;
-                "is no member any more of"
+                "has been unsubscribed from"
             }
         };
         let text = format!("{who} {done} the mailing list {}.\r\n", record.address);
         let notice = entry_id(record, "welcome", id, &who.key());
-        let subject = format!("Your membership of {}", record.address);
+        let subject = format!("Your subscription to {}", record.address);
         self.send_notice(record, notice, &[who], &subject, &text, None).await
     }
 
@@ -198,12 +210,12 @@ impl Lists {
         }
         let answer = list::part(&record.address, "moderate", &token::of_asker(record, who));
         let text = format!(
-            "{who} wants to become a member of the mailing list {}.\r\n\r\nAnswer this message. When the first word of your answer is \
-             approve, it does; when\r\nit is refuse, it does not.\r\n",
+            "{who} has asked to subscribe to the mailing list {}.\r\n\r\nReply to this message with approve as the \
+             first word to accept the request, or\r\nwith refuse to reject it.\r\n",
             record.address
         );
         let id = entry_id(record, "asker", id, &who.key());
-        let subject = format!("Somebody wants to join {}", record.address);
+        let subject = format!("Subscription request for {}", record.address);
         self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await
     }
 

@@ -64,7 +64,7 @@ async fn partition(lists: &Lists, group: GroupId, tidy: bool, stop: &Cancellatio
         if let Some(record) = record_of(lists, post.list).await
             && let Err(error) = expand(lists, &record, post, stop).await
         {
-            tracing::warn!(list = %record.address, ?error, "a post could not be expanded; it goes on from where it is");
+            tracing::warn!(list = %record.address, ?error, "failed to expand a post; will resume");
         }
     }
     if tidy {
@@ -180,9 +180,9 @@ async fn expire(lists: &Lists, group: GroupId) {
         // What waits for a list that is no more goes with it.
         let Some(record) = lists.groups.directory().kept_list(post.list) else { continue };
         match lists.decide(&record, post.id, Decision::Expire).await {
-            Ok(()) => tracing::info!(post = %post.id, "a held message is too old and goes away"),
+            Ok(()) => tracing::info!(post = %post.id, "discarding an expired held message"),
             Err(error) => {
-                tracing::warn!(post = %post.id, %error, "an old held message could not be taken away")
+                tracing::warn!(post = %post.id, %error, "failed to discard an expired held message")
             }
         }
     }
@@ -198,7 +198,7 @@ async fn forget_gone(lists: &Lists, group: GroupId) {
     // The replica here may have lagged behind.
     for list in here.into_iter().filter(is_gone) {
         if let Err(error) = forget(lists, group, list).await {
-            tracing::warn!(%list, %error, "what is left of a deleted list could not be taken away");
+            tracing::warn!(%list, %error, "failed to remove the remaining data of a deleted list");
         }
     }
 }

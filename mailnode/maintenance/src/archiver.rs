@@ -182,7 +182,7 @@ impl Archiver {
         self.0.wanted.send_if_modified(|wanted| {
             let is_new = wanted.as_ref().is_none_or(|before| before.digest != target.digest);
             if is_new {
-                tracing::info!(repository = %target.repository.location, max_lag = ?target.max_lag, "the archive begins");
+                tracing::info!(repository = %target.repository.location, max_lag = ?target.max_lag, "continuous archiving started");
                 *wanted = Some(target);
             }
             is_new
@@ -228,7 +228,7 @@ impl Archiver {
                 () = stop.cancelled() => return,
                 changed = wanted.changed() => if changed.is_err() { return },
                 () = ship => {
-                    tracing::warn!("the archive ends: it has not been asked for again in time");
+                    tracing::warn!("continuous archiving stopped: the request for it was not renewed in time");
                     self.stop("");
                 }
             }
@@ -263,7 +263,7 @@ impl Archiver {
                 },
             };
             self.0.totals.failures.fetch_add(1, Relaxed);
-            tracing::warn!(error = %failed, "the archive does not go on");
+            tracing::warn!(error = %failed, "continuous archiving is stalled");
             self.0.note_failure(&failed);
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(*PAUSES.end());
@@ -406,7 +406,7 @@ impl Rounds<'_> {
                 // The others go on.
                 Err(error @ CommittedError::Unreadable { .. }) => {
                     inner.totals.failures.fetch_add(1, Relaxed);
-                    tracing::warn!(group, %error, "the archive of a group does not go on");
+                    tracing::warn!(group, %error, "continuous archiving of a group is stalled");
                     inner.note(group, |standing| standing.trouble = Some(error.to_string()));
                     return Ok(());
                 }
@@ -471,7 +471,7 @@ impl Rounds<'_> {
         let Some(newest) = ours else { return Ok(()) };
         let held = repository.manifest(&newest.id).await?.group(group).map(|held| held.log_index);
         if held.is_some_and(|held| held.saturating_add(1) >= gap.ends) {
-            tracing::info!(group, backup = %newest.id, "a backup leads over the gap in the archive");
+            tracing::info!(group, backup = %newest.id, "a backup covers the gap in the archive");
             course.gap = None;
             self.inner.note(group, |standing| standing.trouble = None);
         }
@@ -483,7 +483,7 @@ impl Rounds<'_> {
             "log entries {next} to {} were purged before they were archived",
             begins.saturating_sub(1)
         );
-        tracing::error!(group, gap, "the archive has a gap, which the next backup ends");
+        tracing::error!(group, gap, "the archive has a gap, which ends at the next backup");
         self.inner.totals.gaps.fetch_add(1, Relaxed);
         self.inner.note(group, |standing| (standing.trouble, standing.through) = (Some(gap), None));
     }

@@ -85,7 +85,7 @@ impl Compaction {
             });
             // Fails only when the step panicked: an invariant is broken, and nothing more must be given back.
             let Ok((back, done)) = step.await else {
-                tracing::error!("compaction has ended: a step of it panicked");
+                tracing::error!("compaction stopped: a step panicked");
                 return;
             };
             compactor = back;
@@ -96,7 +96,7 @@ impl Compaction {
                     Duration::ZERO
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "compaction failed; it is tried again");
+                    tracing::warn!(%error, "compaction failed; will retry");
                     AFTER_FAILURE
                 }
             };

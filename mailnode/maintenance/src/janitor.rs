@@ -65,7 +65,7 @@ async fn due<T: Send + 'static>(
     match tokio::task::spawn_blocking(move || look(&store)).await {
         Ok(Ok(found)) => found,
         Ok(Err(error)) => {
-            tracing::warn!(%error, "what is to be removed could not be looked for");
+            tracing::warn!(%error, "failed to scan for expired data");
             Vec::new()
         }
         Err(_) => Vec::new(),
@@ -83,7 +83,7 @@ async fn drop_deleted(groups: &Groups, keep: Duration) -> bool {
         all &= mailboxes.len() < AT_ONCE;
         for mailbox in mailboxes {
             if let Err(error) = in_steps(groups, group, || Op::DropDeleted { mailbox, before }).await {
-                tracing::warn!(group = group.0, %error, "old deleted messages could not be dropped; it is tried again");
+                tracing::warn!(group = group.0, %error, "failed to purge expired deleted messages; will retry");
                 break;
             }
         }
@@ -103,7 +103,7 @@ fn report_dropped_early(groups: &Groups, metrics: &DeletedMailMetrics) {
         tracing::warn!(
             mailbox,
             messages,
-            "deleted messages went before their time: their mailbox had more than are kept of one"
+            "deleted messages were purged early: their mailbox exceeded the per-mailbox retention limit"
         );
     }
 }
@@ -121,7 +121,7 @@ async fn forget_bounces(groups: &Groups) -> bool {
             if let Err(error) =
                 groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await
             {
-                tracing::warn!(group = group.0, %error, "old bounces of a list could not be forgotten; it is tried again");
+                tracing::warn!(group = group.0, %error, "failed to expire old bounces of a list; will retry");
                 break;
             }
         }
@@ -140,7 +140,7 @@ async fn drop_chunks(groups: &Groups) {
         }
         let op = Op::DropChunks(before);
         match groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
-            Ok(_) => tracing::info!(group = group.0, "dropped chunks of messages that never came whole"),
+            Ok(_) => tracing::info!(group = group.0, "dropped chunks of incomplete messages"),
             Err(error) => tracing::warn!(group = group.0, %error, "old chunks could not be dropped"),
         }
     }
@@ -162,13 +162,15 @@ async fn purge_due(groups: &Groups) {
     for deleted in due.take(AT_ONCE) {
         let (id, group) = (deleted.record.id, Groups::group(deleted.record.partition));
         if let Err(error) = in_steps(groups, group, || Op::PurgeMailbox(id)).await {
-            tracing::warn!(mailbox = id.0, %error, "a deleted mailbox could not be purged; it is tried again");
+            tracing::warn!(mailbox = id.0, %error, "failed to purge a deleted mailbox; will retry");
             continue;
         }
         let forget = Op::ForgetMailbox(id);
         match groups.propose(DIRECTORY, groups::random_command(), forget, Bytes::new(), TIMEOUT).await {
             Ok(_) => tracing::info!(mailbox = id.0, "a deleted mailbox was purged"),
-            Err(error) => tracing::warn!(mailbox = id.0, %error, "a purged mailbox could not be forgotten"),
+            Err(error) => {
+                tracing::warn!(mailbox = id.0, %error, "failed to remove a purged mailbox from the directory")
+            }
         }
     }
 }
@@ -180,8 +182,10 @@ async fn forget_lists(groups: &Groups) {
         let (address, list) = (deleted.record.address.clone(), deleted.record.id);
         let forget = Op::ForgetRetiredList { address, list };
         match groups.propose(DIRECTORY, groups::random_command(), forget, Bytes::new(), TIMEOUT).await {
-            Ok(_) => tracing::info!(%list, "a deleted mailing list was forgotten"),
-            Err(error) => tracing::warn!(%list, %error, "a deleted mailing list could not be forgotten"),
+            Ok(_) => tracing::info!(%list, "a deleted mailing list was removed from the directory"),
+            Err(error) => {
+                tracing::warn!(%list, %error, "failed to remove a deleted mailing list from the directory")
+            }
         }
     }
 }

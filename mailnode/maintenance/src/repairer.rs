@@ -94,11 +94,11 @@ impl Repairer {
         let (send, receive) = sync_channel(1);
         let mut state = self.state.lock();
         if state.open.get(&name).is_some_and(|(_, tried)| tried.elapsed() < PAUSE) {
-            return Err("no other replica could give it just now".to_owned());
+            return Err("no other replica can currently provide it".to_owned());
         }
         let refuse = || {
             self.refused.fetch_add(1, Relaxed);
-            "too many repairs are waiting; try again".to_owned()
+            "too many repairs are pending; try again".to_owned()
         };
         if state.waiting >= READERS {
             return Err(refuse());
@@ -125,7 +125,7 @@ impl Repairer {
             }
             Mended::Well(bytes) => (Ok(bytes), None),
             Mended::NotKept(bytes, reason) => (Ok(bytes), Some(reason)),
-            Mended::Gone => (Err("it is not referred to any more".to_owned()), None),
+            Mended::Gone => (Err("it is no longer referenced".to_owned()), None),
             Mended::Lost(reason) => (Err(reason.clone()), Some(reason)),
         };
         let mut state = self.state.lock();
@@ -137,7 +137,7 @@ impl Repairer {
                     state.open.pop_first();
                 }
                 if state.open.insert(name, (lost, Instant::now())).is_none() {
-                    told(&lost, &format!("not repaired, and tried again: {reason}"));
+                    told(&lost, &format!("not repaired, will retry: {reason}"));
                 }
             }
         }
@@ -153,14 +153,21 @@ impl Repairer {
 fn told(lost: &LostBody, what: &str) {
     let LostBody { group, body, place } = lost;
     let (segment, offset) = (place.record.segment, place.record.offset);
-    tracing::error!(group, body = body.0, segment, offset, what, "a body has rotted on the disk here");
+    tracing::error!(
+        group,
+        body = body.0,
+        segment,
+        offset,
+        what,
+        "a message body is corrupt on the local disk"
+    );
 }
 
 impl Repair for Repairer {
     fn body(&self, lost: LostBody) -> Result<Bytes, String> {
         let answer = self.ask(lost)?.recv_timeout(WAIT);
         self.state.lock().waiting -= 1;
-        answer.unwrap_or_else(|_| Err("the other replicas have not answered yet; try again".to_owned()))
+        answer.unwrap_or_else(|_| Err("the other replicas have not responded yet; try again".to_owned()))
     }
 }
 

@@ -118,14 +118,14 @@ impl Progress {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::new(),
             Err(error) => {
-                tracing::warn!(%error, FILE, "it cannot be told how far the last scrub came; it begins anew");
+                tracing::warn!(%error, FILE, "failed to read the scrub progress; restarting the scrub");
                 return Self::new();
             }
         };
         match serde_yaml::from_str::<Self>(&text) {
             Ok(progress) if progress.version == VERSION => progress,
             _ => {
-                tracing::warn!(FILE, "it is not understood how far the last scrub came; it begins anew");
+                tracing::warn!(FILE, "failed to parse the scrub progress; restarting the scrub");
                 Self::new()
             }
         }
@@ -137,7 +137,7 @@ impl Progress {
         let new = dir.join(format!("{FILE}.new"));
         let saved = fs::write(&new, text).and_then(|()| fs::rename(&new, dir.join(FILE)));
         if let Err(error) = saved {
-            tracing::warn!(%error, FILE, "how far the scrub has come could not be kept");
+            tracing::warn!(%error, FILE, "failed to save the scrub progress");
         }
     }
 
@@ -179,7 +179,7 @@ impl Scrubbing {
             });
             // Fails only when the step panicked: an invariant is broken.
             let Ok((progress_, seen_, rotten)) = step.await else {
-                tracing::error!("scrubbing has ended: a step of it panicked");
+                tracing::error!("scrubbing stopped: a step panicked");
                 return;
             };
             (progress, seen) = (progress_, seen_);
@@ -213,7 +213,7 @@ impl Scrubbing {
                 self.totals.finished.store(progress.finished, Relaxed);
                 tracing::info!(
                     seconds = progress.finished.saturating_sub(progress.begun),
-                    "scrubbed all of the journal"
+                    "journal scrub completed"
                 );
                 None
             }
@@ -226,7 +226,7 @@ impl Scrubbing {
                 rotten
             }
             Err(reason) => {
-                tracing::warn!(reason, "the segments of the journal cannot be told; the scrub begins anew");
+                tracing::warn!(reason, "failed to list the journal segments; restarting the scrub");
                 progress.next = 0;
                 None
             }
@@ -267,8 +267,8 @@ impl Scrubbing {
         self.totals.log.fetch_add(log, Relaxed);
         self.totals.dead.fetch_add(dead, Relaxed);
         if bodies + log + dead > 0 || lost_from.is_some() {
-            let lost_from = lost_from.map(|offset| format!("unreadable from {offset} on"));
-            tracing::error!(segment, bodies, log, dead, lost_from, "records have rotted on the disk here");
+            let lost_from = lost_from.map(|offset| format!("unreadable from offset {offset}"));
+            tracing::error!(segment, bodies, log, dead, lost_from, "corrupt records found on the local disk");
         }
     }
 

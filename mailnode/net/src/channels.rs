@@ -46,7 +46,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An address that cannot be made into a channel.
 #[derive(Debug, thiserror::Error)]
-#[error("{address:?} is no address of a peer")]
+#[error("{address:?} is not a valid peer address")]
 pub struct BadAddress {
     address: String,
 }
@@ -100,8 +100,8 @@ impl Service<Uri> for Connector {
                             address,
                             %error,
                             expected = tls.authority(),
-                            "a node was refused for its certificate; it must be signed by the authority of tls.internal.ca, \
-                             the same on all nodes of the cluster"
+                            "a node's certificate was rejected; it must be signed by the CA in tls.internal.ca, \
+                             which must be the same on all nodes of the cluster"
                         );
                     }
                     Err(error)
@@ -170,8 +170,8 @@ pub fn incoming(
                         %remote,
                         %error,
                         expected = tls.authority(),
-                        "a gRPC client was refused; its certificate must be signed by the authority of tls.internal.ca and \
-                         name its role"
+                        "a gRPC client was rejected; its certificate must be signed by the CA in tls.internal.ca \
+                         and specify its role"
                     ),
                     Ok(Err(_)) => {}
                     Err(_) => tracing::warn!(%remote, "a gRPC client did not finish its TLS handshake"),
@@ -193,6 +193,6 @@ async fn handshake(
     match role {
         Some(role) if allowed.contains(&role) => Ok(stream),
         Some(role) => Err(io::Error::other(format!("a certificate of role {role:?} is not accepted here"))),
-        None => Err(io::Error::other("the certificate names no role of this cluster")),
+        None => Err(io::Error::other("the certificate specifies no role in this cluster")),
     }
 }

@@ -56,7 +56,7 @@ impl Hosts {
             Ok(Ok(Some(Ok(found)))) => Ok(found),
             _ if !known.is_empty() => Ok(known),
             Ok(Ok(Some(Err(reason)))) => Err(io::Error::other(reason)),
-            _ => Err(io::Error::other("the lookup ended without an answer")),
+            _ => Err(io::Error::other("the lookup ended without a result")),
         }
     }
 

@@ -43,7 +43,7 @@ pub enum TlsError {
         source: std::io::Error,
     },
     /// There is no PEM of the kind expected.
-    #[error("{path} holds no usable {what} in PEM")]
+    #[error("{path} contains no usable {what} in PEM format")]
     Pem {
         /// Which file.
         path: PathBuf,
@@ -193,7 +193,7 @@ pub async fn watch(public: Arc<PublicTls>, internal: Arc<InternalTls>, stop: Can
             outcomes.into_iter().zip(&mut failing).zip(["public", "internal"])
         {
             match outcome {
-                Ok(true) => tracing::info!(section, "certificates were loaded again"),
+                Ok(true) => tracing::info!(section, "certificates reloaded"),
                 Err(error) if !*failing => {
                     tracing::error!(section, %error, "new certificates cannot be used; the old ones stay in use");
                     *failing = true;

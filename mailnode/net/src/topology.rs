@@ -79,13 +79,14 @@ pub async fn at_start(config: &Config, tls: &Arc<InternalTls>) -> anyhow::Result
     let mut newest = known(config)?;
     if newest.node(node).is_none() {
         let generation = newest.generation;
-        tracing::warn!(generation, "this node is not in the list of nodes that it knows; asking the others");
+        tracing::warn!(generation, "this node is not in its stored node list; querying the other nodes");
     }
     while newest.node(node).is_none() {
         let generation = newest.generation;
         anyhow::ensure!(
             begun.elapsed() < JOIN_TIMEOUT,
-            "node {node} is not in the list of nodes (topology of generation {generation}), and no other node has told of a newer one"
+            "node {node} is not in the node list (topology generation {generation}), and no other node has reported \
+             a newer one"
         );
         let asked = newest.nodes.iter().map(|peer| ask(peer, tls));
         let told = futures::future::join_all(asked).await.into_iter().flatten();
@@ -113,7 +114,7 @@ fn known(config: &Config) -> anyhow::Result<Topology> {
     let Some(kept) = load(&config.data_dir)? else { return Ok(configured) };
     if kept.generation == configured.generation && !kept.differences(&configured).is_empty() {
         let error = kept.refuse_other(&configured);
-        tracing::warn!(%error, "the configuration has a list of nodes that is not taken up");
+        tracing::warn!(%error, "ignoring the node list in the configuration");
     }
     Ok(if kept.generation >= configured.generation { kept } else { configured })
 }
@@ -126,10 +127,10 @@ fn load(dir: &Path) -> anyhow::Result<Option<Topology>> {
         Err(error) => return Err(error).with_context(|| format!("failed to read {}", path.display())),
     };
     let kept: TopologyFile =
-        serde_yaml::from_str(&text).with_context(|| format!("failed to understand {}", path.display()))?;
+        serde_yaml::from_str(&text).with_context(|| format!("failed to parse {}", path.display()))?;
     anyhow::ensure!(
         kept.version == VERSION,
-        "{} has version {}, and this mailnode knows version {VERSION}; run the version that wrote it",
+        "{} has version {}, and this mailnode supports version {VERSION}; run the version that wrote it",
         path.display(),
         kept.version
     );
@@ -182,7 +183,7 @@ pub async fn keep(consensus: Consensus, dir: PathBuf, stop: CancellationToken) {
         let saved = tokio::task::spawn_blocking(move || save(&to, &topology)).await;
         if let Err(error) = saved.unwrap_or_else(|error| Err(io::Error::other(error))) {
             // The other nodes tell it again after a restart.
-            tracing::error!(%error, "the topology could not be kept");
+            tracing::error!(%error, "failed to save the topology");
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -208,7 +209,7 @@ pub async fn watch_file(consensus: Consensus, path: PathBuf, node: u64, stop: Ca
             }
         };
         if let Err(error) = consensus.reconfigure(topology) {
-            tracing::warn!(%error, "the changed configuration is not taken up");
+            tracing::warn!(%error, "the changed configuration was not applied");
         }
     }
 }

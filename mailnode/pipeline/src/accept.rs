@@ -41,11 +41,11 @@ impl Pipeline {
     pub async fn accept(&self, envelope: Envelope, body: Bytes) -> Result<Accepted, Rejection> {
         if self.disk.is_nearly_full() {
             // RFC 3463 3.4: mail system full.
-            return Err(reject(452, "4.3.1", "no room for new mail, try again later"));
+            return Err(reject(452, "4.3.1", "insufficient system storage, try again later"));
         }
         if headers::loops(&body) {
             // RFC 5321 6.3.
-            return Err(reject(554, "5.4.6", "the message runs in a circle"));
+            return Err(reject(554, "5.4.6", "routing loop detected"));
         }
         // RFC 8601 5: what only we may write is taken out of all mail, of our own people as well.
         let body = results::without_forged(&body, self.hostname.as_str());
@@ -99,10 +99,8 @@ impl Pipeline {
         self.metrics.checked(&verdict, refused, begun.elapsed());
         if refused {
             // RFC 9989 8.4 with RFC 7372 3.3: multiple authentication checks failed.
-            let text = format!(
-                "{} asks that mail which is not shown to be its own be refused (DMARC)",
-                verdict.dmarc.domain
-            );
+            let text =
+                format!("unauthenticated mail from {} is rejected by its DMARC policy", verdict.dmarc.domain);
             return Err(reject(550, "5.7.26", &text));
         }
         let dmarc_failed = verdict.dmarc.outcome == Outcome::Fail;
@@ -229,15 +227,15 @@ impl Pipeline {
 fn refused(failure: CommandFailure, too_large_for_ever: bool) -> Rejection {
     match failure {
         CommandFailure::Refused(Refusal::OverQuota) if too_large_for_ever => {
-            reject(552, "5.2.2", "the message is larger than the mailbox may hold")
+            reject(552, "5.2.2", "the message is larger than the mailbox quota")
         }
         CommandFailure::Refused(Refusal::OverQuota) => reject(452, "4.2.2", "the mailbox is full"),
         CommandFailure::Refused(refusal) => {
-            tracing::warn!(%refusal, "a message could not be kept");
+            tracing::warn!(%refusal, "failed to store a message");
             unavailable()
         }
         CommandFailure::Unavailable(reason) => {
-            tracing::warn!(reason, "a message could not be kept in time");
+            tracing::warn!(reason, "timed out storing a message");
             unavailable()
         }
     }

@@ -26,14 +26,14 @@ impl Pipeline {
         let directory = self.groups.directory();
         // The account may have gone or been suspended since the log-in.
         let Some(account) = directory.login(user).filter(|account| !account.suspended) else {
-            return Err(reject(550, "5.7.1", "this account may not send"));
+            return Err(reject(550, "5.7.1", "this account is not allowed to send mail"));
         };
         if !account.permissions.send {
-            return Err(reject(550, "5.7.1", "this account may not send"));
+            return Err(reject(550, "5.7.1", "this account is not allowed to send mail"));
         }
         match sender {
             Some(sender) if !owns(&directory, &account, sender) => {
-                Err(reject(553, "5.7.1", "this sender address is not one of yours"))
+                Err(reject(553, "5.7.1", "sender address rejected: not owned by user"))
             }
             _ => Ok(()),
         }
@@ -55,7 +55,7 @@ impl Pipeline {
         if !is_taken {
             // A refusal is for good, and the replica here may lag behind: look again in the current directory.
             self.groups.directory_is_current().await.map_err(|error| {
-                tracing::warn!(%error, "the directory cannot be asked");
+                tracing::warn!(%error, "temporary directory lookup failure");
                 unavailable()
             })?;
             found = look();
@@ -63,10 +63,12 @@ impl Pipeline {
         match found {
             (Resolution::NotLocal, _) if user.is_some() => Ok(()),
             // Whose mail it is may be on its way back.
-            (_, true) => Err(reject(451, "4.3.0", "this address is not known here yet, try again later")),
+            (_, true) => Err(reject(451, "4.3.0", "recipient address not known yet, try again later")),
             (Resolution::Mailbox(mailbox), _) if mailbox.permissions.receive => Ok(()),
             // RFC 3463 3.3: mailbox disabled, not accepting messages.
-            (Resolution::Mailbox(_), _) => Err(reject(550, "5.2.1", "this mailbox takes no mail")),
+            (Resolution::Mailbox(_), _) => {
+                Err(reject(550, "5.2.1", "mailbox disabled, not accepting messages"))
+            }
             // Whether its author may post is told once the message is there: the envelope does not say who that is.
             (Resolution::List(..), _) => Ok(()),
             (Resolution::NoSuchUser, _) => Err(reject(550, "5.1.1", "there is no such mailbox")),

@@ -105,11 +105,11 @@ fn not_taken(failure: ListFailure) -> Rejection {
     match failure {
         ListFailure::Refused(code, enhanced, text) => reject(code, enhanced, &text),
         ListFailure::Full(text) => {
-            tracing::warn!(text, "a message to a list could not be kept");
-            reject(452, "4.3.1", "too many messages to this list wait, try again later")
+            tracing::warn!(text, "failed to store a list post");
+            reject(452, "4.3.1", "too many pending posts for this list, try again later")
         }
         ListFailure::Unavailable(reason) => {
-            tracing::warn!(reason, "a message to a list could not be kept in time");
+            tracing::warn!(reason, "timed out storing a list post");
             unavailable()
         }
     }

@@ -205,7 +205,7 @@ fn unavailable(error: impl std::fmt::Display) -> Unavailable {
 }
 
 fn wrong_kind() -> Unavailable {
-    Unavailable("a partition gave an answer of the wrong kind".to_owned())
+    Unavailable("a partition returned an unexpected response type".to_owned())
 }
 
 #[async_trait]

@@ -37,8 +37,8 @@ const NAMES_SHOWN: usize = 3;
 pub enum DataDirError {
     /// Another process has it.
     #[error(
-        "data directory {} is in use by another process; two nodes cannot share one, end the other or give this one \
-         its own dataDir", dir.display()
+        "data directory {} is in use by another process; two nodes cannot share one, so stop the other or give this \
+         node its own dataDir", dir.display()
     )]
     InUse {
         /// Which directory.
@@ -46,8 +46,8 @@ pub enum DataDirError {
     },
     /// It holds something, but nothing of Quorumail.
     #[error(
-        "data directory {} is not empty and was not made by Quorumail (it holds {found}); point dataDir at an empty \
-         directory or at this node's own", dir.display()
+        "data directory {} is not empty and was not created by Quorumail (it contains {found}); point dataDir at an \
+         empty directory or at this node's own", dir.display()
     )]
     Foreign {
         /// Which directory.
@@ -57,8 +57,9 @@ pub enum DataDirError {
     },
     /// The file that says whose it is cannot be understood.
     #[error(
-        "{} is damaged ({reason}), so it cannot be told whose mail this is; restore that file (its lines are format, \
-         cluster, node and level) if you know, or give this node an empty directory and let the other replicas fill it",
+        "{} is damaged ({reason}), so the owner of this data is unknown; restore that file (its lines are format, \
+         cluster, node and level) if you know the values, or give this node an empty directory to be rebuilt from \
+         the other replicas",
         path.display()
     )]
     Damaged {
@@ -69,8 +70,8 @@ pub enum DataDirError {
     },
     /// Written by another version.
     #[error(
-        "data directory {} has format {found}, this version of Quorumail knows format {DATA_FORMAT}: start the version \
-         that was running before (a downgrade across formats needs a restore from a backup)", dir.display()
+        "data directory {} has format {found}, this version of Quorumail supports format {DATA_FORMAT}: start the \
+         version that was running before (a downgrade across formats requires a restore from a backup)", dir.display()
     )]
     OtherFormat {
         /// Which directory.
@@ -88,8 +89,8 @@ pub enum DataDirError {
     },
     /// It cannot be read or written.
     #[error(
-        "data directory {} cannot be {wanted} by user {user} ({reason}): mount it for reading and writing, and make that \
-         user its owner (in Kubernetes: fsGroup of the pod)", dir.display()
+        "data directory {} cannot be {wanted} by user {user} ({reason}): mount it read-write and make that user its \
+         owner (in Kubernetes: fsGroup of the pod)", dir.display()
     )]
     NoAccess {
         /// Which directory.
@@ -103,8 +104,8 @@ pub enum DataDirError {
     },
     /// It belongs to another cluster.
     #[error(
-        "data directory {} belongs to cluster {found:?}, this node to cluster {expected:?}: mount this cluster's own \
-         volume; only if the mail on this one is not needed any more, empty it first", dir.display()
+        "data directory {} belongs to cluster {found:?}, this node to cluster {expected:?}: mount this cluster's \
+         own volume, or empty this one, but only if the mail on it is no longer needed", dir.display()
     )]
     OtherCluster {
         /// Which directory.
@@ -116,8 +117,8 @@ pub enum DataDirError {
     },
     /// It belongs to another node.
     #[error(
-        "data directory {} belongs to node {found}, this is node {expected}: nodes must keep their own volumes, check \
-         which is mounted where", dir.display()
+        "data directory {} belongs to node {found}, this is node {expected}: each node must keep its own volume; \
+         check the volume mounts", dir.display()
     )]
     OtherNode {
         /// Which directory.
@@ -248,7 +249,7 @@ fn read(dir: &Path) -> Result<Option<Identity>, DataDirError> {
     match fs::symlink_metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(io_error("inspect", &path)(error)),
-        Ok(found) if !found.is_file() => return Err(damaged("it is no file".to_owned())),
+        Ok(found) if !found.is_file() => return Err(damaged("it is not a regular file".to_owned())),
         Ok(found) if found.len() > MAX_IDENTITY => return Err(damaged("it is too long".to_owned())),
         Ok(_) => {}
     }
@@ -383,16 +384,16 @@ mod tests {
                     fs::write(dir.join(name), "").unwrap();
                 }
             },
-            &["not made by Quorumail", "it holds a, b, c", "empty directory"],
+            &["not created by Quorumail", "it contains a, b, c", "empty directory"],
         );
-        refused(&|dir| fs::create_dir(dir.join("journal")).unwrap(), &["it holds journal"]);
+        refused(&|dir| fs::create_dir(dir.join("journal")).unwrap(), &["it contains journal"]);
         refused(
             &identity("format: 2\ncluster: other\nnode: 1\nlevel: 1\n"),
             &["\"other\"", "\"mail\"", "own volume"],
         );
         refused(
             &identity("format: 2\ncluster: mail\nnode: 7\nlevel: 1\n"),
-            &["node 7", "node 1", "which is mounted"],
+            &["node 7", "node 1", "check the volume mounts"],
         );
         refused(&identity("format: 99\ncluster: mail\nnew: field\n"), &["format 99", "before"]);
         refused(&identity("format: 2\ncluster: mail\nnode: 1\n"), &["damaged", "level"]);
@@ -401,7 +402,7 @@ mod tests {
             &["level 2", "levels 1 to 1", "no way back"],
         );
         refused(&identity("\u{0}\u{1}"), &["damaged", IDENTITY_FILE]);
-        refused(&|dir| fs::create_dir(dir.join(IDENTITY_FILE)).unwrap(), &["it is no file"]);
+        refused(&|dir| fs::create_dir(dir.join(IDENTITY_FILE)).unwrap(), &["it is not a regular file"]);
         refused(&|dir| fs::write(dir.join(IDENTITY_FILE), vec![b'x'; 5000]).unwrap(), &["too long"]);
     }
 }

@@ -22,13 +22,13 @@ struct Arguments {
     /// The configuration file (YAML).
     #[arg(long)]
     config: PathBuf,
-    /// Number of this node; overrides the file and POD_NAME.
+    /// Node number; overrides the configuration file and POD_NAME.
     #[arg(long)]
     node: Option<u64>,
-    /// Stop when standard input ends: whoever started the node holds its other end.
+    /// Exit when standard input is closed, so that the node stops with its parent process.
     #[arg(long)]
     exit_with_stdin: bool,
-    /// Check the configuration and end.
+    /// Validate the configuration and exit.
     #[arg(long)]
     check: bool,
 }
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "mailnode ends");
+            tracing::error!(error = format!("{error:#}"), "mailnode exiting");
             ExitCode::FAILURE
         }
     }

@@ -117,7 +117,7 @@ async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
 /// Opens what the node has on disk.
 fn open_data(data: &DataDir) -> anyhow::Result<(Journal, quorumail_consensus::RecoveredLog, Store)> {
     let index = data.index();
-    std::fs::create_dir_all(&index).with_context(|| format!("failed to make {}", index.display()))?;
+    std::fs::create_dir_all(&index).with_context(|| format!("failed to create {}", index.display()))?;
     // After a failure of the disk all of it is read back first, and the node is not ready before.
     let options = Options { verify_after_failure: true, ..Options::new(data.journal()) };
     let (journal, recovered) = open_log(options).context("failed to open the journal")?;
@@ -130,8 +130,8 @@ fn open_data(data: &DataDir) -> anyhow::Result<(Journal, quorumail_consensus::Re
 /// What to do about an index that cannot be opened.
 fn damaged_index(index: &Path, error: StoreError) -> anyhow::Error {
     let advice = if error.is_damage() {
-        "; if other replicas have this node's mail, remove this node's whole data directory and start it again, and \
-         they fill it; otherwise restore a backup"
+        "; if other replicas have this node's mail, remove this node's whole data directory and restart it to \
+         rebuild it from them; otherwise restore a backup"
     } else {
         ""
     };
@@ -145,7 +145,7 @@ impl Node {
             node = config.node(),
             cluster = config.cluster,
             version = env!("CARGO_PKG_VERSION"),
-            "mailnode starts"
+            "mailnode starting"
         );
         let internal_tls = InternalTls::load(&config.tls.internal).context("failed to load tls.internal")?;
         let public_tls = PublicTls::load(&config.tls.public).context("failed to load tls.public")?;
@@ -156,7 +156,7 @@ impl Node {
         let data = Arc::new(data.context("this data directory cannot be used")?);
         let Sockets { mail, http, web, https, admin, peer } = Sockets::bind(&config).await?;
         let rest = CancellationToken::new();
-        let (ready, is_ready) = watch::channel(Err("the log is being read".to_owned()));
+        let (ready, is_ready) = watch::channel(Err("replaying the log".to_owned()));
         let metrics = Arc::new(Metrics::default());
         let public = Public::new(config.hostname.clone());
         spawn(
@@ -300,7 +300,7 @@ impl Node {
             let now = if was_ready { consensus.still_ready() } else { consensus.ready() };
             let now = now.and_then(|()| match self.mail_is_served.load(Relaxed) {
                 true => Ok(()),
-                false => Err("the directory here is not current yet".to_owned()),
+                false => Err("the local directory replica is not up to date yet".to_owned()),
             });
             self.ready.send_if_modified(|before| {
                 let changed = *before != now;
@@ -322,7 +322,7 @@ impl Node {
         drop(self.ready.send_replace(Err("stopping".to_owned())));
         let left = self.groups.consensus.hand_over(HAND_OVER).await;
         if left > 0 {
-            tracing::warn!(left, "some groups have no other node that could lead them");
+            tracing::warn!(left, "some groups have no other node that could take over leadership");
         }
         self.clients.cancel();
         let finish = async { while self.client_tasks.join_next().await.is_some() {} };
@@ -330,7 +330,7 @@ impl Node {
             tracing::warn!("sessions or deliveries did not finish in time");
         }
         if tokio::time::timeout(CLOSE, self.groups.consensus.shutdown()).await.is_err() {
-            tracing::warn!("consensus did not stop in time; the log has all that was acknowledged");
+            tracing::warn!("consensus did not stop in time; all acknowledged writes are in the log");
         }
         self.rest.cancel();
         tracing::info!("stopped");
@@ -348,8 +348,9 @@ async fn start_groups(
     // Before anything is opened: what it refuses must be left as it is.
     let topology = topology::at_start(config, tls).await?;
     let opening = Arc::clone(data);
-    let opened =
-        tokio::task::spawn_blocking(move || open_data(&opening)).await.context("opening the data failed")?;
+    let opened = tokio::task::spawn_blocking(move || open_data(&opening))
+        .await
+        .context("failed to open the data directory")?;
     let (journal, recovered, store) = opened?;
     let connector = Arc::new(PeerConnector(Arc::clone(tls)));
     let identity = Arc::clone(data);
@@ -472,7 +473,7 @@ async fn serve_mail(
         }
     }
     served.store(true, Relaxed);
-    tracing::info!("mail is served");
+    tracing::info!("serving mail");
     listeners.serve(sockets, stop).await;
 }
 
@@ -499,7 +500,7 @@ fn spawn<E: std::fmt::Display>(
 ) {
     tokio::spawn(async move {
         if let Err(error) = server.await {
-            tracing::error!(name, %error, "a server ended");
+            tracing::error!(name, %error, "a server stopped");
         }
     });
 }

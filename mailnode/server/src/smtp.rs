@@ -77,7 +77,7 @@ fn reply_text(accepted: Accepted) -> String {
         Accepted::Stored { id, uid: Some(uid) } => format!("stored as {id} uid {uid}"),
         Accepted::Stored { id, uid: None } => format!("stored as {id}"),
         Accepted::Queued(id) => format!("queued as {id}"),
-        Accepted::Listed(id) => format!("taken as {id}"),
+        Accepted::Listed(id) => format!("accepted as {id}"),
     }
 }
 

@@ -46,9 +46,9 @@ impl<T: Transport> Transport for Outgoing<T> {
             (Some(known), Some(file)) => {
                 let username = known.username.clone();
                 let password = password(file).map_err(|error| {
-                    tracing::warn!(%error, "the relay's password cannot be read");
+                    tracing::warn!(%error, "the relay password cannot be read");
                     // RFC 3463 3.4: system incorrectly configured.
-                    let text = "the relay's password cannot be read".to_owned();
+                    let text = "the relay password cannot be read".to_owned();
                     ConnectFailure { status: "4.3.5".to_owned(), text }
                 })?;
                 Some(Credentials { username, password })
@@ -62,7 +62,7 @@ impl<T: Transport> Transport for Outgoing<T> {
 /// The SMTP client with this host's name; trusts the authorities that the system trusts.
 fn smtp_transport(hostname: &Domain) -> SmtpTransport {
     let tls = client::Tls::from_system().unwrap_or_else(|error| {
-        tracing::warn!(%error, "no authority is trusted: a relay with tls Required cannot be reached");
+        tracing::warn!(%error, "no trusted CA certificates: a relay with tls Required cannot be reached");
         client::Tls::with_roots(RootCertStore::empty())
     });
     SmtpTransport::new(hostname, Arc::new(tls))

@@ -101,7 +101,7 @@ fn host_of(headers: &HeaderMap) -> String {
 fn answer(content_type: &'static str, text: Option<String>) -> Response {
     match text {
         Some(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
-        None => (StatusCode::NOT_FOUND, "there is nothing of this domain here\n").into_response(),
+        None => (StatusCode::NOT_FOUND, "no such resource for this domain\n").into_response(),
     }
 }
 

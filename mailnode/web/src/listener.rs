@@ -79,8 +79,8 @@ async fn connection(
     let Some(acceptor) = acceptor else { return answer(stream, client, router, watcher).await };
     let stream = match timeout(CLIENT_TIMEOUT, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return tracing::debug!(%client, %error, "a client gave up on TLS"),
-        Err(_) => return tracing::debug!(%client, "a client took too long to agree on TLS"),
+        Ok(Err(error)) => return tracing::debug!(%client, %error, "TLS handshake with a client failed"),
+        Err(_) => return tracing::debug!(%client, "TLS handshake with a client timed out"),
     };
     answer(stream, client, router, watcher).await;
 }

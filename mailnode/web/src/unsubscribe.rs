@@ -41,7 +41,7 @@ async fn ask(Path((list, member, _)): Parts) -> Response {
     // Nothing is looked up: the page tells nobody whether there is such a list or such a member.
     let text = match (list.parse::<Address>(), member.parse::<Address>()) {
         (Ok(list), Ok(member)) => {
-            let text = format!("{member} will get no more messages of the mailing list {list}.");
+            let text = format!("Unsubscribe {member} from the mailing list {list}?");
             page(&text, true)
         }
         _ => return unknown(),
@@ -57,12 +57,12 @@ async fn leave(State(links): State<Arc<Links>>, Path((list, member, token)): Par
     let Some(lists) = links.0.get() else { return later() };
     match lists.leave(&list, &member, &token).await {
         Ok(true) => {
-            let text = format!("{member} gets no more messages of the mailing list {list}.");
+            let text = format!("{member} has been unsubscribed from the mailing list {list}.");
             html(StatusCode::OK, page(&text, false))
         }
         Ok(false) | Err(ListFailure::Refused(..)) => unknown(),
         Err(ListFailure::Full(text) | ListFailure::Unavailable(text)) => {
-            tracing::warn!(%list, reason = text, "somebody could not leave a mailing list with one click");
+            tracing::warn!(%list, reason = text, "one-click unsubscribe failed");
             later()
         }
     }
@@ -73,7 +73,7 @@ fn unknown() -> Response {
 }
 
 fn later() -> Response {
-    let text = page("This cannot be done now. Please try again in a few minutes.", false);
+    let text = page("The service is temporarily unavailable. Please try again in a few minutes.", false);
     html(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
@@ -88,7 +88,7 @@ fn html(status: StatusCode, text: String) -> Response {
 }
 
 fn page(text: &str, asks: bool) -> String {
-    let button = "<form method=\"post\"><button>Leave the list</button></form>\n";
+    let button = "<form method=\"post\"><button>Unsubscribe</button></form>\n";
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
          <title>Mailing list</title></head>\n<body><p>{}</p>\n{}</body></html>\n",

@@ -142,7 +142,7 @@ impl Mailbox {
     pub(super) async fn subscribe_archive(&self, name: &str, subscribed: bool) -> Result<(), MailboxError> {
         match self.named(name).await {
             Ok(_) if subscribed => Ok(()),
-            Ok(_) => Err(MailboxError::Cannot("the archive of a list is always subscribed".to_owned())),
+            Ok(_) => Err(MailboxError::Cannot("a list archive is always subscribed".to_owned())),
             Err(MailboxError::NonExistent) if !subscribed => Ok(()),
             Err(failure) => Err(failure),
         }

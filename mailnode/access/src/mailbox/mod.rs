@@ -348,7 +348,7 @@ impl Mailbox {
             }
             CommandFailure::Refused(Refusal::Incomplete) => MailboxError::Unavailable,
             CommandFailure::Unavailable(reason) => {
-                tracing::warn!(group = self.group.0, reason, "an IMAP command got no answer");
+                tracing::warn!(group = self.group.0, reason, "a mailbox command could not be completed");
                 MailboxError::Unavailable
             }
         })
@@ -357,7 +357,7 @@ impl Mailbox {
     async fn query(&self, group: GroupId, query: Query) -> Result<Reply, MailboxError> {
         self.record()?;
         self.groups.query(group, &query, READ_TIMEOUT).await.map_err(|error| {
-            tracing::warn!(group = group.0, %error, "an IMAP read got no answer");
+            tracing::warn!(group = group.0, %error, "a mailbox read could not be completed");
             match error {
                 QueryFailure::Unavailable(_) => MailboxError::Unavailable,
                 QueryFailure::Unreadable(_) => MailboxError::Unreadable,
@@ -426,13 +426,13 @@ impl Mailbox {
 
 /// The partition answered with something else than what was asked: a bug, told to the client as a delay.
 fn unexpected<T>(what: &str) -> Result<T, MailboxError> {
-    tracing::error!(what, "a partition gave an answer of the wrong kind");
+    tracing::error!(what, "a partition returned an unexpected response type");
     Err(MailboxError::Unavailable)
 }
 
 fn uid_ranges(uids: &FolderUids) -> Result<Vec<(Uid, Uid)>, MailboxError> {
     uids.ranges().map_err(|error| {
-        tracing::error!(%error, "a partition told UIDs that cannot be read");
+        tracing::error!(%error, "a partition returned UIDs that cannot be decoded");
         MailboxError::Unavailable
     })
 }

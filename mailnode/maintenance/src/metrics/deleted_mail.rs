@@ -15,7 +15,7 @@ impl DeletedMailMetrics {
         let register = Registrar::new(registry, "deleted_mail");
         let dropped_early = register.counter(
             "dropped_early_total",
-            "Deleted messages that went before their time since their mailbox had more than are kept of one, of the groups led here.",
+            "Deleted messages purged early because their mailbox exceeded the retention limit, in groups led by this node.",
             &[],
         );
         Self { dropped_early: dropped_early.with_label_values::<&str>(&[]) }

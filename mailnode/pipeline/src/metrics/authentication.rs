@@ -22,17 +22,18 @@ impl AuthenticationMetrics {
     /// Registers the metrics. Panics if `registry` already has them.
     pub fn new(registry: &Registry) -> Self {
         let register = Registrar::new(registry, "authentication");
-        let refused = register.counter("refused_total", "Messages refused because of DMARC.", &[]);
-        let seconds = register.histogram("seconds", "Time that a check took.", &[], &CHECK_SECONDS);
+        let refused = register.counter("refused_total", "Messages rejected by DMARC policy.", &[]);
+        let seconds =
+            register.histogram("seconds", "Duration of message authentication checks.", &[], &CHECK_SECONDS);
         Self {
             checks: register.counter(
                 "checks_total",
-                "Messages from other systems, by method and result.",
+                "Authentication checks of inbound messages, by method and result.",
                 &["method", "result"],
             ),
             signed: register.counter(
                 "submissions_total",
-                "Messages of our own people, by whether they were signed.",
+                "Messages submitted by local users, by whether they were DKIM-signed.",
                 &["signed"],
             ),
             refused: refused.with_label_values::<&str>(&[]),

@@ -49,12 +49,12 @@ impl DeliveryMetrics {
             register.histogram("seconds", "Time from acceptance to delivery.", &[], &DELIVERY_SECONDS);
         let recipients = register.counter(
             "recipients_total",
-            "Recipients, by what came of them and who runs the server that their mail goes to.",
+            "Recipients, by delivery outcome and receiving provider.",
             &["class", "outcome", "receiver"],
         );
         let bounces = register.counter(
             "bounces_total",
-            "Recipients whose mail came back, by why and by who runs the server that it went to.",
+            "Bounced recipients, by reason and receiving provider.",
             &["class", "reason", "receiver"],
         );
         // There from the start: where nothing was ever delivered, that is what alerts have to see.

@@ -29,25 +29,25 @@ impl Imap {
         let register = Registrar::new(registry, "imap");
         Self {
             connections: register
-                .counter("connections_total", "Connections taken.", &[])
+                .counter("connections_total", "Connections accepted.", &[])
                 .with_label_values::<&str>(&[]),
-            sessions: register.gauge("sessions", "Sessions open now.", &[]).with_label_values::<&str>(&[]),
-            closed: register.counter("sessions_closed_total", "Sessions ended, by how.", &["how"]),
+            sessions: register.gauge("sessions", "Open sessions.", &[]).with_label_values::<&str>(&[]),
+            closed: register.counter("sessions_closed_total", "Closed sessions, by reason.", &["how"]),
             tls: register
-                .counter("tls_handshakes_total", "TLS handshakes that ended well.", &[])
+                .counter("tls_handshakes_total", "Successful TLS handshakes.", &[])
                 .with_label_values::<&str>(&[]),
-            commands: register.counter("commands_total", "Commands answered.", &["command", "status"]),
+            commands: register.counter("commands_total", "Commands completed.", &["command", "status"]),
             seconds: register.histogram(
                 "command_seconds",
-                "Time of commands but IDLE.",
+                "Command duration, excluding IDLE.",
                 &["command"],
                 &COMMAND_SECONDS,
             ),
             protocol_errors: register
-                .counter("protocol_errors_total", "Violations of the protocol.", &[])
+                .counter("protocol_errors_total", "Protocol errors.", &[])
                 .with_label_values::<&str>(&[]),
-            limits: register.counter("limits_total", "Limits hit.", &["limit"]),
-            logins: register.counter("logins_total", "Log-ins, by outcome.", &["outcome"]),
+            limits: register.counter("limits_total", "Times a limit was reached.", &["limit"]),
+            logins: register.counter("logins_total", "Login attempts, by outcome.", &["outcome"]),
         }
     }
 }

@@ -26,11 +26,19 @@ impl Smtp {
     pub(super) fn new(registry: &Registry) -> Self {
         let register = Registrar::new(registry, "smtp");
         Self {
-            connections: register.counter("connections_total", "Connections taken.", &["service"]),
-            sessions: register.gauge("sessions", "Sessions open now.", &["service"]),
-            closed: register.counter("sessions_closed_total", "Sessions ended, by how.", &["service", "how"]),
-            tls: register.counter("tls_handshakes_total", "TLS handshakes that ended well.", &["service"]),
-            replies: register.counter("replies_total", "Replies, by first digit.", &["service", "class"]),
+            connections: register.counter("connections_total", "Connections accepted.", &["service"]),
+            sessions: register.gauge("sessions", "Open sessions.", &["service"]),
+            closed: register.counter(
+                "sessions_closed_total",
+                "Closed sessions, by reason.",
+                &["service", "how"],
+            ),
+            tls: register.counter("tls_handshakes_total", "Successful TLS handshakes.", &["service"]),
+            replies: register.counter(
+                "replies_total",
+                "Replies, by first digit of the reply code.",
+                &["service", "class"],
+            ),
             messages: register.counter("messages_accepted_total", "Messages accepted.", &["service"]),
             bytes: register.counter("accepted_bytes_total", "Bytes of accepted messages.", &["service"]),
             recipients: register.counter(
@@ -40,14 +48,14 @@ impl Smtp {
             ),
             protocol_errors: register.counter(
                 "protocol_errors_total",
-                "Violations of the protocol.",
+                "Protocol errors.",
                 &["service", "kind"],
             ),
-            limits: register.counter("limits_total", "Limits hit.", &["service", "limit"]),
-            logins: register.counter("logins_total", "Log-ins, by outcome.", &["service", "outcome"]),
+            limits: register.counter("limits_total", "Times a limit was reached.", &["service", "limit"]),
+            logins: register.counter("logins_total", "Login attempts, by outcome.", &["service", "outcome"]),
             rejected: register.counter(
                 "rejected_total",
-                "Senders, recipients and messages refused.",
+                "Senders, recipients and messages rejected.",
                 &["service"],
             ),
         }

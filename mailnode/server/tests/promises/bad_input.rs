@@ -24,7 +24,7 @@ const SPOILT: [(&str, Spoil, &[&str]); 12] = [
     (
         "another format of the directory",
         |dir| replace(dir, "identity.yaml", "format: 2", "format: 3"),
-        &["has format 3", "knows format 2", "start the version that was running before"],
+        &["has format 3", "supports format 2", "start the version that was running before"],
     ),
     (
         "a higher format level",
@@ -43,7 +43,7 @@ const SPOILT: [(&str, Spoil, &[&str]); 12] = [
     (
         "another node's",
         |dir| replace(dir, "identity.yaml", "node: 0", "node: 4"),
-        &["belongs to node 4, this is node 0", "check which is mounted where"],
+        &["belongs to node 4, this is node 0", "check the volume mounts"],
     ),
     (
         "an identity that cannot be read",
@@ -53,12 +53,12 @@ const SPOILT: [(&str, Spoil, &[&str]); 12] = [
     (
         "no identity",
         |dir| fs::remove_file(dir.join("identity.yaml")).unwrap(),
-        &["was not made by Quorumail", "point dataDir at an empty directory"],
+        &["was not created by Quorumail", "point dataDir at an empty directory"],
     ),
     (
         "another version of the topology",
         |dir| replace(dir, "topology.yaml", "version: 1", "version: 2"),
-        &["topology.yaml has version 2", "knows version 1", "run the version that wrote it"],
+        &["topology.yaml has version 2", "supports version 1", "run the version that wrote it"],
     ),
     (
         "another version of a segment",
@@ -80,12 +80,12 @@ const SPOILT: [(&str, Spoil, &[&str]); 12] = [
     (
         "a damaged header of a segment",
         |dir| flip(&dir.join("journal").join(segment(dir)), 20),
-        &["checksum does not fit", "remove the node's whole data directory"],
+        &["checksum does not match", "remove the node's whole data directory"],
     ),
     (
         "a segment of something else",
         |dir| flip(&dir.join("journal").join(segment(dir)), 0),
-        &["is not a file of a Quorumail journal", "check that the data directory is this node's"],
+        &["is not a Quorumail journal file", "check that the data directory belongs to this node"],
     ),
     (
         "a damaged record in the middle",
@@ -123,10 +123,10 @@ async fn a_directory_with_other_files_and_another_nodes_volume_are_refused_untou
     fs::rename(&own, &aside).unwrap();
     fs::create_dir_all(own.join("photos")).unwrap();
     fs::write(own.join("photos/cat.jpg"), "meow").unwrap();
-    refused(&cluster, "other files", &["it holds photos", "point dataDir at an empty directory"]).await;
+    refused(&cluster, "other files", &["it contains photos", "point dataDir at an empty directory"]).await;
     fs::remove_dir_all(&own).unwrap();
     fs::rename(&other, &own).unwrap();
-    refused(&cluster, "another node's", &["belongs to node 1, this is node 0", "mounted"]).await;
+    refused(&cluster, "another node's", &["belongs to node 1, this is node 0", "volume mounts"]).await;
     fs::rename(&own, &other).unwrap();
     fs::rename(&aside, &own).unwrap();
     cluster.spawn(0);
@@ -195,7 +195,7 @@ async fn a_node_with_certificates_of_another_authority_is_refused_and_the_others
     };
     let begun = Instant::now();
     for (node, authority) in [(0, "pki"), (1, "pki"), (2, "foreign")] {
-        for who in ["a node was refused for its certificate", "a gRPC client was refused"] {
+        for who in ["a node's certificate was rejected", "a gRPC client was rejected"] {
             while !told(node, who, authority) {
                 assert!(
                     begun.elapsed() < PATIENCE,
@@ -213,7 +213,7 @@ async fn a_node_with_certificates_of_another_authority_is_refused_and_the_others
     assert_eq!((reachable, [0, 1].map(|node| cluster.pid(node))), (vec![true, true, false], before));
     assert_ne!(cluster.get(2, "/readyz").await.unwrap().0, 200);
     // It is told of, but not several times a second.
-    let lines = cluster.log(0).lines().filter(|line| line.contains("was refused")).count();
+    let lines = cluster.log(0).lines().filter(|line| line.contains("was rejected")).count();
     // Four in ten seconds, by a window that may have begun at any time.
     assert!(lines as u64 <= 4 * (2 + begun.elapsed().as_secs() / 10), "{lines} lines:\n{}", cluster.log(0));
 

@@ -348,7 +348,7 @@ async fn a_new_node_whose_configuration_is_older_than_it_learns_from_the_others_
     fs::write(&path, older.join("\n")).unwrap();
     cluster.spawn(3);
     let begun = Instant::now();
-    while !cluster.log(3).contains("asking the others") {
+    while !cluster.log(3).contains("querying the other nodes") {
         assert!(begun.elapsed() < PATIENCE, "{}", cluster.log(3));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

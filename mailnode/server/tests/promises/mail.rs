@@ -281,8 +281,11 @@ async fn nobody_is_refused_for_good_while_accounts_of_a_lost_cluster_are_on_thei
             told.push(submission.login("bob@example.org", PASSWORD).await.unwrap());
         }
     }
-    assert!(told[0].starts_with("454 4.7.0 Authentication is not possible"), "{told:?}");
-    assert!(told.iter().any(|reply| reply.contains("Too many failures")), "guesses count: {told:?}");
+    assert!(told[0].starts_with("454 4.7.0 Temporary authentication failure"), "{told:?}");
+    assert!(
+        told.iter().any(|reply| reply.contains("Too many authentication failures")),
+        "guesses count: {told:?}"
+    );
 
     expect_accounts(&cluster, 0).await;
     assert_eq!(expects_accounts_until(&cluster).await, 0);
@@ -375,7 +378,7 @@ async fn what_is_forwarded_or_sent_by_a_list_waits_for_accounts_that_are_on_thei
         let queue = cluster.admin(0).list_queue(ListQueueRequest::default()).await.unwrap().into_inner();
         let left: Vec<_> = queue.entries.iter().flat_map(|entry| &entry.recipients).collect();
         let waits = |recipient: &&QueueRecipient| {
-            recipient.address == "bob@example.org" && recipient.last_error.contains("on its way back")
+            recipient.address == "bob@example.org" && recipient.last_error.contains("awaiting restore")
         };
         if left.len() == 2 && left.iter().all(waits) {
             break;
