@@ -8,10 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use quorumail_consensus::{Consensus, GroupId, ProposeError, RESTORING_LEVEL};
+use quorumail_consensus::{Consensus, GroupId, ProposeError};
 use quorumail_store::{
-    Applied, Command, CommandId, Directory, Founding, Op, PartitionId, Query, QueueClass, QueueId, Refusal,
-    Reply, Store, Timestamp, UploadId, decode_outcome,
+    Applied, Command, CommandId, Directory, Founding, Op, PartitionId, Query, QueueClass, QueueId,
+    RESTORING_LEVEL, Refusal, Reply, Store, Timestamp, UploadId, decode_outcome,
 };
 
 /// The group that holds the directory.
@@ -230,8 +230,8 @@ impl Groups {
         body: Bytes,
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
-        let op = at_level(op, self.consensus.level());
-        let command = Command { id, at: now(), op, body }.encode();
+        let level = self.consensus.level();
+        let command = Command { id, at: now(), op: at_level(op, level), body }.encode_at(level);
         // Boxed: the compiler cannot see through all that lies below, and callers nest this future deeply.
         let answer = self.consensus.propose(group, command, within).boxed().await.map_err(unavailable)?;
         let outcome =

@@ -9,16 +9,16 @@ use quorumail_access::{
     groups::{self, CommandFailure, DIRECTORY, Groups},
 };
 use quorumail_authentication::{Algorithm, SigningKey};
-use quorumail_consensus::{FORWARDING_LEVEL, GroupId, RESTORING_LEVEL, RETIRING_LEVEL};
+use quorumail_consensus::GroupId;
 use quorumail_message::{Address, AddressError, Domain, list::MAX_LIST_LOCAL};
 use quorumail_proto::admin::{
     self, DirectoryChange, DirectoryEntry, DirectoryResult, DomainEntry, ListEntry, MailboxEntry,
     directory_change::Change, directory_entry::Entry, directory_result::Code,
 };
 use quorumail_store::{
-    Applied, Directory, DkimAlgorithm, DkimKey, DomainRecord, Forwarding, ListId, ListMember, ListRecord,
-    ListRole, ListSecret, MailboxId, MailboxRecord, Op, PartitionId, Permissions, Posting, Query, Quota,
-    Refusal, Reply, StsMode, Subscription, Timestamp,
+    Applied, Directory, DkimAlgorithm, DkimKey, DomainRecord, FORWARDING_LEVEL, Forwarding, ListId,
+    ListMember, ListRecord, ListRole, ListSecret, MailboxId, MailboxRecord, Op, PartitionId, Permissions,
+    Posting, Query, Quota, RESTORING_LEVEL, RETIRING_LEVEL, Refusal, Reply, StsMode, Subscription, Timestamp,
 };
 use tonic::Status;
 

@@ -11,10 +11,11 @@ use futures::{
     stream::FuturesOrdered,
 };
 use quorumail_access::groups::{self, CHUNK_BYTES, CommandFailure, Groups};
-use quorumail_consensus::{GroupId, RESTORING_LEVEL};
+use quorumail_consensus::GroupId;
 use quorumail_proto::admin::MessageImported;
 use quorumail_store::{
-    Applied, Flags, ListId, MailboxId, Op, Quota, RestorePlace, Timestamp, UploadId, UploadedMessage,
+    Applied, Flags, ListId, MailboxId, Op, Quota, RESTORING_LEVEL, RestorePlace, Timestamp, UploadId,
+    UploadedMessage,
 };
 use tonic::Status;
 

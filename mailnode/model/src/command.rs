@@ -9,8 +9,8 @@ pub const TAGGED_COMMAND_FORMAT: u8 = 16;
 /// Bytes before the head: the format and the length of the head.
 const PREFIX_BYTES: usize = 5;
 
-/// A command as it is proposed. Encoded as: format byte, length of the head (u32, little endian), head, body. The head is
-/// [`tagged`] or [`legacy`]. The body comes last, so that a replica can leave it in the log record.
+/// A command as it is proposed. Encoded as: format byte, length of the head (u32, little endian), head, body. The head
+/// is [`tagged`] or [`legacy`]. The body comes last, so that a replica can leave it in the log record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
     /// Applied once, however often it is proposed within the window that the store remembers.

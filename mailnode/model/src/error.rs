@@ -38,8 +38,8 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether what is on disk is not what was written there. A disk that fails, a directory in use and another version's
-    /// data are not: trying again, or another program, may help then.
+    /// Whether what is on disk is not what was written there. A disk that fails, a directory in use and another
+    /// version's data are not: trying again, or another program, may help then.
     pub fn is_damage(&self) -> bool {
         match self {
             #[cfg(feature = "index")]

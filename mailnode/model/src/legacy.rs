@@ -1,8 +1,8 @@
 //! The positional encoding (postcard) of commands and directory records, used below [`TAGGED_LEVEL`].
 //!
-//! Journals, snapshots, backups and archives hold these bytes for years, so the layout is frozen. It is the order of the
-//! fields and variants that the `serde` derives of the model's types see. A field added later is `#[serde(skip)]`: it is
-//! not written here, and it has its default value in everything read here.
+//! Journals, snapshots, backups and archives hold these bytes for years, so the layout is frozen. It is the order of
+//! the fields and variants that the `serde` derives of the model's types see. A field added later is `#[serde(skip)]`:
+//! it is not written here, and it has its default value in everything read here.
 //!
 //! [`TAGGED_LEVEL`]: crate::TAGGED_LEVEL
 
@@ -15,8 +15,8 @@ use crate::{Command, CommandError, CommandId, Op, Timestamp};
 
 /// The last version of the positional encoding of commands.
 ///
-/// Only the operations that this version introduced are written with it. They are proposed from format level 2 on, or to
-/// a new cluster, so a node that knows only level 1 never receives one.
+/// Only the operations that this version introduced are written with it. They are proposed from format level 2 on, or
+/// to a new cluster, so a node that knows only level 1 never receives one.
 pub const COMMAND_FORMAT: u8 = 8;
 /// The version written for all other operations.
 const COMMON_FORMAT: u8 = 7;

@@ -1,13 +1,14 @@
 //! Format levels: the first level of each feature, and the levels that this version supports.
 //!
-//! Consensus agrees on the level in use without knowing what it means. `docs/reference/formats.md` describes each level.
+//! Consensus agrees on the level in use without knowing what it means. `docs/reference/formats.md` describes each
+//! level.
 
 use std::ops::RangeInclusive;
 
 /// From this level on, mailboxes may forward their mail.
 pub const FORWARDING_LEVEL: u32 = 2;
-/// From this level on, one command may restore many messages, a folder that already holds mail can get its old UIDs back,
-/// and a queue entry is restored at most once.
+/// From this level on, one command may restore many messages, a folder that already holds mail can get its old UIDs
+/// back, and a queue entry is restored at most once.
 pub const RESTORING_LEVEL: u32 = 2;
 /// From this level on, deleted mailing lists are kept for a grace period.
 pub const RETIRING_LEVEL: u32 = 2;

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, BOUNCE_MEMORY_MILLIS, ListId, QueueId, SUSPENDING_BOUNCES, Timestamp};
 
-/// What an address of a mailing list is for. The local part is the list's own with a word behind it, and some have a token
-/// after `+`.
+/// What an address of a mailing list is for. The local part is the list's own with a word behind it, and some have a
+/// token after `+`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ListPart {
     /// `list@`: a message for its members.

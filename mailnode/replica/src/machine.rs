@@ -8,7 +8,8 @@ use quorumail_consensus::{
 };
 use quorumail_store::{BodyId, KNOWN_LEVELS, LogCommand, Store, StoreError};
 
-/// The format levels that [`Machine`] supports. Pass them to consensus as [`Config::levels`](quorumail_consensus::Config).
+/// The format levels that [`Machine`] supports. Pass them to consensus as
+/// [`Config::levels`](quorumail_consensus::Config).
 pub const LEVELS: Levels = Levels { min: *KNOWN_LEVELS.start(), max: *KNOWN_LEVELS.end() };
 
 /// Notes, durably, that a format level is in use on this node's disk.

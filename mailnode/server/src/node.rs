@@ -27,7 +27,7 @@ use quorumail_access::{
 use quorumail_admin::{AdminService, backup::Backups};
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
-use quorumail_consensus::{Consensus, LEVELS, Topology, Writes, command_index, open_log};
+use quorumail_consensus::{Consensus, Topology, Writes, command_index, open_log};
 use quorumail_delivery::Worker;
 use quorumail_journal::{Journal, Options};
 use quorumail_lists::Lists;
@@ -42,7 +42,7 @@ use quorumail_net::{
     topology,
 };
 use quorumail_pipeline::{Checks, Pipeline, queue::DeliveryQueue};
-use quorumail_replica::{Machine, Mender};
+use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
 use quorumail_web::{discovery::Public, unsubscribe::Links};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
@@ -488,6 +488,7 @@ fn consensus_config(config: &Config, topology: Topology, level: u32) -> quorumai
     quorumail_consensus::Config {
         snapshots_at_once: config.snapshots.at_once,
         snapshot_bytes_per_second: config.snapshots.bytes_per_second,
+        levels: LEVELS,
         level,
         ..defaults
     }

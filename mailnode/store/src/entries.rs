@@ -1,8 +1,8 @@
 //! Reads and writes the directory's records in the index, whichever encoding they have.
 //!
-//! A positional record is stored under its key, and a tagged one under the same key behind [`keys::TAGGED`]; only one of
-//! the two exists. A version without tagged records does not know that prefix, so it refuses a backup that has one instead
-//! of misreading it. Records are converted when they are next written, not when the level is raised.
+//! A positional record is stored under its key, and a tagged one under the same key behind [`keys::TAGGED`]; only one
+//! of the two exists. A version without tagged records does not know that prefix, so it refuses a backup that has one
+//! instead of misreading it. Records are converted when they are next written, not when the level is raised.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 

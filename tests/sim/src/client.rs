@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorumail_consensus::{GroupId, ProposeError};
+use quorumail_consensus::{FIRST_LEVEL, GroupId, ProposeError};
 use quorumail_message::{Address, Domain};
 use quorumail_store::{
     Applied, Command, CommandId, DomainRecord, FolderId, FolderInfo, MailboxId, MailboxRecord, MessageMeta,
@@ -133,16 +133,18 @@ impl Client {
         (!running.is_empty()).then(|| running[choice % running.len()].clone())
     }
 
-    fn command(&mut self, op: Op, body: Bytes) -> Command {
+    /// Encodes a command at the highest format level that a running node has reached.
+    fn command(&mut self, op: Op, body: Bytes) -> Bytes {
         self.next += 1;
         let id = CommandId(u128::from(self.number) << 64 | u128::from(self.next));
         self.world.checker.sent(id);
-        Command { id, at: self.world.clock(), op, body }
+        let level = self.world.running().iter().map(|node| node.consensus.level()).max();
+        Command { id, at: self.world.clock(), op, body }.encode_at(level.unwrap_or(FIRST_LEVEL))
     }
 
     /// Proposes until the outcome is known.
     async fn propose(&mut self, group: GroupId, op: Op, body: Bytes) -> Result<Outcome, String> {
-        let command = self.command(op, body).encode();
+        let command = self.command(op, body);
         loop {
             if let Some(answer) = self.attempt(group, &command, true).await {
                 return decode_outcome(&answer).map_err(|error| error.to_string());
@@ -466,7 +468,7 @@ impl Client {
             internal_date: self.world.clock(),
             quota: Quota::default(),
         };
-        let command = self.command(op, body(tag)).encode();
+        let command = self.command(op, body(tag));
         self.forgotten.push(tag);
         if let Some(node) = self.some_node() {
             let within = Duration::from_millis(self.random.within(0..40));

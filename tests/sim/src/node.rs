@@ -8,11 +8,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
-use quorumail_consensus::{
-    Config, Consensus, GroupId, LEVELS, NodeId, Topology, command_index, open_log_on, server,
-};
+use quorumail_consensus::{Config, Consensus, GroupId, NodeId, Topology, command_index, open_log_on, server};
 use quorumail_journal::{Journal, Options, SimDisk};
-use quorumail_replica::{Machine, Mender};
+use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, MemoryIndex, Store, StoreError};
 use tokio::sync::Notify;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -82,6 +80,7 @@ pub(crate) struct Node {
 pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Disks) -> Result<Node, String> {
     let id = config.node;
     disks.life += 1;
+    config.levels = LEVELS;
     config.level = disks.level.load(Ordering::SeqCst);
     let options = Options {
         segment_bytes: SEGMENT_BYTES,

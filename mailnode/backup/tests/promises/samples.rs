@@ -16,12 +16,19 @@ fn sample(format: u8, what: &str) -> PathBuf {
 
 /// Something of every kind.
 const WHOLE: &str = "-whole";
+/// The same at format level 3.
+const TAGGED: &str = "-tagged";
 const LIST: ListId = ListId(9);
 const QUEUED: QueueId = QueueId(1);
 
 /// A node whose state has a record of every kind that a backup holds.
 fn of_every_kind() -> Node {
+    of_every_kind_at(2)
+}
+
+fn of_every_kind_at(level: u32) -> Node {
     let mut node = Node::new();
+    node.level = level;
     let address = |text: &str| text.parse().unwrap();
     let quota = Quota { bytes: 1 << 40, messages: 5_000 };
     let record = DomainRecord {
@@ -194,6 +201,62 @@ async fn all_that_a_backup_of_format_1_holds_is_understood() {
     let dir = tempfile::tempdir().unwrap();
     let loaded = repository.load(&manifest, &[], None, dir.path()).await.unwrap();
     assert_eq!(shown(loaded.store()), shown(&of_every_kind().store));
+}
+
+#[tokio::test]
+async fn the_directory_is_stored_with_the_bytes_of_the_sample_of_its_level() {
+    for (name, level) in [(WHOLE, 2), (TAGGED, TAGGED_LEVEL)] {
+        let (place, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        copy(&sample(1, name), place.path());
+        let repository = Repository::open(config(place.path().to_owned())).await.unwrap();
+        let manifest = repository.newest(UID).await.unwrap().unwrap();
+        let loaded = repository.load(&manifest, &[], None, dir.path()).await.unwrap();
+        let node = of_every_kind_at(level);
+        assert_eq!(loaded.store().fingerprint(0).unwrap(), node.store.fingerprint(0).unwrap(), "{name}");
+        assert_eq!(shown(loaded.store()), shown(&node.store));
+    }
+}
+
+#[tokio::test]
+async fn backups_and_archives_continue_in_a_repository_when_the_level_is_raised() {
+    let place = tempfile::tempdir().unwrap();
+    copy(&sample(1, WHOLE), place.path());
+    let repository = Repository::open(config(place.path().to_owned())).await.unwrap();
+    let mut node = of_every_kind();
+    node.clock = now().0 + 60_000;
+    let before = node.back_up(&repository, repository.newest(UID).await.unwrap().as_ref()).await;
+    node.append("INBOX", &message(8));
+    node.level = TAGGED_LEVEL;
+    node.append("INBOX", &message(9));
+    let record = MailboxRecord { suspended: false, ..(*node.store.directory().mailboxes()[0]).clone() };
+    node.run(0, Op::PutMailbox { record, partitions: 1 }, b"");
+    for group in &before.groups {
+        let mut builder = archive::RunBuilder::new(UID, group.group, group.log_index + 1).unwrap();
+        for (of, index, at, command) in &node.log[group.log_index as usize..] {
+            builder.push(*index, (*of == group.group).then_some((*at, &command[..]))).unwrap();
+        }
+        repository.ship(builder.finish(Timestamp(node.clock))).await.unwrap();
+    }
+    let after = node.back_up(&repository, Some(&before)).await;
+
+    for (manifest, until) in [(&before, Some(Timestamp(node.clock))), (&after, None)] {
+        let dir = tempfile::tempdir().unwrap();
+        let loaded = repository.load(manifest, &[], until, dir.path()).await.unwrap();
+        assert_eq!(loaded.damage(), []);
+        assert_eq!(shown(loaded.store()), shown(&node.store));
+        for group in [0, GROUP] {
+            assert_eq!(loaded.store().fingerprint(group).unwrap(), node.store.fingerprint(group).unwrap());
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "creates the sample with tagged records, which is committed"]
+async fn make_the_tagged_sample() {
+    let at = sample(FORMAT, TAGGED);
+    assert!(!at.exists(), "{} exists already; a sample is never changed", at.display());
+    let repository = Repository::create_or_open(config(at)).await.unwrap();
+    of_every_kind_at(TAGGED_LEVEL).back_up(&repository, None).await;
 }
 
 /// Run once for each format, as [`make_the_sample`].

@@ -51,6 +51,8 @@ pub struct Node {
     pub index: u64,
     /// The clock of those who propose.
     pub clock: i64,
+    /// The format level at which commands are proposed and applied.
+    pub level: u32,
     _dir: tempfile::TempDir,
 }
 
@@ -59,7 +61,7 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let bodies = Arc::new(MemoryBodies::default());
         let store = Store::open(dir.path(), Arc::clone(&bodies) as Arc<dyn Bodies>).unwrap();
-        Self { store, bodies, log: Vec::new(), index: 0, clock: 1_000, _dir: dir }
+        Self { store, bodies, log: Vec::new(), index: 0, clock: 1_000, level: 2, _dir: dir }
     }
 
     /// A node with mailboxes, mail, a long message, copies, a queue and a directory.
@@ -92,12 +94,15 @@ impl Node {
         self.index += 1;
         self.clock += 10;
         let (id, at) = (CommandId(self.index.into()), Timestamp(self.clock));
-        let encoded = Command { id, at, op, body: Bytes::copy_from_slice(body) }.encode();
+        let encoded = Command { id, at, op, body: Bytes::copy_from_slice(body) }.encode_at(self.level);
         self.log.push((group, self.index, at, encoded.clone()));
         let record = Position { segment: 1, offset: self.index, len: encoded.len() as u32 };
         self.bodies.records.lock().unwrap().insert(record, encoded.clone());
         let command = LogCommand { index: self.index, command: encoded, record, offset: 0 };
-        let outcome = self.store.apply(group, vec![command], &self.index.to_be_bytes()).unwrap();
+        let outcome = self
+            .store
+            .apply_at_levels(group, vec![(self.level, command)], &self.index.to_be_bytes())
+            .unwrap();
         decode_outcome(&outcome[0]).unwrap().unwrap()
     }
 

@@ -1,7 +1,7 @@
 //! Records that keep the fields this version does not know.
 //!
-//! A replica stores a directory record with the bytes that the proposer wrote, and replaces only the fields that applying
-//! the command changes. Replicas that know different sets of fields therefore store identical bytes.
+//! A replica stores a directory record with the bytes that the proposer wrote, and replaces only the fields that
+//! applying the command changes. Replicas that know different sets of fields therefore store identical bytes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
-//! The macros with which `schema.rs` assigns tags. Each one matches its type exhaustively, so a field or variant without
-//! a tag does not compile.
+//! The macros with which `schema.rs` assigns tags. Each one matches its type exhaustively, so a field or variant
+//! without a tag does not compile.
 
 /// Whether each tag is larger than the one before it, which makes tags unique and the encoding canonical.
 pub(super) const fn ascending(tags: &[u32]) -> bool {

@@ -1,9 +1,9 @@
 //! The tagged encoding of commands and directory records, used from [`TAGGED_LEVEL`](crate::TAGGED_LEVEL) on.
 //!
 //! The bytes are Protocol Buffers. `schema.rs` assigns a tag to each field of the model's own types, so there are no
-//! generated structs to convert from. The encoding is canonical: tags ascend and zero values are omitted. A version that
-//! knows more fields therefore writes the same bytes as long as those fields are unset, and [`Lossless`] carries the
-//! ones that are set through a version that does not know them. See ADR 25.
+//! generated structs to convert from. The encoding is canonical: tags ascend and zero values are omitted. A version
+//! that knows more fields therefore writes the same bytes as long as those fields are unset, and [`Lossless`] carries
+//! the ones that are set through a version that does not know them. See ADR 25.
 
 mod field;
 mod lossless;

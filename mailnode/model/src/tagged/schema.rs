@@ -25,7 +25,8 @@ const ID: u32 = 1;
 const AT: u32 = 2;
 const OP: u32 = 3;
 
-// Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as well.
+// Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as
+// well.
 pub(super) const RECORD: u32 = 1;
 pub(super) const KEYS: u32 = 2;
 pub(super) const FORWARDING: u32 = 3;

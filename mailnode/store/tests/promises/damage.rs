@@ -84,6 +84,20 @@ proptest! {
     }
 
     #[test]
+    fn a_damaged_tagged_command_is_refused_or_is_another_command(kind in any::<Index>(), damage in damage()) {
+        let kinds = every_kind();
+        let (op, body) = kind.get(&kinds).clone();
+        let tagged = Command::decode(&encoded(op, body)).unwrap().encode_at(TAGGED_LEVEL);
+        let bytes = Bytes::from(damaged(&tagged, damage));
+        if let Ok(command) = Command::decode(&bytes) {
+            prop_assert_eq!(Command::decode(&command.encode_at(TAGGED_LEVEL)).unwrap(), command);
+            let mut node = crate::levels::in_memory();
+            node.run_at(0, 1, domain("example.org", &[], None), b"").unwrap();
+            prop_assert!(crate::levels::commit(&mut node, 0, TAGGED_LEVEL, bytes).is_ok());
+        }
+    }
+
+    #[test]
     fn a_damaged_question_gets_an_answer_and_a_damaged_answer_is_refused_or_another(
         kind in any::<Index>(), damage in damage(), of_answer in damage()
     ) {

@@ -137,7 +137,7 @@ fn queue_op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn directory_op() -> impl Strategy<Value = Op> {
+pub fn directory_op() -> impl Strategy<Value = Op> {
     let domains = || prop::sample::select(&DOMAINS[..]);
     let addresses = || prop::sample::select(&ADDRESSES[..]);
     prop_oneof![
@@ -240,7 +240,7 @@ fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
 }
 
 /// What the directory in memory says.
-fn directory(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
+pub fn directory(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
     let directory = store.directory();
     let addresses =
         ADDRESSES.map(|text| (directory.resolve(&address(text)), directory.login(&address(text))));
