@@ -1,0 +1,206 @@
+"""A data directory and a backup repository written by the released version, and what clients saw in them.
+
+`python3 tests/e2e/released_data.py` regenerates the files in `samples/`; test_released_data.py reads them. Nothing in
+them may expire: they hold no certificates, held posts or deleted mailboxes, and the queued message is on hold.
+"""
+
+import hashlib
+import json
+import os
+import subprocess
+import sys
+import tarfile
+import tempfile
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import mail
+import release
+from dev import BIN, Dev, people
+from repository import Directory
+
+SAMPLES = Path(__file__).parent / "samples" / release.COMMIT
+PASSWORD = "a password"
+USERS = ["alice", "bob", "carol"]
+ARCHIVE = "#lists/team@example.org"
+FRIEND = "friend@remote.example"
+BACKUP_KEY = "the key of the sample repository"
+
+
+def resource(kind: str, name: str, **spec: Any) -> str:
+    return json.dumps({"apiVersion": "quorumail.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+
+
+def cluster(relay_port: int) -> str:
+    """A MailCluster of one node that relays to a port on loopback."""
+    smtp = {"relay": {"host": "127.0.0.1", "port": relay_port}}
+    return resource("MailCluster", "dev", nodes=1, partitions=2, smtp=smtp)
+
+
+def accounts() -> str:
+    password = {"name": "people", "key": "alice"}
+    members = [{"address": "alice@example.org", "role": "Owner"}, {"address": "bob@example.org"}]
+    return "\n---\n".join([
+        people(["alice"]),
+        resource("MailDomain", "other", domain="other.example", aliases=["alias.example"], catchAll="bob@example.org"),
+        resource("Mailbox", "bob", address="bob@example.org", aliases=["robert@example.org", "info@other.example"],
+                 quota={"messages": 500}, passwordSecretRef=password),
+        resource("Mailbox", "carol", address="carol@example.org", passwordSecretRef=password,
+                 forwarding={"to": ["bob@example.org"], "keepCopy": True}),
+        resource("Mailbox", "dora", address="dora@example.org", passwordSecretRef=password, suspended=True),
+        resource("MailingList", "team", address="team@example.org", members=members, subjectPrefix="[team]",
+                 archive="Members"),
+    ])
+
+
+def ask(dev: Dev, *words: str) -> Any:
+    """Runs a command of `quorumail` against the cluster and returns its output, parsed if it is JSON."""
+    command = [str(BIN / "quorumail"), "--dev", str(dev.directory / "data"), "-o", "json", *words]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, f"{words}: {done.stderr}"
+    return json.loads(done.stdout) if done.stdout.startswith(("{", "[")) else done.stdout
+
+
+def login(dev: Dev, user: str) -> Any:
+    return mail.login(dev.node(0)["imaps"], f"{user}@example.org", PASSWORD)
+
+
+def mailboxes(dev: Dev) -> dict[str, Any]:
+    """Everything that IMAP clients see, as JSON."""
+    found = {}
+    for user in USERS:
+        client = login(dev, user)
+        subscribed = mail.folders(client)[1]
+        folders = {
+            name: {"uidValidity": int(validity), "messages": {str(uid): summary(*one) for uid, one in messages.items()}}
+            for name, (validity, messages) in mail.contents(client).items()
+        }
+        found[user] = {"subscribed": subscribed, "folders": folders}
+    return found
+
+
+def summary(flags: frozenset[bytes], date: bytes, content: bytes) -> dict[str, Any]:
+    digest = hashlib.sha256(content).hexdigest()
+    return {"flags": sorted(flag.decode() for flag in flags), "date": date.decode(), "sha256": digest}
+
+
+def check_routing(dev: Dev) -> None:
+    """Sends one message through each kind of directory record, and waits until all have arrived."""
+    routes = [
+        ("alice@example.org", [("alice", "INBOX")]),
+        ("robert@example.org", [("bob", "INBOX")]),
+        ("info@alias.example", [("bob", "INBOX")]),
+        ("anybody@other.example", [("bob", "INBOX")]),
+        ("carol@example.org", [("carol", "INBOX"), ("bob", "INBOX")]),
+        ("team@example.org", [("bob", "INBOX"), ("bob", f'"{ARCHIVE}"'), ("alice", "INBOX")]),
+    ]
+    clients = {user: login(dev, user) for user in USERS}
+    for recipient, targets in routes:
+        message = mail.message("alice@example.org", recipient, f"to {recipient}", size=200)
+        mail.submit(dev.node(0)["submission"], "alice@example.org", PASSWORD, message)
+        for user, folder in targets:
+            mail.wait_for(lambda c=clients[user], f=folder, token=message["X-Token"]: mail.tokens(c, f)[token] == 1,
+                          what=f"mail to {recipient} in {folder} of {user}")
+    for client in clients.values():
+        client.logout()
+
+
+def fill(dev: Dev) -> None:
+    """Creates routed mail, folders, flags, a message in chunks, deleted mail and a queued message."""
+    check_routing(dev)
+    mail.send(dev.node(0)["smtp"], mail.message("x@elsewhere.example", "alice@example.org", "large", size=1_200_000))
+    client = login(dev, "alice")
+    for folder in ["Projects/2026", "Entw&APw-rfe"]:
+        assert client.create(folder)[0] == "OK"
+    assert client.subscribe("Projects/2026")[0] == client.unsubscribe("Junk")[0] == "OK"
+    for number, flags in enumerate([None, r"(\Seen)", r"(\Seen \Flagged)", r"(\Answered $Forwarded)", "(label)"]):
+        assert client.append("Projects/2026", flags, 1_500_000_000 + number * 86_400, note(number))[0] == "OK"
+    client.select("Projects/2026")
+    assert client.uid("COPY", "3:4", "Entw&APw-rfe")[0] == "OK"
+    assert client.uid("STORE", "2", "+FLAGS", r"(\Deleted)")[0] == client.expunge()[0] == "OK"
+    client.logout()
+    mail.wait_for(lambda: ask(dev, "queue", "list") == [], what="an empty queue")
+    mail.submit(dev.node(0)["submission"], "alice@example.org", PASSWORD,
+                mail.message("alice@example.org", FRIEND, "queued", size=200, token="queued"))
+    [entry] = ask(dev, "queue", "list")
+    ask(dev, "queue", "hold", entry["id"])
+
+
+def note(number: int) -> bytes:
+    return f"From: ann@example.net\r\nSubject: note {number}\r\nX-Token: note-{number}\r\n\r\nText.\r\n".encode()
+
+
+def repository(directory: Path) -> Directory:
+    """The repository in a directory, with the key of the sample."""
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / "key").write_text(BACKUP_KEY)
+    return Directory(directory)
+
+
+def back_up(dev: Dev, place: Directory) -> dict[str, Any]:
+    """Takes a backup, then appends a message that only the log archive has."""
+    backup = place.backup(dev)
+    facts = {"backup": backup["id"], "mailboxesInBackup": mailboxes(dev)}
+    place.run("backup", "archive", "start", "--max-lag", "2", dev=dev)
+    client = login(dev, "alice")
+    assert client.append("INBOX", r"(\Flagged)", None, note(9))[0] == "OK"
+    client.logout()
+    appended = datetime.now(UTC)
+
+    def is_archived() -> bool:
+        through = ask(dev, "backup", "archive", "status")["through"]
+        return bool(through) and datetime.fromisoformat(through) > appended
+
+    mail.wait_for(is_archived, within=60, every=0.5, what="a complete archive")
+    ask(dev, "backup", "archive", "stop")
+    return facts
+
+
+def pack(directory: Path, name: str) -> None:
+    def anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.uid = entry.gid = entry.mtime = 0
+        entry.uname = entry.gname = ""
+        return entry
+
+    with tarfile.open(SAMPLES / f"{name}.tar.xz", "w:xz", format=tarfile.GNU_FORMAT) as archive:
+        archive.add(directory, arcname=name, filter=anonymous)
+
+
+def unpack(name: str, parent: Path) -> None:
+    """Extracts the sample `data` or `repository` as a directory of that name."""
+    subprocess.run(["tar", "-xf", SAMPLES / f"{name}.tar.xz", "--touch", "--no-same-owner", "-C", parent], check=True)
+
+
+def expected() -> dict[str, Any]:
+    """What the released version showed when the samples were written."""
+    return json.loads((SAMPLES / "expected.json").read_text())
+
+
+def generate(scratch: Path) -> None:
+    place = repository(scratch / "backups")
+    # Nothing listens on port 1, so outgoing mail stays in the queue.
+    with Dev(scratch / "dev", {"accounts.yaml": accounts(), "cluster.yaml": cluster(1)}, nodes=None) as dev:
+        fill(dev)
+        facts = back_up(dev, place)
+        facts["mailboxes"] = mailboxes(dev)
+        assert len(ask(dev, "queue", "list", "--class", "held")) == 1
+        records = ask(dev, "domain", "dns")
+        facts["dkim"] = {row["name"]: row["value"] for row in records if "._domainkey." in row["name"]}
+    SAMPLES.mkdir(parents=True, exist_ok=True)
+    pack(scratch / "dev" / "data" / "node-0" / "data", "data")
+    pack(place.objects, "repository")
+    (SAMPLES / "expected.json").write_text(json.dumps(facts, indent=1, sort_keys=True) + "\n")
+
+
+def main() -> None:
+    programs = release.programs().resolve()
+    if programs != BIN:
+        # The test helpers read QUORUMAIL_BIN when they are imported.
+        os.execve(sys.executable, [sys.executable, __file__], {**os.environ, "QUORUMAIL_BIN": str(programs)})
+    with tempfile.TemporaryDirectory() as scratch:
+        generate(Path(scratch))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,150 @@
+"""A cluster of the released version is updated node by node, under load and with a rollback."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import threading
+import urllib.request
+
+import mail
+import release
+from dev import BIN, Dev, people
+from repository import Directory
+
+PASSWORD = "a password"
+USERS = ["alice", "bob", "carol"]
+ADDRESSES = [f"{user}@example.org" for user in USERS]
+NODES = range(3)
+# `quorumail dev` runs this as `mailnode --config DIR/node-N/mailnode.yaml`; a link selects each node's program.
+SELECTOR = """#!/bin/sh
+exec "$(dirname "$0")/$(basename "$(dirname "$2")")" "$@"
+"""
+
+
+class Rollout:
+    """Selects the version that each node of a `quorumail dev` runs."""
+
+    def __init__(self, directory, programs):
+        self.directory = directory
+        directory.mkdir()
+        self.selector = directory / "mailnode"
+        self.selector.write_text(SELECTOR)
+        self.selector.chmod(0o755)
+        for node in NODES:
+            self.select(node, programs)
+
+    def select(self, node, programs):
+        link = self.directory / f"node-{node}"
+        link.unlink(missing_ok=True)
+        link.symlink_to(programs / "mailnode")
+
+    def replace(self, dev, node, programs):
+        """Stops a node as Kubernetes does, and waits until it is ready with the other program."""
+        self.select(node, programs)
+        pid = dev.node(node)["pid"]
+        os.kill(pid, signal.SIGTERM)
+        mail.wait_for(lambda: dev.node(node)["pid"] != pid and get(dev, node, "/readyz") is not None, within=120,
+                      what=f"a restart of node {node}")
+
+
+def get(dev, node, path):
+    with urllib.request.urlopen(f"http://{dev.node(node)['http']}{path}", timeout=10) as response:
+        return response.read().decode()
+
+
+def gauge(dev, name):
+    """The value on each node."""
+    lines = [line for node in NODES for line in get(dev, node, "/metrics").splitlines()]
+    return [int(float(line.split()[1])) for line in lines if line.startswith(f"quorumail_{name} ")]
+
+
+@contextlib.contextmanager
+def load(dev):
+    ledger, stop = mail.Ledger(), threading.Event()
+    senders = [threading.Thread(target=mail.keep_sending, args=(dev.all("smtp"), ADDRESSES, ledger, stop, seed))
+               for seed in range(3)]
+    for sender in senders:
+        sender.start()
+    try:
+        yield ledger
+    finally:
+        stop.set()
+        for sender in senders:
+            sender.join()
+
+
+def wait_for_more_mail(ledger):
+    target = len(ledger.acknowledged) + 30
+    mail.wait_for(lambda: len(ledger.acknowledged) >= target, within=60, what="more acknowledged mail")
+
+
+def set_accounts(dev, names, password=PASSWORD):
+    """Applies the accounts, and waits until the last of them can log in at every node."""
+    dev.write("people.yaml", people(names, password=password))
+    for imaps in dev.all("imaps"):
+        mail.wait_for(lambda imaps=imaps: mail.opens(imaps, f"{names[-1]}@example.org", password), within=90, every=2,
+                      what=f"a login of {names[-1]}")
+
+
+def check_mail(dev, ledger, password):
+    for imaps in dev.all("imaps"):
+        def problems(imaps=imaps):
+            return mail.account_for(ledger, lambda address: mail.login(imaps, address, password), ADDRESSES)
+
+        # Acknowledged mail may still be in the queue.
+        mail.wait_for(lambda: not problems()[0], within=60, every=1, what="delivery of all acknowledged mail")
+        assert problems() == ([], [], []), "lost, duplicated, never sent"
+
+
+def run_released(*command, **environment):
+    program, *arguments = command
+    return subprocess.run([release.programs() / program, *arguments], env={**os.environ, **environment},
+                          capture_output=True, text=True, timeout=60, check=False)
+
+
+def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path):
+    old, names, password = release.programs(), list(USERS), "another password"
+    rollout, place = Rollout(tmp_path / "programs", old), Directory(tmp_path / "backups")
+    with Dev(tmp_path / "dev", {"people.yaml": people(names)}, by=release.launcher(),
+             extra=["--mailnode", str(rollout.selector)]) as dev:
+        mail.wait_for(lambda: gauge(dev, "format_level") == [release.LEVEL] * 3, what="the level of the release")
+        with load(dev) as ledger:
+            wait_for_more_mail(ledger)
+            # Node 0 is rolled back after it has stored mail and accounts with the new program.
+            for step, (node, programs) in enumerate([(0, BIN), (1, BIN), (0, old), (2, BIN)]):
+                rollout.replace(dev, node, programs)
+                names.append(f"user{step}")
+                set_accounts(dev, names)
+                wait_for_more_mail(ledger)
+                assert gauge(dev, "format_level") == [release.LEVEL] * 3
+            before = place.backup(dev)["id"]
+            rollout.replace(dev, 0, BIN)
+            [level] = set(gauge(dev, "format_level_known"))
+            assert level >= 3
+            mail.wait_for(lambda: gauge(dev, "format_level") == [level] * 3, within=60, what=f"format level {level}")
+            wait_for_more_mail(ledger)
+            # Rewrites the records of the release, deletes one and adds one.
+            names = [*names[:-1], "newcomer"]
+            set_accounts(dev, names, password)
+            wait_for_more_mail(ledger)
+        check_mail(dev, ledger, password)
+        mail.wait_for(lambda: not mail.opens(dev.node(0)["imaps"], "user3@example.org", PASSWORD), every=2,
+                      what="the deletion of a mailbox")
+        after = place.backup(dev)["id"]
+
+    refused = run_released("mailnode", "--config", dev.directory / "data" / "node-0" / "mailnode.yaml")
+    assert refused.returncode != 0 and f"format level {level}" in refused.stdout + refused.stderr, refused
+
+    def restore_with_release(backup):
+        return run_released("quorumail", "restore", "--all", "--backup", backup, "--to-maildir", tmp_path / backup,
+                            *place.flags, QUORUMAIL_BACKUP_KEY_FILE=str(place.key))
+
+    restored, refused = restore_with_release(before), restore_with_release(after)
+    assert restored.returncode == 0, restored
+    assert refused.returncode == 1 and "which this version does not know" in refused.stderr, refused
+    assert place.run("restore", "--all", "--backup", after, "--to-maildir", str(tmp_path / "new"))["problems"] == []
+
+    with Dev(tmp_path / "dev", {}) as dev:
+        check_mail(dev, ledger, password)
+    print(f"{len(ledger.acknowledged)} messages acknowledged, longest pause {ledger.longest_pause():.1f} s")
