@@ -14,6 +14,35 @@ use tracing_subscriber::{
 /// Levels that are counted.
 const COUNTED: [(Level, &str); 2] = [(Level::WARN, "warn"), (Level::ERROR, "error")];
 
+/// Crates that were split after 0.1.0, and the crates that now hold their code. A log target is a crate name.
+const SPLIT_CRATES: &[(&str, &[&str])] = &[
+    (
+        "quorumail_operator",
+        &[
+            "quorumail_cli",
+            "quorumail_client",
+            "quorumail_controller",
+            "quorumail_core",
+            "quorumail_dev",
+            "quorumail_report",
+            "quorumail_restore",
+            "quorumail_transfer",
+        ],
+    ),
+    (
+        "quorumail_server",
+        &[
+            "quorumail_access",
+            "quorumail_admin",
+            "quorumail_lists",
+            "quorumail_maintenance",
+            "quorumail_net",
+            "quorumail_pipeline",
+            "quorumail_web",
+        ],
+    ),
+];
+
 /// Of this process, whoever asks.
 static RECORDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let opts =
@@ -29,9 +58,26 @@ static RECORDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 /// Logs from now on. RUST_LOG says what; `otherwise`, where it is not set or is not understood, in the same notation. Called
 /// once, by a program.
 pub fn start(otherwise: &str) {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(otherwise));
+    let filter = std::env::var(EnvFilter::DEFAULT_ENV)
+        .ok()
+        .and_then(|directives| EnvFilter::try_new(expand_split_crates(&directives)).ok())
+        .unwrap_or_else(|| EnvFilter::new(otherwise));
     let lines = tracing_subscriber::fmt::layer().json().with_writer(io::stderr);
     Spans::default().with(filter).with(lines).with(Count).init();
+}
+
+/// Repeats each directive that names one of [`SPLIT_CRATES`] for the parts of that crate. The copies come first, so an
+/// explicit directive for a part overrides them.
+fn expand_split_crates(directives: &str) -> String {
+    let mut copies = String::new();
+    for directive in directives.split(',') {
+        for (whole, parts) in SPLIT_CRATES {
+            if let Some(rest) = directive.trim().strip_prefix(whole) {
+                copies.extend(parts.iter().map(|part| format!("{part}{rest},")));
+            }
+        }
+    }
+    copies + directives
 }
 
 /// Shows how many warnings and errors there were since the start. What RUST_LOG leaves out is not counted.
@@ -55,6 +101,18 @@ impl<S: Subscriber> Layer<S> for Count {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directive_for_a_split_crate_covers_its_parts() {
+        let directives = expand_split_crates("info,quorumail_operator=debug,quorumail_restore=warn");
+        let log = Spans::default().with(EnvFilter::new(directives));
+        tracing::subscriber::with_default(log, || {
+            assert!(tracing::enabled!(target: "quorumail_controller::accounts", Level::DEBUG));
+            assert!(!tracing::enabled!(target: "quorumail_restore::take", Level::INFO));
+            assert!(!tracing::enabled!(target: "kube_client", Level::DEBUG));
+        });
+        assert_eq!(expand_split_crates("warn,kube=debug"), "warn,kube=debug");
+    }
 
     #[test]
     fn warnings_and_errors_are_counted_unless_they_are_left_out() {

@@ -2,30 +2,37 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, atomic::AtomicBool, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use quorumail_operator::{
-    accounts::{self, clients::Clients},
-    block_lists::{self, Listings},
-    dns_watch::{self, Lookups},
-    events::Events,
-    http::{self, Probes},
-    lease::{self, Election},
-    mailcluster::{self, Context, applied::Applied},
-    metrics::Metrics,
-    probing::{self, Probing},
-    resource_metrics, runs,
-    settings::Settings,
-    stores::Stores,
+use quorumail_controller::{
+    accounts,
+    dns::{block_lists, watch},
+    mailcluster, probes, resource_metrics, runs,
+    runtime::{
+        applied::Applied,
+        clients::Clients,
+        context::Context,
+        events::Events,
+        http::{self, Probes},
+        lease::Election,
+        metrics::Metrics,
+        observations::{block_lists::Listings, dns::Lookups, probes::Probing},
+        settings::Settings,
+        stores::Stores,
+    },
 };
+use quorumail_core::lease::lease_name;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// For locks in buckets to be given back at the end.
-const SETTLE_WITHIN: Duration = Duration::from_secs(5);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -45,7 +52,7 @@ async fn main() -> anyhow::Result<()> {
     let client = kube::Client::try_default().await.context("failed to set up the API client")?;
     let mut stop = stop_signal()?;
     let identity = settings.identity.clone().unwrap_or_else(|| format!("operator-{}", std::process::id()));
-    let lease = lease::name(&settings.watch_namespace);
+    let lease = lease_name(&settings.watch_namespace);
     let mut election = Election::new(client.clone(), &settings.namespace, lease.clone(), &identity);
     let stores = Stores::start(&client, &settings.watch_namespace, metrics.unreadable.clone());
     tokio::select! {
@@ -102,16 +109,16 @@ async fn work(
         // Ends once it is told to stop and what it was doing is done.
         () = controller => false,
         () = accounts::run(context.clone()) => false,
-        () = dns_watch::run(context.clone()) => false,
+        () = watch::run(context.clone()) => false,
         () = block_lists::run(context.clone()) => false,
-        () = probing::run(context.clone()) => false,
+        () = probes::run(context.clone()) => false,
         () = resource_metrics::run(context.clone()) => false,
         () = runs::run(context) => false,
         () = lost => true,
     };
     // Runs have ended with it; their locks would keep the next ones away from the bucket for a quarter of an hour.
     tokio::task::yield_now().await;
-    quorumail_backup::settle(SETTLE_WITHIN).await;
+    quorumail_backup::settle(SETTLE_TIMEOUT).await;
     anyhow::ensure!(!is_lost, "the Lease was lost; another operator works now");
     let _ = stop.wait_for(|stop| *stop).await;
     if elected {

@@ -1,7 +1,7 @@
-//! The command line: everything is in [`quorumail_operator::cli`].
+//! The command line: everything is in [`quorumail_cli`].
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    quorumail_operator::cli::main()
+    quorumail_cli::main()
 }

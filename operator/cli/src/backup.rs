@@ -1,0 +1,817 @@
+//! `quorumail backup`.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::{Args, Subcommand, ValueEnum};
+use jiff::tz::TimeZone;
+use quorumail_backup::{
+    BackupId, BackupInfo, Depth, Findings, Manifest, PRUNE_GRACE, Pruned, Repository, RepositoryError,
+    Trigger, Which,
+    retention::{ArchiveKept, Reason, Retention},
+};
+use quorumail_core::backup_resources::{self, StoredResources};
+use quorumail_crds::Span;
+use quorumail_restore::{
+    TakeError, TakeOptions, TakeProgress, Taken, plan::PER_NODE, restore::of_one_founding, retention::grace,
+    take,
+};
+use serde::Serialize;
+
+use crate::{
+    Failure,
+    archive::{self, ArchiveCommand},
+    connect::Target,
+    manifest,
+    output::{self, Format},
+    progress::{Bar, follow},
+    repository::{FromArgs, ToArgs, new_key, random_key, read_key},
+};
+
+/// Backups, and the repositories that hold them.
+#[derive(Debug, Subcommand)]
+pub(super) enum BackupCommand {
+    /// Backs the mail service up, now.
+    Now(NowArgs),
+    /// Shows the backups of a repository, newest first.
+    List {
+        #[command(flatten)]
+        from: FromArgs,
+    },
+    /// Shows one backup, group by group, or the Kubernetes resources in it.
+    Show(ShowArgs),
+    /// Reads a repository and finds what is damaged or missing in it.
+    Verify(VerifyArgs),
+    /// Removes backups that are not to be kept, and what only they needed.
+    Prune(PruneArgs),
+    /// Removes the backups that are named, and what only they needed.
+    Delete(DeleteArgs),
+    /// Ships what happens between backups, so that any instant can be restored.
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
+    /// Makes the key of a repository, and changes it.
+    #[command(subcommand)]
+    Key(KeyCommand),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NowArgs {
+    #[command(flatten)]
+    to: ToArgs,
+    /// Name under which the cluster is shown in lists.
+    #[arg(long, default_value = "")]
+    name: String,
+    /// Seconds after which the run is given up.
+    #[arg(long, value_name = "SECONDS", default_value_t = 21_600, value_parser = clap::value_parser!(u64).range(1..=604_800))]
+    deadline: u64,
+    /// Groups that are backed up at a time; a mailnode makes two at most.
+    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=64))]
+    at_once: u16,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ShowArgs {
+    /// Name of the backup.
+    id: BackupId,
+    /// Prints the Kubernetes resources in it, for `kubectl create -f -`: as YAML, or with -o json as a List. With --namespace
+    /// the MailCluster goes there instead of where it was, and with it all that was in its namespace.
+    #[arg(long)]
+    resources: bool,
+    /// Those alone that were in this namespace; may be repeated.
+    #[arg(long, value_name = "NAMESPACE", requires = "resources")]
+    only: Vec<String>,
+    /// Secrets too, as they are: whoever sees them knows the passwords.
+    #[arg(long, requires = "resources")]
+    with_secrets: bool,
+    #[command(flatten)]
+    from: FromArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct VerifyArgs {
+    /// Name of a backup [default: all of them].
+    id: Option<BackupId>,
+    /// How much is read.
+    #[arg(long, value_enum, default_value_t = HowDeep::Full)]
+    depth: HowDeep,
+    /// Of 100 pieces of mail, so many are read with --depth sample.
+    #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=100))]
+    percent: u8,
+    #[command(flatten)]
+    from: FromArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum HowDeep {
+    /// Manifests, lists and state: that everything is there.
+    Structure,
+    /// The same, and a share of the mail.
+    Sample,
+    /// Everything.
+    Full,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PruneArgs {
+    /// Keeps so many of the newest backups.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keep_last: u32,
+    /// Keeps the last one of so many days.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keep_daily: u32,
+    /// Keeps the last one of so many weeks.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keep_weekly: u32,
+    /// Keeps the last one of so many months.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keep_monthly: u32,
+    /// Keeps the last one of so many years.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keep_yearly: u32,
+    /// Keeps of the archive what it takes to restore any instant of the last so long, as in 30d, and the backups that this takes
+    /// [default: all that leads on from a backup].
+    #[arg(long, value_name = "TIME")]
+    keep_archive: Option<Span>,
+    /// Where days begin.
+    #[arg(long, value_name = "NAME", default_value = "UTC")]
+    time_zone: String,
+    /// Cluster whose backups are meant, by name or uid; needed where there are several.
+    #[arg(long, value_name = "CLUSTER")]
+    of: Option<String>,
+    /// Shows what would go, and removes nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    from: FromArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DeleteArgs {
+    /// Names of the backups; also of such as cannot be read.
+    #[arg(required = true, value_name = "ID")]
+    ids: Vec<String>,
+    /// Also backups without which the archive leads no more to some of the instants that can be restored.
+    #[arg(long)]
+    force: bool,
+    /// Shows what would go, and removes nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    from: FromArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum KeyCommand {
+    /// Makes a key: into a file, or onto standard output.
+    New {
+        /// File to write, which must not exist.
+        file: Option<PathBuf>,
+    },
+    /// Shows the keys that open a repository.
+    List {
+        #[command(flatten)]
+        from: FromArgs,
+    },
+    /// Lets another key open a repository as well.
+    Add {
+        /// File with the other key [default: a new one, which is printed].
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        from: FromArgs,
+    },
+    /// Lets a key open a repository no longer.
+    Remove {
+        /// Its id, as `list` shows it.
+        id: String,
+        #[command(flatten)]
+        from: FromArgs,
+    },
+}
+
+impl From<RepositoryError> for Failure {
+    fn from(error: RepositoryError) -> Self {
+        match error {
+            RepositoryError::BadConfiguration(_) => Self::Usage(error.to_string()),
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+impl From<TakeError> for Failure {
+    fn from(error: TakeError) -> Self {
+        match error {
+            TakeError::Repository(error) => error.into(),
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+pub(super) async fn run(target: &Target, format: Format, command: &BackupCommand) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Now(args) => now(target, format, args).await,
+        BackupCommand::List { from } => list(format, from).await,
+        BackupCommand::Show(args) if args.resources => show_resources(target, format, args).await,
+        BackupCommand::Show(args) => show(format, args).await,
+        BackupCommand::Verify(args) => verify(format, args).await,
+        BackupCommand::Prune(args) => prune(format, args).await,
+        BackupCommand::Delete(args) => delete(format, args).await,
+        BackupCommand::Archive(command) => archive::run(target, format, command).await,
+        BackupCommand::Key(command) => key(format, command).await,
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Made {
+    id: String,
+    started: Option<jiff::Timestamp>,
+    finished: Option<jiff::Timestamp>,
+    groups: u32,
+    mailboxes: u64,
+    messages: u64,
+    bytes: u64,
+    uploaded_bytes: u64,
+    seconds: f64,
+}
+
+impl Made {
+    fn new(taken: Taken, elapsed: Duration) -> Self {
+        Self {
+            id: taken.id,
+            started: output::instant(taken.started.0),
+            finished: output::instant(taken.finished.0),
+            groups: taken.groups,
+            mailboxes: taken.mailboxes,
+            messages: taken.messages,
+            bytes: taken.bytes,
+            uploaded_bytes: taken.uploaded_bytes,
+            seconds: elapsed.as_secs_f64(),
+        }
+    }
+}
+
+async fn now(target: &Target, format: Format, args: &NowArgs) -> Result<(), Failure> {
+    let admin = target.connect().await?;
+    let config = args.to.config()?;
+    let options = TakeOptions {
+        trigger: Trigger::Manual(String::new()),
+        cluster_name: args.name.clone(),
+        deadline: Duration::from_secs(args.deadline),
+        bytes_per_second: args.to.rate() / (PER_NODE as u64),
+        groups_at_once: usize::from(args.at_once),
+        ..TakeOptions::default()
+    };
+    let bar = Bar::new();
+    let show = |now: TakeProgress| {
+        let uploaded = output::bytes(now.uploaded_bytes);
+        let message = match now.waits_for {
+            Some(holder) => format!("waits for {holder} in the repository"),
+            None => format!("{}/{} groups, {uploaded} uploaded", now.groups_done, now.groups),
+        };
+        bar.set(now.bytes, now.total_bytes, message);
+    };
+    let taken = take(&admin, &config, &options, &show).await;
+    bar.clear();
+    let made = Made::new(taken?, bar.elapsed());
+    output::print(format, &made, |made| {
+        format!(
+            "backup {}: {} mailboxes, {} messages, {}; {} uploaded in {:.1} s",
+            made.id,
+            made.mailboxes,
+            made.messages,
+            output::bytes(made.bytes),
+            output::bytes(made.uploaded_bytes),
+            made.seconds
+        )
+    })
+}
+
+/// A backup in a list.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Listed {
+    id: String,
+    cluster: String,
+    cluster_uid: String,
+    started: Option<jiff::Timestamp>,
+    finished: Option<jiff::Timestamp>,
+    trigger: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parent: Option<String>,
+    groups: usize,
+    mailboxes: u64,
+    messages: u64,
+    bytes: u64,
+    uploaded_bytes: u64,
+    version: String,
+    key_id: String,
+}
+
+impl From<&BackupInfo> for Listed {
+    fn from(info: &BackupInfo) -> Self {
+        Self {
+            id: info.id.to_string(),
+            cluster: info.cluster.name.clone(),
+            cluster_uid: info.cluster.uid.clone(),
+            started: output::instant(info.started.0),
+            finished: output::instant(info.finished.0),
+            trigger: match &info.trigger {
+                Trigger::Policy(name) => format!("policy {name}"),
+                Trigger::Manual(name) if name.is_empty() => "manual".to_owned(),
+                Trigger::Manual(name) => format!("manual {name}"),
+                Trigger::Rehearsal(name) => format!("rehearsal {name}"),
+            },
+            parent: info.parent.as_ref().map(ToString::to_string),
+            groups: info.groups,
+            mailboxes: info.counts.mailboxes,
+            messages: info.counts.messages,
+            bytes: info.counts.body_bytes,
+            uploaded_bytes: info.uploaded_bytes,
+            version: info.version.clone(),
+            key_id: info.key_id.clone(),
+        }
+    }
+}
+
+async fn list(format: Format, from: &FromArgs) -> Result<(), Failure> {
+    let repository = Repository::open(from.config()?).await?;
+    let listing = repository.list().await?;
+    let windows = match format {
+        Format::Table => archive::windows(&repository, &listing.backups).await?,
+        Format::Json | Format::Yaml => Vec::new(),
+    };
+    let mut backups: Vec<Listed> = listing.backups.iter().map(Listed::from).collect();
+    backups.reverse();
+    output::print(format, &backups, |backups| {
+        let rows = backups.iter().map(|backup| {
+            let cluster = if backup.cluster.is_empty() { &backup.cluster_uid } else { &backup.cluster };
+            [
+                backup.id.clone(),
+                cluster.clone(),
+                backup.trigger.clone(),
+                backup.mailboxes.to_string(),
+                backup.messages.to_string(),
+                output::bytes(backup.bytes),
+                output::bytes(backup.uploaded_bytes),
+                took(backup),
+            ]
+        });
+        let mut text = output::table(
+            ["BACKUP", "CLUSTER", "BY", "MAILBOXES", "MESSAGES", "SIZE", "UPLOADED", "TOOK"],
+            rows,
+        );
+        for (cluster, windows) in &windows {
+            text += &archive::window_line(cluster, windows);
+        }
+        text
+    })?;
+    match listing.unreadable.as_slice() {
+        [] => Ok(()),
+        some => {
+            let lines: Vec<String> = some.iter().map(|bad| format!("{}: {}", bad.id, bad.reason)).collect();
+            Err(Failure::Failed(format!("some backups cannot be read:\n{}", lines.join("\n"))))
+        }
+    }
+}
+
+fn took(backup: &Listed) -> String {
+    match (backup.started, backup.finished) {
+        (Some(started), Some(finished)) => output::span(finished.duration_since(started).as_secs()),
+        _ => "-".to_owned(),
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Shown {
+    #[serde(flatten)]
+    backup: Listed,
+    has_resources: bool,
+    parts: Vec<Part>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Part {
+    /// Zero is the directory.
+    group: u32,
+    log_index: u64,
+    at: Option<jiff::Timestamp>,
+    mailboxes: u64,
+    messages: u64,
+    bytes: u64,
+    uploaded_bytes: u64,
+    packs: usize,
+}
+
+async fn show(format: Format, args: &ShowArgs) -> Result<(), Failure> {
+    let manifest = Repository::open(args.from.config()?).await?.manifest(&args.id).await?;
+    output::print(format, &shown(&manifest), |shown| {
+        let backup = &shown.backup;
+        let name = if backup.cluster.is_empty() { "no name" } else { &backup.cluster };
+        let mut text = format!(
+            "backup {} of cluster {} ({name}), {}, by Quorumail {}\n{} mailboxes, {} messages, {}; {} uploaded\n\n",
+            backup.id,
+            backup.cluster_uid,
+            backup.trigger,
+            backup.version,
+            backup.mailboxes,
+            backup.messages,
+            output::bytes(backup.bytes),
+            output::bytes(backup.uploaded_bytes),
+        );
+        let rows = shown.parts.iter().map(|part| {
+            [
+                part.group.to_string(),
+                part.log_index.to_string(),
+                part.at.map_or_else(|| "-".to_owned(), |at| at.to_string()),
+                part.mailboxes.to_string(),
+                part.messages.to_string(),
+                output::bytes(part.bytes),
+                output::bytes(part.uploaded_bytes),
+            ]
+        });
+        text += &output::table(["GROUP", "LOG", "AT", "MAILBOXES", "MESSAGES", "SIZE", "UPLOADED"], rows);
+        text
+    })
+}
+
+async fn show_resources(target: &Target, format: Format, args: &ShowArgs) -> Result<(), Failure> {
+    let repository = Repository::open(args.from.config()?).await?;
+    let mut found = found_in(&repository, &args.id).await?;
+    if !args.only.is_empty() {
+        found.only(&args.only);
+        if found.objects.is_empty() {
+            let namespaces = args.only.join(", ");
+            return Err(Failure::Failed(format!(
+                "backup {} holds nothing of namespace {namespaces}",
+                args.id
+            )));
+        }
+    }
+    if let Some(namespace) = &target.namespace {
+        found.move_to(namespace).map_err(Failure::Usage)?;
+    }
+    match (found.secrets(), args.with_secrets) {
+        (0, true) => {
+            eprintln!("there are no Secrets in it: spec.includeSecrets of its BackupPolicy asks for them")
+        }
+        (0, false) | (_, true) => {}
+        (count, false) => eprintln!("{count} Secrets in it are not shown; --with-secrets shows them"),
+    }
+    if !args.with_secrets {
+        found.without_secrets();
+    }
+    if let Some(places) = places(&found) {
+        eprintln!("{places}");
+    }
+    output::print(if format == Format::Yaml { Format::Table } else { format }, &found.list(), |_| {
+        manifest::documents(&found.objects)
+    })
+}
+
+/// Into which namespaces the objects go, where those are several.
+fn places(found: &StoredResources) -> Option<String> {
+    let namespaces = found.namespaces();
+    let places: Vec<_> = namespaces.iter().map(|(name, count)| format!("{name} ({count})")).collect();
+    (places.len() > 1).then(|| {
+        format!(
+            "they go into namespaces {}. What goes into one that does not exist waits for it: make it, and have its objects printed \
+             with --only and its name",
+            places.join(", ")
+        )
+    })
+}
+
+async fn found_in(repository: &Repository, id: &BackupId) -> Result<StoredResources, Failure> {
+    let resources = repository.resources(&repository.manifest(id).await?).await?.ok_or_else(|| {
+        let text =
+            format!("backup {id} holds no resources: only those do that a BackupPolicy made in Kubernetes");
+        Failure::Failed(text)
+    })?;
+    backup_resources::read(&resources).map_err(|why| {
+        Failure::Failed(format!("the resources in backup {id} cannot be read: {why}; take another backup"))
+    })
+}
+
+fn shown(manifest: &Manifest) -> Shown {
+    let parts = manifest.groups.iter().map(|group| Part {
+        group: group.group,
+        log_index: group.log_index,
+        at: output::instant(group.applied_at.0),
+        mailboxes: group.counts.mailboxes,
+        messages: group.counts.messages,
+        bytes: group.counts.body_bytes,
+        uploaded_bytes: group.uploaded_bytes,
+        packs: group.packs.len(),
+    });
+    Shown {
+        backup: Listed::from(&manifest.info()),
+        has_resources: manifest.resources.is_some(),
+        parts: parts.collect(),
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Verified {
+    backups: u64,
+    packs: u64,
+    bytes: u64,
+    seconds: f64,
+    damage: Vec<Damaged>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Damaged {
+    object: String,
+    what: String,
+    touches: Vec<String>,
+}
+
+async fn verify(format: Format, args: &VerifyArgs) -> Result<(), Failure> {
+    let repository = Repository::open(args.from.config()?).await?;
+    let which = args.id.clone().map_or(Which::All, Which::Backup);
+    let depth = match args.depth {
+        HowDeep::Structure => Depth::Structure,
+        HowDeep::Sample => Depth::Sample { percent: args.percent },
+        HowDeep::Full => Depth::Full,
+    };
+    let bar = Bar::new();
+    let show = |now: quorumail_backup::VerifyProgress| {
+        bar.set(now.bytes, now.total_bytes, format!("{}/{} packs", now.objects, now.total_objects));
+    };
+    let findings = repository.verify(which, depth, show).await;
+    bar.clear();
+    let verified = verified(findings?, bar.elapsed());
+    output::print(format, &verified, verify_text)?;
+    match verified.damage.len() {
+        0 => Ok(()),
+        count => Err(Failure::Failed(format!(
+            "{count} objects are damaged; what does not need them can be restored, and the next backup of the \
+             cluster that has the mail stores it anew"
+        ))),
+    }
+}
+
+fn verified(findings: Findings, elapsed: Duration) -> Verified {
+    let damage = findings.damage.into_iter().map(|damage| Damaged {
+        object: damage.object,
+        what: damage.what,
+        touches: damage
+            .touches
+            .iter()
+            .map(|touched| {
+                format!("backup {}, group {}: {} messages", touched.backup, touched.group, touched.messages)
+            })
+            .collect(),
+    });
+    Verified {
+        backups: findings.backups,
+        packs: findings.packs,
+        bytes: findings.read_bytes,
+        seconds: elapsed.as_secs_f64(),
+        damage: damage.collect(),
+    }
+}
+
+fn verify_text(verified: &Verified) -> String {
+    let mut text = format!(
+        "{} backups, {} packs, {} read in {:.1} s: {}\n",
+        verified.backups,
+        verified.packs,
+        output::bytes(verified.bytes),
+        verified.seconds,
+        if verified.damage.is_empty() { "all is well" } else { "there is damage" },
+    );
+    for damage in &verified.damage {
+        text += &format!("{}: {}\n", damage.object, damage.what);
+        for touched in &damage.touches {
+            text += &format!("  {touched}\n");
+        }
+    }
+    text
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PruneOutcome {
+    dry_run: bool,
+    /// Backups that stay, and why; none where they were not asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept: Option<Vec<KeptBackup>>,
+    removed: Vec<String>,
+    packs: u64,
+    bytes: u64,
+    archive_runs: u64,
+    /// Packs and runs that nothing needs and that go once they are a day old.
+    waiting: u64,
+    /// Why nothing but backups was removed.
+    held_back: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct KeptBackup {
+    id: String,
+    because: Vec<String>,
+}
+
+impl PruneOutcome {
+    fn new(pruned: Pruned, dry_run: bool) -> Self {
+        let kept = |(id, reasons): (BackupId, Vec<Reason>)| KeptBackup {
+            id: id.to_string(),
+            because: reasons.iter().map(|reason| format!("{reason:?}").to_lowercase()).collect(),
+        };
+        Self {
+            dry_run,
+            kept: Some(pruned.kept.into_iter().map(kept).collect()),
+            removed: pruned.removed.iter().map(ToString::to_string).collect(),
+            packs: pruned.packs,
+            bytes: pruned.bytes,
+            archive_runs: pruned.archive_runs,
+            waiting: pruned.waiting,
+            held_back: pruned.held_back,
+        }
+    }
+
+    fn text(&self) -> String {
+        let mut text = String::new();
+        for kept in self.kept.iter().flatten() {
+            text += &format!("keep    {} ({})\n", kept.id, kept.because.join(", "));
+        }
+        for id in &self.removed {
+            text += &format!("remove  {id}\n");
+        }
+        text += &format!(
+            "{} packs with {} and {} archive runs {}",
+            self.packs,
+            output::bytes(self.bytes),
+            self.archive_runs,
+            if self.dry_run { "would go" } else { "are gone" },
+        );
+        if self.waiting > 0 {
+            text += &format!("\n{} more are younger than a day: a later prune removes them", self.waiting);
+        }
+        text
+    }
+
+    fn print(&self, format: Format) -> Result<(), Failure> {
+        output::print(format, self, Self::text)?;
+        match self.held_back.as_slice() {
+            [] => Ok(()),
+            some => Err(Failure::Failed(format!("packs and archive were left alone: {}", some.join("; ")))),
+        }
+    }
+}
+
+async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
+    let mut retention = Retention {
+        last: args.keep_last,
+        daily: args.keep_daily,
+        weekly: args.keep_weekly,
+        monthly: args.keep_monthly,
+        yearly: args.keep_yearly,
+        archive: None,
+    };
+    if retention == Retention::default() && args.keep_archive.is_none() {
+        return Err(Failure::Usage("say what to keep: --keep-last, --keep-daily and so on".to_owned()));
+    }
+    let zone = TimeZone::get(&args.time_zone)
+        .map_err(|error| Failure::Usage(format!("{}: {error}", args.time_zone)))?;
+    let repository = Repository::open(args.from.config()?).await?;
+    let listing = repository.list().await?;
+    let backups = of_one_founding(&listing.backups, args.of.as_deref())
+        .map_err(|error| Failure::Usage(format!("{error}; say --of")))?;
+    let wanted: BTreeSet<String> = backups.iter().map(|info| info.id.to_string()).collect();
+    // Before the first backup there is what failed ones left behind.
+    if wanted.is_empty() && !listing.backups.is_empty() {
+        return Err(Failure::Failed(
+            "there is no such backup; `quorumail backup list` shows them".to_owned(),
+        ));
+    }
+    if let (Some(keep), Some(newest)) = (&args.keep_archive, backups.first()) {
+        let since = jiff::Timestamp::now().checked_sub(keep.duration()).unwrap_or(jiff::Timestamp::MIN);
+        let since = quorumail_model::Timestamp(since.as_millisecond());
+        let uid = &newest.cluster.uid;
+        retention.archive = Some(ArchiveKept::new(uid, since, &repository.window(uid).await?));
+    }
+    let is_wanted = |info: &BackupInfo| wanted.contains(&info.id.to_string());
+    let grace = grace(&listing);
+    let prune = repository.prune(is_wanted, &retention, &zone, grace, args.dry_run);
+    let pruned = follow(format, prune, async || looked_through(&repository)).await?;
+    PruneOutcome::new(pruned, args.dry_run).print(format)
+}
+
+fn looked_through(repository: &Repository) -> (u64, u64, String) {
+    let (packs, total) = repository.looked_through();
+    let message =
+        if (packs, total) == (0, 0) { "reads the backups" } else { "looks for what no backup needs" };
+    (packs, total, message.to_owned())
+}
+
+async fn delete(format: Format, args: &DeleteArgs) -> Result<(), Failure> {
+    let repository = Repository::open(args.from.config()?).await?;
+    let delete = repository.delete(&args.ids, args.force, PRUNE_GRACE, args.dry_run);
+    let deleted = follow(format, delete, async || looked_through(&repository)).await;
+    let deleted = deleted.map_err(|error| match error {
+        RepositoryError::NeededByArchive { .. } => {
+            Failure::Failed(format!("{error}; --force deletes it all the same"))
+        }
+        other => other.into(),
+    })?;
+    // What people named they want to see, also where it was no name of a backup.
+    let (kept, removed) = (None, args.ids.clone());
+    PruneOutcome { kept, removed, ..PruneOutcome::new(deleted, args.dry_run) }.print(format)
+}
+
+async fn key(format: Format, command: &KeyCommand) -> Result<(), Failure> {
+    match command {
+        KeyCommand::New { file } => new_key(file.as_deref()),
+        KeyCommand::List { from } => {
+            let keys = Repository::open(from.config()?).await?.keys().await?;
+            output::print(format, &keys, |keys| keys.join("\n"))
+        }
+        KeyCommand::Add { file, from } => add_key(from, file.as_deref()).await,
+        KeyCommand::Remove { id, from } => {
+            Repository::open(from.config()?).await?.remove_key(id).await?;
+            output::line(&format!("key {id} opens the repository no longer"))
+        }
+    }
+}
+
+/// A key that is made here is printed once it opens the repository: where the program runs in a pod, only the first key goes in.
+async fn add_key(from: &FromArgs, file: Option<&Path>) -> Result<(), Failure> {
+    let key = file.map_or_else(|| Ok(random_key()), read_key)?;
+    let id = Repository::open(from.config()?).await?.add_key(&key).await?;
+    let told = format!("key {id} opens the repository as well");
+    if file.is_some() {
+        return output::line(&told);
+    }
+    eprintln!("{told}; keep it apart from the backups");
+    output::line(&key.to_text())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumail_backup::{BackupKey, Cluster, Limits, Location, ManifestDraft, RepositoryConfig};
+    use quorumail_core::backup_resources::List;
+    use serde_json::json;
+
+    use super::*;
+
+    async fn backup(repository: &Repository, resources: Option<&[u8]>) -> BackupId {
+        let lease = repository.lease("a test").await.unwrap();
+        let resources = match resources {
+            Some(json) => Some(repository.store_resources(json, None).await.unwrap().0),
+            None => None,
+        };
+        let draft = ManifestDraft {
+            cluster: Cluster { name: String::new(), namespace: String::new(), uid: "c".to_owned() },
+            started: quorumail_model::Timestamp(1_700_000_000_000),
+            parent: None,
+            trigger: Trigger::Policy("nightly".to_owned()),
+            groups: Vec::new(),
+            resources,
+            version: "0".to_owned(),
+        };
+        repository.finish(draft, &lease).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn resources_come_back_with_nothing_but_the_repository() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = RepositoryConfig {
+            location: Location::Directory(dir.path().to_owned()),
+            key: BackupKey::parse(b"correct horse battery staple").unwrap(),
+            limits: Limits::default(),
+        };
+        let repository = Repository::create_or_open(config).await.unwrap();
+        let in_namespace = |namespace: &str, kind: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a", "namespace": namespace}});
+        let object = |kind: &str| in_namespace("mail", kind);
+        let mut list = List::new(1 << 20);
+        list.add(&object("Mailbox")).unwrap();
+        list.add(&object("Secret")).unwrap();
+        let id = backup(&repository, Some(&list.finish())).await;
+        let found = found_in(&repository, &id).await.unwrap();
+        assert_eq!((places(&found), found.objects), (None, vec![object("Secret"), object("Mailbox")]));
+
+        let mut list = List::new(1 << 20);
+        list.add(&object("Mailbox")).unwrap();
+        list.add(&in_namespace("team-a", "Mailbox")).unwrap();
+        let shared = backup(&repository, Some(&list.finish())).await;
+        let told = places(&found_in(&repository, &shared).await.unwrap()).unwrap();
+        assert!(told.starts_with("they go into namespaces mail (1), team-a (1). "), "{told}");
+
+        let without = backup(&repository, None).await;
+        let error = found_in(&repository, &without).await.unwrap_err().to_string();
+        assert!(error.contains("holds no resources"), "{error}");
+        let unreadable = backup(&repository, Some(b"[]")).await;
+        let error = found_in(&repository, &unreadable).await.unwrap_err().to_string();
+        assert!(error.contains("they are no list"), "{error}");
+    }
+}

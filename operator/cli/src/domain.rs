@@ -1,0 +1,207 @@
+//! `quorumail domain`: the DNS records that domains need, and what was found of them.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use quorumail_core::dns;
+use quorumail_crds::{
+    MailDomain, MailDomainStatus,
+    condition::{find, kind, reason},
+    maildomain::{DnsRecord, DnsState},
+};
+use quorumail_dev::state;
+use serde::Serialize;
+
+use crate::{
+    Failure,
+    connect::Target,
+    members::Which,
+    output::{self, Format},
+};
+
+/// Characters of a value in the table; the whole stands in the other forms.
+const SHOWN: usize = 60;
+/// Domains that are named with a remark that is the same for all of them.
+const NAMED: usize = 3;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum DomainCommand {
+    /// Shows the DNS records that domains need, and what was found of each.
+    Dns(DnsArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DnsArgs {
+    /// Domain; without one, all.
+    domain: Option<String>,
+    /// Prints lines for a zone file instead, ready to paste.
+    #[arg(long)]
+    zone: bool,
+    /// Leaves out records that are there as they should be.
+    #[arg(long)]
+    wrong: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    domain: String,
+    #[serde(flatten)]
+    record: DnsRecord,
+}
+
+/// A domain as it is found.
+struct DomainRecords {
+    domain: String,
+    records: Vec<DnsRecord>,
+    /// What is not well and does not show in the records.
+    remark: Option<String>,
+}
+
+pub(super) async fn run(target: &Target, format: Format, command: &DomainCommand) -> Result<(), Failure> {
+    let DomainCommand::Dns(args) = command;
+    let wanted = args.domain.as_ref().map(|domain| domain.trim_end_matches('.').to_lowercase());
+    let mut domains = match &target.dev {
+        Some(dir) => {
+            let kept = state::dns_records(dir).map_err(|error| Failure::Failed(error.to_string()))?;
+            kept.into_iter().map(of_dev).collect()
+        }
+        None => from_kubernetes(target).await?,
+    };
+    domains.sort_by(|a: &DomainRecords, b| a.domain.cmp(&b.domain));
+    if let Some(wanted) = &wanted {
+        domains.retain(|found| found.domain == *wanted);
+        if domains.is_empty() {
+            return Err(Failure::Failed(format!("there is no MailDomain for {wanted}")));
+        }
+    }
+    // Not among the lines that are to be pasted.
+    remarks(&domains).iter().for_each(|remark| eprintln!("{remark}"));
+    let rows = domains.into_iter().flat_map(|DomainRecords { domain, records, .. }| {
+        records.into_iter().map(move |record| Row { domain: domain.clone(), record })
+    });
+    let rows: Vec<Row> = rows.filter(|row| !args.wrong || row.record.state != DnsState::Present).collect();
+    if args.zone {
+        let lines: Vec<String> = rows.iter().map(|row| dns::zone_line(&row.record)).collect();
+        return output::line(lines.join("\n").trim_end());
+    }
+    output::print(format, &rows, |rows| table(rows))
+}
+
+/// The MailDomains of the MailCluster that is meant, or of a namespace that has none.
+async fn from_kubernetes(target: &Target) -> Result<Vec<DomainRecords>, Failure> {
+    if !target.admin.is_empty() {
+        let text = "DNS records stand in MailDomains: say --dev, or where the MailCluster is";
+        return Err(Failure::Usage(text.to_owned()));
+    }
+    let realm = target.realm().await?;
+    let found = realm.members(Which::All, |domain: &MailDomain| domain.spec.cluster_ref.as_ref()).await?;
+    found.warn();
+    Ok(found
+        .objects
+        .into_iter()
+        .map(|domain| {
+            let status = domain.status.unwrap_or_default();
+            let remark = remark(&status);
+            DomainRecords { domain: domain.spec.domain.to_lowercase(), records: status.dns_records, remark }
+        })
+        .collect())
+}
+
+/// Nothing is looked up there; that there is no hostname is seen all the same.
+fn of_dev((domain, records): (String, Vec<DnsRecord>)) -> DomainRecords {
+    let remark = dns::host_of(&records).is_none().then(|| dns::NO_HOSTNAME.to_owned());
+    DomainRecords { domain, records, remark }
+}
+
+/// Why a domain is not verified, where its records do not say so themselves.
+fn remark(status: &MailDomainStatus) -> Option<String> {
+    let told = find(&status.conditions, kind::DNS_VERIFIED)?;
+    match told.reason.as_str() {
+        reason::HOSTNAME_NOT_SET => Some(dns::NO_HOSTNAME.to_owned()),
+        reason::HOST_NOT_FOUND => dns::host_of(&status.dns_records).map(|host| dns::no_address(&host)),
+        reason::POLICY_NOT_SERVED => Some(told.message.clone()),
+        _ => None,
+    }
+}
+
+/// Each remark once, with the domains that it is about.
+fn remarks(found: &[DomainRecords]) -> Vec<String> {
+    let mut about: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for one in found {
+        if let Some(remark) = &one.remark {
+            about.entry(remark).or_default().push(&one.domain);
+        }
+    }
+    let words = |(remark, domains): (&str, Vec<&str>)| {
+        let more = match domains.len().saturating_sub(NAMED) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        format!("{}{more}: {remark}", domains[..domains.len().min(NAMED)].join(", "))
+    };
+    about.into_iter().map(words).collect()
+}
+
+fn table(rows: &[Row]) -> String {
+    let cells = rows.iter().map(|row| {
+        let record = &row.record;
+        let value = match &record.found {
+            Some(found) => format!("{} (found: {})", cut(&record.value), cut(found)),
+            None => cut(&record.value),
+        };
+        [format!("{:?}", record.state), record.type_.clone(), record.name.clone(), value]
+    });
+    output::table(["STATE", "TYPE", "NAME", "VALUE"], cells)
+}
+
+fn cut(text: &str) -> String {
+    match text.char_indices().nth(SHOWN) {
+        Some((at, _)) => format!("{}…", &text[..at]),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+    use quorumail_crds::condition::merge;
+
+    use super::*;
+
+    #[test]
+    fn the_table_tells_the_state_of_each_record_and_what_was_found() {
+        let spec = serde_yaml::from_str("{domain: example.org, spf: {include: [relay.test]}}").unwrap();
+        let mut records = dns::records(&spec, Some("mail.example.org"), &[]);
+        records[1].state = DnsState::Mismatch;
+        records[1].found = Some("v=spf1 -all".to_owned());
+        let row = |record: DnsRecord| Row { domain: "example.org".to_owned(), record };
+        let text = table(&records.into_iter().map(row).collect::<Vec<_>>());
+        let line = text.lines().nth(2).unwrap();
+        assert!(line.starts_with("Mismatch"), "{text}");
+        assert!(line.ends_with("v=spf1 mx include:relay.test ~all (found: v=spf1 -all)"), "{text}");
+    }
+
+    #[test]
+    fn what_the_records_do_not_show_is_told_beside_them_once() {
+        let spec = serde_yaml::from_str("{domain: example.org}").unwrap();
+        let of = |hostname, address| {
+            let mut dns_records = dns::records(&spec, hostname, &[]);
+            dns_records[0].state = DnsState::Missing;
+            let told = dns::verified(&dns_records, address);
+            let conditions = merge(&[], &[told], None, Timestamp::UNIX_EPOCH);
+            remark(&MailDomainStatus { conditions, dns_records, ..MailDomainStatus::default() })
+        };
+        let host = Some("mail.example.org");
+        assert_eq!(of(host, DnsState::Present), None, "the table has it all");
+        assert!(of(host, DnsState::Missing).unwrap().starts_with("mail.example.org has no address"));
+        let nowhere = of(None, DnsState::Missing);
+        assert_eq!(nowhere, of_dev(("example.org".to_owned(), dns::records(&spec, None, &[]))).remark);
+        let all = ["a.org", "b.org", "c.org", "d.org"].map(|domain| DomainRecords {
+            domain: domain.to_owned(),
+            records: Vec::new(),
+            remark: nowhere.clone(),
+        });
+        let told = remarks(&all);
+        assert_eq!(told, [format!("a.org, b.org, c.org and 1 more: {}", dns::NO_HOSTNAME)]);
+    }
+}

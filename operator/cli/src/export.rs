@@ -1,0 +1,86 @@
+//! `quorumail mailbox export`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use quorumail_restore::restore::files::Files;
+use quorumail_transfer::export::{self, Destination, ExportError, files::Written, server::Server};
+
+use crate::{
+    Failure,
+    connect::Target,
+    migration::{LoginArgs, print_moved, print_plan},
+    output::Format,
+    progress::Bar,
+};
+
+#[derive(Debug, Args)]
+pub(super) struct ExportArgs {
+    /// Address of the mailbox.
+    address: String,
+    #[command(flatten)]
+    to: To,
+    #[command(flatten)]
+    login: LoginArgs,
+    /// Only this folder; may be given again.
+    #[arg(long = "folder", value_name = "FOLDER")]
+    folders: Vec<String>,
+    /// Puts everything below this folder of the other server.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "files")]
+    under: Option<String>,
+    /// Shows where the folders would go at the other server, and changes nothing.
+    #[arg(long, conflicts_with = "files")]
+    dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+struct To {
+    /// Writes a Maildir, named by the address, into this directory. What is there already is left alone.
+    #[arg(long, value_name = "DIR", group = "files")]
+    to_maildir: Option<PathBuf>,
+    /// Writes an mbox file for each folder, below this directory; with one --folder alone, this file.
+    #[arg(long, value_name = "PATH", group = "files")]
+    to_mbox: Option<PathBuf>,
+    /// Adds everything to a mailbox of another server, by IMAP. What is there already is left alone.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    to_imap: Option<String>,
+}
+
+impl From<ExportError> for Failure {
+    fn from(error: ExportError) -> Self {
+        match error {
+            ExportError::Request(text) => Self::Usage(text),
+            ExportError::File(error) => error.into(),
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+pub(super) async fn run(target: &Target, format: Format, args: &ExportArgs) -> Result<(), Failure> {
+    let (address, folders) = (&args.address, &args.folders);
+    let files = |files: Files| Box::new(Written::new(&files, address, folders.len() == 1));
+    let mut destination: Box<dyn Destination> =
+        match (&args.to.to_maildir, &args.to.to_mbox, &args.to.to_imap) {
+            (Some(dir), ..) => files(Files::Maildir(dir.clone())),
+            (_, Some(path), _) => files(Files::Mbox(path.clone())),
+            (.., Some(place)) => {
+                let under = args.under.as_ref().map(|under| under.trim_end_matches('/').to_owned());
+                let mut server = Server::new(args.login.account(place, address)?, under);
+                if args.dry_run {
+                    let admin = target.connect().await?;
+                    return print_plan(format, &export::plan(&admin, address, folders, &mut server).await?);
+                }
+                Box::new(server)
+            }
+            (None, None, None) => {
+                return Err(Failure::Usage("say --to-maildir, --to-mbox or --to-imap".to_owned()));
+            }
+        };
+    let admin = target.connect().await?;
+    let bar = Bar::new();
+    let show = |done, total| bar.set(done, total, address.clone());
+    let exported = export::export(&admin, address, folders, destination.as_mut(), &show).await;
+    bar.clear();
+    print_moved(format, &exported?, bar.elapsed(), "were there already")
+}

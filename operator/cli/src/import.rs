@@ -1,0 +1,91 @@
+//! `quorumail mailbox import`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use quorumail_transfer::import::{
+    self, ImportError, ImportProgress, ImportRequest, Source, maildir::Maildir, mbox::Mbox, server::Server,
+};
+
+use crate::{
+    Failure,
+    connect::Target,
+    migration::{LoginArgs, print_moved, print_plan},
+    output::Format,
+    progress::Bar,
+};
+
+#[derive(Debug, Args)]
+pub(super) struct ImportArgs {
+    /// Address of the mailbox.
+    address: String,
+    #[command(flatten)]
+    from: From,
+    #[command(flatten)]
+    login: LoginArgs,
+    /// Only this folder, by its name where the mail comes from; may be given again.
+    #[arg(long = "folder", value_name = "FOLDER")]
+    folders: Vec<String>,
+    /// Puts everything below this folder.
+    #[arg(long, value_name = "FOLDER")]
+    under: Option<String>,
+    /// Shows the folders that would be imported, and changes nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+struct From {
+    /// A Maildir with its folders.
+    #[arg(long, value_name = "DIR", group = "files")]
+    from_maildir: Option<PathBuf>,
+    /// An mbox file, or a directory with one for each folder.
+    #[arg(long, value_name = "PATH", group = "files")]
+    from_mbox: Option<PathBuf>,
+    /// A mailbox of another server, which is read by IMAP and not changed.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    from_imap: Option<String>,
+}
+
+impl std::convert::From<ImportError> for Failure {
+    fn from(error: ImportError) -> Self {
+        match error {
+            ImportError::Request(text) => Self::Usage(text),
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+pub(super) async fn run(target: &Target, format: Format, args: &ImportArgs) -> Result<(), Failure> {
+    let mut source = args.source()?;
+    let request = ImportRequest {
+        address: args.address.clone(),
+        folders: args.folders.clone(),
+        under: args.under.as_ref().map(|under| under.trim_end_matches('/').to_owned()),
+    };
+    if args.dry_run {
+        return print_plan(format, &import::plan(source.as_mut(), &request).await?);
+    }
+    let admin = target.connect().await?;
+    let bar = Bar::new();
+    let show = |now: &ImportProgress| {
+        bar.set(now.bytes, now.total_bytes, format!("{}: {} messages", now.folder, now.messages));
+    };
+    let imported = import::import(&admin, source.as_mut(), &request, &show).await;
+    bar.clear();
+    print_moved(format, &imported?, bar.elapsed(), "were imported before")
+}
+
+impl ImportArgs {
+    fn source(&self) -> Result<Box<dyn Source>, Failure> {
+        Ok(match (&self.from.from_maildir, &self.from.from_mbox, &self.from.from_imap) {
+            (Some(dir), ..) => Box::new(Maildir::new(dir.clone())),
+            (_, Some(path), _) => Box::new(Mbox::new(path.clone())),
+            (.., Some(place)) => Box::new(Server::new(self.login.account(place, &self.address)?)),
+            (None, None, None) => {
+                return Err(Failure::Usage("say --from-maildir, --from-mbox or --from-imap".to_owned()));
+            }
+        })
+    }
+}

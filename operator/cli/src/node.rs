@@ -1,0 +1,47 @@
+//! `quorumail node`.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::{
+    Failure,
+    connect::Target,
+    output::{self, Format},
+    progress,
+};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum NodeCommand {
+    /// Moves all that a mailnode leads to the others, as before a planned stop. It takes nothing back for five minutes.
+    Drain {
+        /// Number of the mailnode, as `status` shows it.
+        node: usize,
+        /// Seconds to wait at most.
+        #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=600))]
+        timeout: u32,
+    },
+}
+
+pub(super) async fn run(target: &Target, format: Format, command: &NodeCommand) -> Result<(), Failure> {
+    let NodeCommand::Drain { node, timeout } = command;
+    let client = target.connect().await?;
+    if target.admin.is_empty() && *node >= client.nodes() {
+        return Err(Failure::Usage(format!("there is no mailnode {node}; there are {}", client.nodes())));
+    }
+    let (mut most, mut left) = (0_u64, 0_u64);
+    let look = async || {
+        // A moment without an answer leaves what is shown.
+        if let Ok(status) = client.cluster_status_soon().await {
+            let led = status.groups.iter().filter(|group| group.leader == Some(*node as u64));
+            left = led.count() as u64;
+            most = most.max(left);
+        }
+        (most - left, most, format!("groups that mailnode {node} hands over"))
+    };
+    let work = client.hand_over(*node, Duration::from_secs((*timeout).into()));
+    match progress::follow(format, work, look).await? {
+        0 => output::line(&format!("mailnode {node} leads nothing now, nor in the next five minutes")),
+        left => Err(Failure::Failed(format!("mailnode {node} still leads {left} groups after {timeout} s"))),
+    }
+}

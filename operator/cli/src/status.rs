@@ -1,0 +1,831 @@
+//! `quorumail status`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clap::Args;
+use jiff::Timestamp;
+use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::Condition};
+use kube::{Api, ResourceExt as _, api::ListParams, core::DeserializeGuard};
+use quorumail_core::{dns::purpose, lease::lease_name, names::zone_label};
+use quorumail_crds::{
+    BackupPolicy, BackupPolicyStatus, MailCluster, MailDomain, Mailbox, MailingList, Span,
+    condition::{find, kind, reason},
+    maildomain::DnsState,
+};
+use quorumail_proto::admin::{ClusterStatus, NodeReport};
+use quorumail_report::{Moment, Scope, glance, percent, prometheus::Prometheus};
+use serde::Serialize;
+
+use crate::{
+    Failure,
+    connect::{Kubernetes, Target},
+    health::{self, Outgoing, Problem, Queue, Resource, Severity},
+    members::{Realm, Which, is_forbidden},
+    output::{self, Format},
+};
+
+#[derive(Debug, Args)]
+pub(super) struct StatusArgs {
+    /// Shows every partition.
+    #[arg(long)]
+    partitions: bool,
+    /// Where Prometheus answers: shows the alerts that fire, and uptime and deliverability of the last day as well.
+    #[arg(long, value_name = "URL", env = "PROMETHEUS_URL")]
+    prometheus: Option<String>,
+    /// How long Prometheus may take, as 10s, where less than a second is too little for it.
+    #[arg(long, value_name = "TIME")]
+    prometheus_wait: Option<Span>,
+}
+
+/// Over which time uptime and deliverability are told, in seconds.
+const LAST_DAY: i64 = 86_400;
+/// For Prometheus to answer, unless it is said otherwise: all is to be told within a second, and without it the rest is.
+const PROMETHEUS_TIMEOUT: Duration = Duration::from_millis(900);
+/// Why it is not known which alerts fire.
+const NO_RULES: &str = "Prometheus has none of the rules";
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Facts {
+    /// Whether nothing is wrong.
+    well: bool,
+    /// What is, the worst first.
+    problems: Vec<Problem>,
+    nodes: Vec<Node>,
+    partitions: Partitions,
+    groups: Vec<Group>,
+    queues: Vec<Queue>,
+    /// Of BackupPolicies, in Kubernetes.
+    backups: Vec<Backup>,
+    /// Of MailDomains, in Kubernetes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    domains: Option<Domains>,
+    /// What Prometheus tells of the last day and of alerts, where it is asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_day: Option<Moment>,
+    /// What the mailnodes tell of outgoing mail, where Prometheus is not asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outgoing: Option<Outgoing>,
+    /// When the first certificate of a mailnode expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate_expires: Option<Timestamp>,
+    /// Until when accounts may come that the cluster had before it was lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expects_accounts_until: Option<Timestamp>,
+    /// At which the cluster writes: the highest that a node tells.
+    format_level: u32,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Node {
+    node: u64,
+    address: String,
+    reachable: bool,
+    ready: bool,
+    reason: String,
+    version: String,
+    /// The highest format level that its version knows.
+    max_format_level: u32,
+    /// Groups that it leads.
+    leads: usize,
+    zone: String,
+    /// Whether its replicas are moving to other nodes.
+    leaving: bool,
+    /// Partitions of which it holds a replica.
+    replicas: u32,
+    /// Partitions in which it is to vote, and those of them in which it does.
+    target_replicas: u32,
+    placed_replicas: u32,
+    disk_free_bytes: u64,
+    disk_size_bytes: u64,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Backup {
+    policy: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_successful: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive_lag: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_rehearsed: Option<Timestamp>,
+}
+
+/// How many MailDomains there are, and of how many what is known.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Domains {
+    total: usize,
+    /// Whose messages come back.
+    probed: usize,
+    /// Whose messages do not.
+    probes_failed: usize,
+    /// Whose DNS records are all seen.
+    verified: usize,
+    /// Of whose DNS records some are missing or differ.
+    records_wrong: usize,
+    /// Whose signatures cannot be checked.
+    dkim_wrong: usize,
+}
+
+impl Domains {
+    fn add(&mut self, conditions: &[Condition]) {
+        let of = |kind: &str, status: &str| {
+            usize::from(find(conditions, kind).is_some_and(|condition| condition.status == status))
+        };
+        self.total += 1;
+        self.probed += of(kind::PROBED, "True");
+        self.probes_failed += of(kind::PROBED, "False");
+        self.verified += of(kind::DNS_VERIFIED, "True");
+        self.records_wrong += of(kind::DNS_VERIFIED, "False");
+        self.dkim_wrong += usize::from(
+            find(conditions, kind::DKIM_READY)
+                .is_some_and(|dkim| dkim.status == "False" && dkim.reason != reason::NOT_SIGNED),
+        );
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Partitions {
+    total: u32,
+    leaderless: usize,
+    under_replicated: usize,
+    /// Groups whose members are being changed or are to be.
+    moving: u32,
+    /// Why none is begun for now.
+    paused: String,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Group {
+    /// Zero is the directory; the others are partitions.
+    group: u32,
+    leader: Option<u64>,
+    voters: Vec<u64>,
+    in_sync: Vec<u64>,
+    term: u64,
+    last_log_index: u64,
+    /// Who is to vote.
+    target: Vec<u64>,
+    /// What is done or waited for while the members change.
+    step: String,
+}
+
+pub(super) async fn run(target: &Target, format: Format, args: &StatusArgs) -> Result<(), Failure> {
+    let now = Timestamp::now();
+    let prometheus = args.prometheus.as_deref();
+    let within = args.prometheus_wait.as_ref().map_or(PROMETHEUS_TIMEOUT, Span::duration);
+    let (status, resources, last_day) = if target.dev.is_some() || target.tls_dir.is_some() {
+        let status = async { Ok::<_, Failure>(target.connect().await?.cluster_status_soon().await?) };
+        let (status, last_day) = tokio::join!(status, last_day(prometheus, within, None, now));
+        (status?, Resources::default(), last_day)
+    } else {
+        let kubernetes = target.kubernetes().await?;
+        let status = async { Ok::<_, Failure>(kubernetes.connect().await?.cluster_status_soon().await?) };
+        let last_day = last_day(prometheus, within, Some(&kubernetes), now);
+        let (status, resources, last_day, operator_seen) =
+            tokio::join!(status, Resources::read(&kubernetes), last_day, operator_seen(&kubernetes));
+        let resources = Resources { operator_seen, ..resources? };
+        // All else is told as well: it may say why.
+        match status {
+            Err(Failure::Failed(why)) => {
+                (ClusterStatus::default(), Resources { silence: Some(why), ..resources }, last_day)
+            }
+            status => (status?, resources, last_day),
+        }
+    };
+    let outgoing = if prometheus.is_none() { health::outgoing(&status) } else { None };
+    let facts = facts(status, resources, last_day, outgoing, now);
+    output::print(format, &facts, |facts| table(facts, args.partitions, now))?;
+    match facts.problems.len() {
+        0 => Ok(()),
+        1 => Err(Failure::Failed("not well: 1 problem".to_owned())),
+        count => Err(Failure::Failed(format!("not well: {count} problems"))),
+    }
+}
+
+/// Of one MailCluster, or of all that Prometheus knows, or why it does not tell; none where it is not asked.
+async fn last_day(
+    url: Option<&str>,
+    within: Duration,
+    of: Option<&Kubernetes>,
+    now: Timestamp,
+) -> Option<Result<Moment, String>> {
+    let url = url?;
+    let scope = Scope {
+        namespace: of.map(|kubernetes| kubernetes.namespace.clone()),
+        cluster: of.map(|kubernetes| kubernetes.cluster.clone()),
+        until: now,
+        seconds: LAST_DAY,
+    };
+    let asked = async { glance(&Prometheus::new(url)?, &scope).await };
+    Some(match tokio::time::timeout(within, asked).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
+        Err(_) => {
+            Err(format!("Prometheus did not answer within {within:?}; --prometheus-wait gives it longer"))
+        }
+    })
+}
+
+/// When an operator that looks after the MailCluster was last at work, by its Lease; none where no Lease may be read.
+async fn operator_seen(kubernetes: &Kubernetes) -> Option<Timestamp> {
+    // It may be in any namespace.
+    let leases: Api<Lease> = Api::all(kubernetes.client.clone());
+    let renewed = async |watched: &str| {
+        let named = ListParams::default().match_any();
+        let found =
+            leases.list(&named.fields(&format!("metadata.name={}", lease_name(watched)))).await.ok()?;
+        found.items.into_iter().filter_map(|lease| lease.spec?.renew_time).map(|time| time.0).max()
+    };
+    let (of_all, of_one) = tokio::join!(renewed(""), renewed(&kubernetes.namespace));
+    of_all.max(of_one)
+}
+
+/// What the API server knows of a mail service.
+#[derive(Debug, Default)]
+struct Resources {
+    /// Mailboxes and mailing lists that are well may be left out.
+    all: Vec<Resource>,
+    backups: Vec<Backup>,
+    /// None where the resources cannot be read.
+    domains: Option<Domains>,
+    /// Those that are there and cannot be read, and why.
+    unreadable: Vec<String>,
+    /// Of MailDomains, what records by which forgeries are told are for that are missing or wrong.
+    wrong_records: Vec<(String, Vec<&'static str>)>,
+    /// When an operator was last at work; none where that is not known.
+    operator_seen: Option<Timestamp>,
+    /// Why no mailnode could be asked.
+    silence: Option<String>,
+}
+
+impl Resources {
+    /// Some may ask the mailnodes and not read the resources, or not all of them: these are left out, with a word.
+    async fn read(kubernetes: &Kubernetes) -> Result<Self, Failure> {
+        let mut found = Self::default();
+        let clusters: Api<DeserializeGuard<MailCluster>> =
+            Api::namespaced(kubernetes.client.clone(), &kubernetes.namespace);
+        let cluster = match clusters.get(&kubernetes.cluster).await {
+            Ok(cluster) => found.readable("MailCluster", cluster),
+            Err(error) if is_forbidden(&error) => {
+                eprintln!("resources and backups are left out: {error}");
+                return Ok(found);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let realm = Realm::of(kubernetes, cluster.as_ref());
+        let policies: Api<DeserializeGuard<BackupPolicy>> =
+            Api::namespaced(kubernetes.client.clone(), &kubernetes.namespace);
+        let (domains, mailboxes, lists, policies) = tokio::try_join!(
+            // All are counted, and their records looked at.
+            realm.members(Which::All, |domain: &MailDomain| domain.spec.cluster_ref.as_ref()),
+            realm.members(Which::Unwell, |mailbox: &Mailbox| mailbox.spec.cluster_ref.as_ref()),
+            realm.members(Which::Unwell, |one: &MailingList| one.spec.cluster_ref.as_ref()),
+            async {
+                match policies.list(&ListParams::default()).await {
+                    Ok(policies) => Ok(policies.items),
+                    Err(error) if is_forbidden(&error) => {
+                        eprintln!("backups are left out: {error}");
+                        Ok(Vec::new())
+                    }
+                    Err(error) => Err(Failure::from(error)),
+                }
+            },
+        )?;
+        if !domains.left_out.is_empty() {
+            eprintln!("left out, since you may not read it: what is in {}", domains.left_out.join(", "));
+        }
+        found
+            .unreadable
+            .extend(domains.unreadable.into_iter().chain(mailboxes.unreadable).chain(lists.unreadable));
+        if let Some(cluster) = &cluster {
+            found.add(&realm, cluster, cluster.status.as_ref().map(|status| &status.conditions));
+        }
+        for domain in &domains.objects {
+            let conditions = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
+            found.domains.get_or_insert_default().add(conditions);
+            found.add(&realm, domain, domain.status.as_ref().map(|status| &status.conditions));
+            let records = domain.status.iter().flat_map(|status| &status.dns_records);
+            let wrong =
+                records.filter(|record| matches!(record.state, DnsState::Missing | DnsState::Mismatch));
+            let wrong: Vec<_> = wrong.map(purpose).filter(|what| ["spf", "dmarc"].contains(what)).collect();
+            if !wrong.is_empty() {
+                found.wrong_records.push((realm.name_of(domain), wrong));
+            }
+        }
+        for mailbox in &mailboxes.objects {
+            found.add(&realm, mailbox, mailbox.status.as_ref().map(|status| &status.conditions));
+        }
+        for one in &lists.objects {
+            found.add(&realm, one, one.status.as_ref().map(|status| &status.conditions));
+        }
+        for policy in policies {
+            let Some(policy) = found.readable("BackupPolicy", policy) else { continue };
+            if policy.spec.cluster_ref.as_ref().is_none_or(|named| named.name == kubernetes.cluster) {
+                found.add(&realm, &policy, policy.status.as_ref().map(|status| &status.conditions));
+                found.backups.push(backup(policy.name_any(), policy.status.as_ref()));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Notes one that cannot be read.
+    fn readable<K: kube::Resource>(&mut self, kind: &str, object: DeserializeGuard<K>) -> Option<K> {
+        let name = object.name_any();
+        object.0.map_err(|invalid| self.unreadable.push(format!("{kind} {name}: {}", invalid.error))).ok()
+    }
+
+    fn add<K>(&mut self, realm: &Realm, object: &K, conditions: Option<&Vec<Condition>>)
+    where
+        K: kube::Resource<DynamicType = ()>,
+    {
+        let conditions = conditions.cloned().unwrap_or_default();
+        self.all.push(Resource { kind: K::kind(&()).into_owned(), name: realm.name_of(object), conditions });
+    }
+}
+
+fn backup(policy: String, status: Option<&BackupPolicyStatus>) -> Backup {
+    let told = status.cloned().unwrap_or_default();
+    Backup {
+        policy,
+        last_successful: told.last_successful_time.map(|time| time.0),
+        next: told.next_schedule_time.map(|time| time.0),
+        archive_lag: told.archive_lag,
+        last_rehearsed: told.last_rehearsed_time.map(|time| time.0),
+    }
+}
+
+fn facts(
+    status: ClusterStatus,
+    resources: Resources,
+    last_day: Option<Result<Moment, String>>,
+    outgoing: Option<Outgoing>,
+    now: Timestamp,
+) -> Facts {
+    let mut problems = health::of_nodes(&status, now);
+    problems.extend(health::of_resources(&resources.all));
+    problems.extend(health::of_records(&resources.wrong_records));
+    problems.extend(resources.operator_seen.and_then(|seen| health::of_operator(seen, now)));
+    problems.extend(resources.unreadable.iter().map(|one| health::of_unreadable(one)));
+    problems.extend(resources.silence.iter().map(|why| health::of_silence(why)));
+    let unknown = last_day.as_ref().and_then(|told| match told {
+        Ok(moment) => moment.alerts.is_none().then_some(NO_RULES),
+        Err(why) => Some(why.as_str()),
+    });
+    problems.extend(unknown.map(health::of_unknown_alerts));
+    let last_day = last_day.and_then(Result::ok);
+    let firing = last_day.iter().filter_map(|moment| moment.alerts.as_ref()).flatten();
+    let more = health::of_alerts(firing, &problems);
+    problems.extend(more);
+    problems.sort();
+    let queues = health::queues(&status);
+    let certificate_expires = health::first_to_expire(&status);
+    let expects_accounts_until = output::instant(status.expects_accounts_until);
+    let groups: Vec<Group> = status
+        .groups
+        .into_iter()
+        .map(|group| Group {
+            group: group.group,
+            leader: group.leader,
+            voters: group.voters,
+            in_sync: group.in_sync,
+            term: group.term,
+            last_log_index: group.last_log_index,
+            target: group.target,
+            step: group.step,
+        })
+        .collect();
+    let leads = |node| groups.iter().filter(|group| group.leader == Some(node)).count();
+    let level = |report: &NodeReport| report.status.as_ref().map_or(0, |status| status.level);
+    let format_level = status.nodes.iter().map(level).max().unwrap_or(0);
+    let nodes = status
+        .nodes
+        .into_iter()
+        .map(|report| {
+            let status = report.status.unwrap_or_default();
+            let health = status.health.unwrap_or_default();
+            Node {
+                node: report.node,
+                address: report.address,
+                reachable: report.reachable,
+                ready: status.ready,
+                reason: status.reason,
+                version: status.version,
+                max_format_level: status.max_level,
+                leads: leads(report.node),
+                zone: zone_label(&report.zone).to_owned(),
+                leaving: report.leaving,
+                replicas: report.replicas,
+                target_replicas: report.target_replicas,
+                placed_replicas: report.placed_replicas,
+                disk_free_bytes: health.disk_free_bytes,
+                disk_size_bytes: health.disk_size_bytes,
+            }
+        })
+        .collect();
+    let partitions = Partitions {
+        total: status.partitions,
+        leaderless: groups.iter().filter(|group| group.leader.is_none()).count(),
+        under_replicated: groups
+            .iter()
+            .filter(|g| g.leader.is_some() && g.voters.iter().any(|voter| !g.in_sync.contains(voter)))
+            .count(),
+        moving: status.moving,
+        paused: status.paused,
+    };
+    let Resources { backups, domains, .. } = resources;
+    Facts {
+        well: problems.is_empty(),
+        problems,
+        nodes,
+        partitions,
+        groups,
+        queues,
+        backups,
+        domains,
+        last_day,
+        outgoing,
+        certificate_expires,
+        expects_accounts_until,
+        format_level,
+    }
+}
+
+/// How far a node is that joins or leaves.
+fn change_of(node: &Node) -> String {
+    let percent = |done: u32, all: u32| done * 100 / all.max(1);
+    if node.leaving {
+        // Replicas are the measure; how many there were at the beginning is not kept.
+        return format!(", leaving: {} replicas left", node.replicas);
+    }
+    if node.placed_replicas < node.target_replicas {
+        return format!(", joining: {} %", percent(node.placed_replicas, node.target_replicas));
+    }
+    String::new()
+}
+
+/// At which format level the cluster is, and what keeps it there when some nodes know a higher one.
+fn levels(facts: &Facts) -> String {
+    let level = facts.format_level;
+    let highest = facts.nodes.iter().map(|node| node.max_format_level).max().unwrap_or(0);
+    if highest <= level {
+        return format!("format level {level}\n");
+    }
+    let behind = facts.nodes.iter().filter(|node| node.max_format_level <= level);
+    let behind: Vec<String> = behind.map(|node| node.node.to_string()).collect();
+    match behind.is_empty() {
+        true => format!("format level {level}, about to be raised: all nodes know a higher one\n"),
+        false => format!(
+            "format level {level}, raised once every node knows a higher one: not yet told by node {}\n",
+            behind.join(", ")
+        ),
+    }
+}
+
+/// What is to be seen first: whether it is well.
+fn verdict(problems: &[Problem]) -> String {
+    if problems.is_empty() {
+        return "well\n".to_owned();
+    }
+    let line = |problem: &Problem| {
+        let mark = match problem.severity {
+            Severity::Critical => "critical",
+            Severity::Warning => "warning",
+        };
+        let runbook = problem.runbook.map(|page| format!("   (runbook {page})")).unwrap_or_default();
+        format!("  {mark:9} {}{runbook}\n", problem.text)
+    };
+    let worst = problems.iter().any(|problem| problem.severity == Severity::Critical);
+    let head = if worst { "NOT WELL: people notice, or mail is in danger" } else { "not well" };
+    format!("{head}\n{}", problems.iter().map(line).collect::<String>())
+}
+
+/// How much outgoing mail arrived, and since when that is counted.
+fn deliverability(outgoing: &Outgoing, now: Timestamp) -> String {
+    let Outgoing { since, delivered, failed, deliverability } = outgoing;
+    let told = match deliverability {
+        Some(share) => format!("{} of {} recipients elsewhere", percent(*share), delivered + failed),
+        None => "not known, no mail elsewhere was taken or refused".to_owned(),
+    };
+    let since = output::span(now.duration_since(*since).as_secs());
+    format!("deliverability: {told} since the mailnodes started, the first {since} ago\n")
+}
+
+/// Queues and backups, a line each.
+fn summary(facts: &Facts, now: Timestamp) -> String {
+    let ago = |at: Option<Timestamp>| {
+        at.map_or_else(
+            || "never".to_owned(),
+            |at| format!("{} ago", output::span(now.duration_since(at).as_secs())),
+        )
+    };
+    let waiting: Vec<String> = facts
+        .queues
+        .iter()
+        .map(|queue| match queue.oldest {
+            Some(oldest) if queue.recipients > 0 => {
+                let age = output::span(now.duration_since(oldest).as_secs());
+                format!("{} {} (oldest {age})", queue.class, queue.recipients)
+            }
+            _ => format!("{} {}", queue.class, queue.recipients),
+        })
+        .collect();
+    let mut text = match facts.nodes.is_empty() {
+        true => String::new(),
+        false => format!("queues: {}\n", waiting.join(", ")),
+    };
+    if let Some(domains) = &facts.domains {
+        let Domains { total, probed, probes_failed, verified, records_wrong, dkim_wrong } = domains;
+        text += &format!(
+            "probes: {probed} of {total} domains pass, {probes_failed} fail\n\
+             dns: {verified} of {total} domains verified, {records_wrong} lack records, {dkim_wrong} have signatures that cannot be checked\n"
+        );
+    }
+    if let Some(Moment { uptime, deliverability, alerts }) = &facts.last_day {
+        let told = |share: &Option<f64>| share.map_or_else(|| "not known".to_owned(), percent);
+        let alerts = match alerts {
+            None => format!("not known: {NO_RULES}"),
+            Some(firing) if firing.is_empty() => "none fires".to_owned(),
+            Some(firing) => {
+                let mut counts = BTreeMap::<&str, u32>::new();
+                firing.iter().for_each(|one| *counts.entry(&one.alert).or_default() += 1);
+                let told = counts.iter().map(|(alert, count)| match count {
+                    1 => (*alert).to_owned(),
+                    _ => format!("{alert} ({count} times)"),
+                });
+                told.collect::<Vec<_>>().join(", ")
+            }
+        };
+        text += &format!(
+            "last day: uptime {}, deliverability {}\nalerts: {alerts}\n",
+            told(uptime),
+            told(deliverability)
+        );
+    }
+    if let Some(outgoing) = &facts.outgoing {
+        text += &deliverability(outgoing, now);
+        text += "alerts: not asked for; say --prometheus URL, or set PROMETHEUS_URL\n";
+    }
+    if let Some(end) = facts.certificate_expires {
+        text += &format!(
+            "certificates: the first expires in {}\n",
+            output::span(end.duration_since(now).as_secs().max(0))
+        );
+    }
+    if let Some(until) = facts.expects_accounts_until {
+        text += &format!(
+            "accounts: not all are back; mail for unknown addresses waits until a restore of the whole cluster has brought them, for {} at most\n",
+            output::span(until.duration_since(now).as_secs().max(0))
+        );
+    }
+    for backup in &facts.backups {
+        let mut parts = vec![format!("last {}", ago(backup.last_successful))];
+        if let Some(next) = backup.next {
+            parts.push(format!("next in {}", output::span(next.duration_since(now).as_secs().max(0))));
+        }
+        if let Some(lag) = &backup.archive_lag {
+            parts.push(format!("archive {lag} behind"));
+        }
+        if backup.last_rehearsed.is_some() {
+            parts.push(format!("rehearsed {}", ago(backup.last_rehearsed)));
+        }
+        text += &format!("backups by {}: {}\n", backup.policy, parts.join(", "));
+    }
+    text
+}
+
+fn table(facts: &Facts, with_partitions: bool, now: Timestamp) -> String {
+    let nodes = facts.nodes.iter().map(|node| {
+        let state = match (node.reachable, node.ready) {
+            (false, _) => "not reachable".to_owned(),
+            (true, true) => format!("ready{}", change_of(node)),
+            (true, false) => format!("not ready: {}{}", node.reason, change_of(node)),
+        };
+        let (leads, replicas) = (node.leads.to_string(), node.replicas.to_string());
+        let zone = if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() };
+        let free = match node.disk_size_bytes {
+            0 => "-".to_owned(),
+            _ => output::bytes(node.disk_free_bytes),
+        };
+        [
+            node.node.to_string(),
+            node.address.clone(),
+            zone,
+            state,
+            leads,
+            replicas,
+            free,
+            node.version.clone(),
+        ]
+    });
+    let mut text = verdict(&facts.problems);
+    text.push('\n');
+    if facts.nodes.is_empty() {
+        return text + &summary(facts, now);
+    }
+    text +=
+        &output::table(["NODE", "ADDRESS", "ZONE", "STATE", "LEADS", "REPLICAS", "FREE", "VERSION"], nodes);
+    let Partitions { total, leaderless, under_replicated, moving, paused } = &facts.partitions;
+    text += &format!(
+        "\n{total} partitions, {leaderless} without a leader, {under_replicated} under-replicated\n"
+    );
+    text += &summary(facts, now);
+    text += &levels(facts);
+    if *moving > 0 {
+        text += &format!("{moving} groups change their members\n");
+    }
+    if !paused.is_empty() {
+        text += &format!("no change is begun for now: {paused}\n");
+    }
+    if with_partitions {
+        let numbers = |list: &[u64]| list.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+        let rows = facts.groups.iter().map(|group| {
+            [
+                group.group.to_string(),
+                group.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+                numbers(&group.voters),
+                numbers(&group.in_sync),
+                group.last_log_index.to_string(),
+                numbers(&group.target),
+                group.step.clone(),
+            ]
+        });
+        text.push('\n');
+        text += &output::table(["GROUP", "LEADER", "VOTERS", "IN-SYNC", "LOG", "TARGET", "STEP"], rows);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumail_crds::condition::{Observed, merge};
+    use quorumail_proto::admin::{GroupStatus, NodeHealth, NodeStatus, OutgoingHealth};
+    use quorumail_report::Incident;
+
+    use super::*;
+
+    #[test]
+    fn a_lost_node_and_what_it_held_are_seen() {
+        let group = |group, leader, in_sync: &[u64]| GroupStatus {
+            group,
+            leader,
+            voters: vec![0, 1],
+            in_sync: in_sync.to_vec(),
+            ..GroupStatus::default()
+        };
+        let up =
+            NodeStatus { ready: true, version: "1".into(), level: 1, max_level: 2, ..NodeStatus::default() };
+        let status = ClusterStatus {
+            nodes: vec![
+                NodeReport {
+                    node: 0,
+                    address: "a:1".into(),
+                    reachable: true,
+                    status: Some(up.clone()),
+                    zone: "west".into(),
+                    ..NodeReport::default()
+                },
+                NodeReport { node: 1, address: "b:1".into(), ..NodeReport::default() },
+                NodeReport {
+                    node: 2,
+                    reachable: true,
+                    status: Some(up.clone()),
+                    target_replicas: 4,
+                    placed_replicas: 1,
+                    ..NodeReport::default()
+                },
+                NodeReport {
+                    node: 3,
+                    reachable: true,
+                    status: Some(up),
+                    leaving: true,
+                    replicas: 2,
+                    ..NodeReport::default()
+                },
+            ],
+            groups: vec![group(0, Some(0), &[0]), group(1, None, &[]), group(2, Some(0), &[0, 1])],
+            partitions: 2,
+            moving: 3,
+            expects_accounts_until: 1_007_200_000,
+            ..ClusterStatus::default()
+        };
+        let now = Timestamp::from_second(1_000_000).unwrap();
+        let told = BackupPolicyStatus {
+            last_successful_time: Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(
+                Timestamp::from_second(996_400).unwrap(),
+            )),
+            archive_lag: Some("12s".into()),
+            ..Default::default()
+        };
+        let backups = vec![backup("nightly".into(), Some(&told))];
+        let mut domains = Domains::default();
+        let told = [
+            Observed::yes(kind::PROBED, reason::SUCCEEDED, ""),
+            Observed::no(kind::DKIM_READY, reason::RECORDS_WRONG, ""),
+        ];
+        domains.add(&merge(&[], &told, None, now));
+        domains.add(&merge(&[], &[Observed::no(kind::DKIM_READY, reason::NOT_SIGNED, "")], None, now));
+        let fires = |alert: &str, severity: &str| Incident {
+            alert: alert.to_owned(),
+            severity: severity.to_owned(),
+            about: "mail mc-1".to_owned(),
+            from: 0.0,
+            to: 1.0,
+            goes_on: true,
+        };
+        let firing = [
+            fires("DiskSlow", "warning"),
+            fires("DiskSlow", "warning"),
+            // Seen here already, and of no weight.
+            fires("PartitionLeaderless", "critical"),
+            fires("BounceSurge", "info"),
+        ];
+        let last_day = Moment { uptime: Some(0.99996), deliverability: None, alerts: Some(firing.to_vec()) };
+        let resources = Resources { backups, domains: Some(domains), ..Resources::default() };
+        let facts = facts(status, resources, Some(Ok(last_day)), None, now);
+        assert_eq!((facts.partitions.leaderless, facts.partitions.under_replicated), (1, 1));
+        let text = table(&facts, true, now);
+        assert!(
+            text.contains("not reachable") && text.contains("2 partitions, 1 without a leader"),
+            "{text}"
+        );
+        assert!(text.contains("joining: 25 %") && text.contains("leaving: 2 replicas left"), "{text}");
+        assert!(text.contains("3 groups change their members"), "{text}");
+        assert!(text.contains("west") && text.contains("ZONE"), "{text}");
+        assert!(text.contains("format level 1, raised once") && text.contains("by node 1\n"), "{text}");
+        assert_eq!(facts.nodes[0].leads, 2);
+        assert!(text.starts_with("NOT WELL") && text.contains("(runbook PartitionLeaderless)"), "{text}");
+        assert!(text.contains("backups by nightly: last 60m ago, archive 12s behind\n"), "{text}");
+        assert!(text.contains("probes: 1 of 2 domains pass, 0 fail\n"), "{text}");
+        assert!(text.contains("0 lack records, 1 have signatures that cannot be checked\n"), "{text}");
+        assert!(text.contains("last day: uptime 99.99 %, deliverability not known\n"), "{text}");
+        assert!(text.contains("alerts: BounceSurge, DiskSlow (2 times), PartitionLeaderless\n"), "{text}");
+        assert!(text.contains("the alert DiskSlow fires: mail mc-1   (runbook DiskSlow)\n"), "{text}");
+        assert_eq!((text.matches(" fires: ").count(), text.matches("PartitionLeaderless").count()), (1, 2));
+        assert!(text.contains("queues: local 0, full 0, remote 0, bad 0, held 0\n"), "{text}");
+        assert!(text.contains("accounts: not all are back") && text.contains("for 2h at most\n"), "{text}");
+        let without_rules = Some(Ok(Moment::default()));
+        let facts = super::facts(ClusterStatus::default(), Resources::default(), without_rules, None, now);
+        assert!(
+            facts.problems.iter().any(|problem| problem.text.ends_with(NO_RULES)),
+            "{:?}",
+            facts.problems
+        );
+        let silent = Some(Err("no answer".to_owned()));
+        let facts = super::facts(ClusterStatus::default(), Resources::default(), silent, None, now);
+        assert!(
+            facts.problems.iter().any(|problem| problem.text == "which alerts fire is not known: no answer")
+        );
+    }
+
+    #[test]
+    fn what_else_is_known_is_told_when_no_mailnode_answers() {
+        let backups = vec![backup("nightly".into(), None)];
+        let silence = Some("no mailnode answers: connection refused".to_owned());
+        let resources = Resources { backups, silence, ..Resources::default() };
+        let now = Timestamp::from_second(1_000_000).unwrap();
+        let facts = facts(ClusterStatus::default(), resources, None, None, now);
+        let text = table(&facts, true, now);
+        assert!(
+            text.starts_with("NOT WELL")
+                && text.contains("connection refused   (runbook MailClusterNotReady)"),
+            "{text}"
+        );
+        assert!(text.contains("backups by nightly: last never"), "{text}");
+        assert!(!text.contains("queues") && !text.contains("partitions") && !text.contains("NODE"), "{text}");
+    }
+
+    #[test]
+    fn deliverability_is_told_of_all_mailnodes_and_since_when() {
+        let now = Timestamp::from_second(1_000_000).unwrap();
+        let told = |nodes: [Option<OutgoingHealth>; 2]| {
+            let report = |outgoing| {
+                let health = Some(NodeHealth { outgoing, ..NodeHealth::default() });
+                let status = Some(NodeStatus { health, ..NodeStatus::default() });
+                NodeReport { status, ..NodeReport::default() }
+            };
+            let nodes = nodes.map(report).into();
+            let status = ClusterStatus { nodes, ..ClusterStatus::default() };
+            let outgoing = health::outgoing(&status);
+            table(&facts(status, Resources::default(), None, outgoing, now), false, now)
+        };
+        let one = |since, delivered, failed| Some(OutgoingHealth { since, delivered, failed });
+        let since = "since the mailnodes started, the first 60m ago\n";
+        let text = told([one(996_400_000, 2, 1), one(999_990_000, 1, 0)]);
+        assert!(
+            text.contains(&format!("deliverability: 75.00 % of 4 recipients elsewhere {since}")),
+            "{text}"
+        );
+        let text = told([one(996_400_000, 0, 0), None]);
+        assert!(text.contains("deliverability: not known") && text.contains(since), "{text}");
+        let text = told([None, None]);
+        assert!(!text.contains("deliverability"), "no mailnode tells");
+        assert!(!text.contains("accounts: "), "none are expected: {text}");
+    }
+}

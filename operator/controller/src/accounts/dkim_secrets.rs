@@ -1,0 +1,237 @@
+//! The Secrets in which the DKIM keys of domains are kept.
+
+use std::collections::BTreeMap;
+
+use hickory_resolver::TokioResolver;
+use jiff::Timestamp;
+use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::OwnerReference};
+use kube::{
+    Api, Resource as _, ResourceExt as _,
+    api::{ObjectMeta, Patch, PatchParams, PostParams},
+};
+use quorumail_core::{
+    directory::DkimKey,
+    dkim::{self, StoredKey},
+    dns,
+    names::{FIELD_MANAGER, Key, dkim_secret_name},
+    secret_keys::DKIM_KEYS,
+};
+use quorumail_crds::{
+    DeletionPolicy, MailDomain,
+    condition::{Observed, kind, reason},
+    maildomain::{DnsRecord, DnsState},
+};
+
+use super::secrets::{Data, Secrets};
+use crate::dns::watch::look_up;
+
+/// Times that keys are written while somebody else writes as well.
+const WRITES: usize = 5;
+
+/// The owners of the Secret. It goes with its MailDomain only where the domain's mailboxes do as well.
+fn owners(domain: &MailDomain) -> Option<Vec<OwnerReference>> {
+    let owner = domain.controller_owner_ref(&()).map(|owner| vec![owner]);
+    owner.filter(|_| domain.spec.deletion_policy == DeletionPolicy::Delete)
+}
+
+/// Whether a Secret with this owner, by uid, would go or stay with its MailDomain otherwise than `deletionPolicy` says by now.
+fn is_bound_wrongly(domain: &MailDomain, owner: Option<&str>) -> bool {
+    match domain.spec.deletion_policy {
+        DeletionPolicy::Delete => owner.is_none(),
+        DeletionPolicy::Retain => owner.is_some() && owner == domain.metadata.uid.as_deref(),
+    }
+}
+
+fn secret(domain: &MailDomain, text: String) -> Secret {
+    Secret {
+        metadata: ObjectMeta {
+            name: Some(dkim_secret_name(domain)),
+            namespace: domain.namespace(),
+            labels: Some(BTreeMap::from([
+                ("app.kubernetes.io/managed-by".to_owned(), FIELD_MANAGER.to_owned()),
+                ("app.kubernetes.io/part-of".to_owned(), "quorumail".to_owned()),
+            ])),
+            owner_references: owners(domain),
+            ..ObjectMeta::default()
+        },
+        string_data: Some([(DKIM_KEYS.to_owned(), text)].into()),
+        type_: Some("Opaque".to_owned()),
+        ..Secret::default()
+    }
+}
+
+impl Secrets {
+    /// The keys of a domain, or why it has none that can be used. Makes, replaces and forgets keys as it is time to.
+    pub async fn dkim_keys(
+        &self,
+        domain: &MailDomain,
+        now: Timestamp,
+    ) -> Result<Result<Vec<StoredKey>, Observed>, kube::Error> {
+        let key = (domain.namespace().unwrap_or_default(), dkim_secret_name(domain));
+        let read = match self.read(&key).await? {
+            // The watch may not have told yet of one that was made a moment ago: keys are not made on its word.
+            None => self.api(&key).get_opt(&key.1).await?.map(|secret| self.remember(&key, &secret)),
+            read => read,
+        };
+        let (version, keys) = match read {
+            None => (None, Vec::new()),
+            Some(read) => match keys_of(&read.data, &key) {
+                Ok(keys) if is_bound_wrongly(domain, read.owner.as_deref()) => {
+                    (Some(self.set_owners(&key, &read, owners(domain)).await?.version), keys)
+                }
+                Ok(keys) => (Some(read.version), keys),
+                Err(observed) => return Ok(Err(observed)),
+            },
+        };
+        let plan = dkim::plan(&keys, &domain.spec.dkim, seen_of(domain), now);
+        if plan.keys == keys && plan.make.is_empty() {
+            return Ok(Ok(keys));
+        }
+        let made = tokio::task::spawn_blocking(move || dkim::carry_out(plan, now)).await;
+        let keys = match made {
+            Ok(Ok(keys)) => keys,
+            Ok(Err(error)) => return Ok(Err(unusable(&key, &error.to_string()))),
+            Err(error) => return Ok(Err(unusable(&key, &format!("a key could not be made: {error}")))),
+        };
+        self.write_keys(domain, &key, version, &keys).await?;
+        for one in keys.iter().filter(|one| one.created == now) {
+            tracing::info!(domain = domain.spec.domain, selector = one.selector, "a DKIM key was made");
+        }
+        Ok(Ok(keys))
+    }
+
+    /// Has a domain sign with the keys of a backup again, where DNS has their records and none of those that were made since.
+    pub async fn adopt_dkim_keys(
+        &self,
+        domain: &MailDomain,
+        from: &[DkimKey],
+        resolver: &TokioResolver,
+    ) -> Result<(), kube::Error> {
+        let key = (domain.namespace().unwrap_or_default(), dkim_secret_name(domain));
+        let now = Timestamp::now();
+        let from: Vec<_> = from.iter().map(|key| StoredKey::restored(key, now)).collect();
+        for _ in 0..WRITES {
+            let Some(secret) = self.api(&key).get_opt(&key.1).await? else {
+                // The domain is not looked after yet, or not signed.
+                return Ok(());
+            };
+            let read = self.remember(&key, &secret);
+            // What is wrong with it is told by its domain, and is not overwritten.
+            let Ok(keys) = keys_of(&read.data, &key) else { return Ok(()) };
+            let found = look_up(resolver, records_of(domain, [keys.as_slice(), &from].concat()), now).await;
+            let state = |key: &StoredKey| {
+                let name = record_name(domain, key);
+                found
+                    .iter()
+                    .find(|record| record.name == name)
+                    .map_or(DnsState::Unknown, |record| record.state)
+            };
+            let Some(keys) = dkim::adopt(&keys, &from, state) else { return Ok(()) };
+            match self.write_keys(domain, &key, Some(read.version), &keys).await {
+                Err(kube::Error::Api(status)) if status.code == 409 => {}
+                Ok(()) => {
+                    tracing::info!(
+                        domain = domain.spec.domain,
+                        "it signs with the DKIM keys of the backup again"
+                    );
+                    return Ok(());
+                }
+                failed => return failed,
+            }
+        }
+        Ok(())
+    }
+
+    fn api(&self, key: &Key) -> Api<Secret> {
+        Api::namespaced(self.client.clone(), &key.0)
+    }
+
+    /// Writes the keys; refused when somebody wrote since they were read, and then tried again with what stands there.
+    async fn write_keys(
+        &self,
+        domain: &MailDomain,
+        key: &Key,
+        version: Option<String>,
+        keys: &[StoredKey],
+    ) -> Result<(), kube::Error> {
+        let api = self.api(key);
+        let text = dkim::write(keys);
+        let written = match version {
+            None => {
+                let params =
+                    PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+                api.create(&params, &secret(domain, text)).await?
+            }
+            Some(version) => {
+                let body = serde_json::json!({
+                    "metadata": {"resourceVersion": version},
+                    "stringData": {DKIM_KEYS: text},
+                });
+                let params =
+                    PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+                api.patch(&key.1, &params, &Patch::Merge(body)).await?
+            }
+        };
+        self.remember(key, &written);
+        Ok(())
+    }
+}
+
+/// The records of keys at the domain itself.
+fn records_of(domain: &MailDomain, keys: Vec<StoredKey>) -> Vec<DnsRecord> {
+    let names: Vec<_> = keys.iter().map(|key| record_name(domain, key)).collect();
+    let mut records = dns::records(&domain.spec, None, &keys);
+    records.retain(|record| names.contains(&record.name));
+    records
+}
+
+fn record_name(domain: &MailDomain, key: &StoredKey) -> String {
+    format!("{}._domainkey.{}", key.selector, domain.spec.domain.to_lowercase())
+}
+
+/// Whether the records of a selector are seen in DNS.
+fn seen_of(domain: &MailDomain) -> impl Fn(&str) -> bool {
+    let records = domain.status.as_ref().map_or(&[][..], |status| &status.dns_records);
+    move |selector| dns::is_key_seen(records, selector)
+}
+
+fn keys_of(data: &Data, key: &Key) -> Result<Vec<StoredKey>, Observed> {
+    let Some(value) = data.get(DKIM_KEYS) else {
+        return Err(unusable(key, &format!("has no key `{DKIM_KEYS}`")));
+    };
+    dkim::read(&value.0).map_err(|error| unusable(key, &format!("key `{DKIM_KEYS}` {error}")))
+}
+
+fn unusable(key: &Key, why: &str) -> Observed {
+    let text = format!(
+        "Secret {}: {why}; put a copy of it back, or delete it to have new keys made, whose records then have to be published",
+        key.1
+    );
+    Observed::no(kind::DKIM_READY, reason::SECRET_INVALID, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_go_with_their_domain_only_as_long_as_that_is_asked_for() {
+        for (policy, owner, is_wrong) in [
+            ("Delete", None, true),
+            ("Delete", Some("d-1"), false),
+            ("Retain", Some("d-1"), true),
+            ("Retain", None, false),
+            ("Retain", Some("somebody"), false),
+        ] {
+            let domain: MailDomain = serde_yaml::from_str(&format!(
+                "{{apiVersion: quorumail.io/v1alpha1, kind: MailDomain, metadata: {{name: d, uid: d-1}}, \
+                 spec: {{domain: d.org, deletionPolicy: {policy}}}}}"
+            ))
+            .unwrap();
+            assert_eq!(is_bound_wrongly(&domain, owner), is_wrong, "{policy} {owner:?}");
+            // And then it is as it should be.
+            let bound = owners(&domain).map(|owners| owners[0].uid.clone());
+            assert!(!is_bound_wrongly(&domain, bound.as_deref()), "{policy}");
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Accounts: one worker per MailCluster keeps its directory as MailDomains, Mailboxes, MailingLists and Secrets ask.
+//!
+//! The supervisor starts a worker for every MailCluster and wakes it when something that concerns it changes. It also
+//! answers for resources that belong to no MailCluster: they get a condition that says so, and their finalizers go.
+
+pub mod dkim_secrets;
+mod finalizers;
+mod in_flight;
+pub mod secrets;
+mod statuses;
+mod tombstones;
+pub mod worker;
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use kube::{Resource, ResourceExt as _, api::ObjectMeta};
+use quorumail_core::{
+    accounts::Members,
+    mailbox::{self, Facts},
+    maildomain, mailinglist,
+    names::{Key, dkim_secret_name, key},
+    tenancy::Tenancy,
+};
+use quorumail_crds::{
+    ClusterRef, MailCluster, Mailbox,
+    backup::is_rehearsal,
+    condition::{Observed, kind, reason},
+    is_paused,
+};
+use tokio::{sync::Notify, task::JoinHandle};
+
+use self::{secrets::Secrets, tombstones::Departed, worker::Worker};
+use crate::runtime::{
+    context::Context,
+    status::{Ours, has_finalizer, set_finalizer, write},
+    stores::Changed,
+};
+
+/// Changes that come within this time are worked on together.
+pub const DEBOUNCE: Duration = Duration::from_millis(200);
+/// Requests to the API server at the same time, for one MailCluster.
+pub const CONCURRENCY: usize = 16;
+/// How often resources without a MailCluster are looked at when nothing changes.
+const IDLE: Duration = Duration::from_secs(60);
+
+struct Running {
+    wake: Arc<Notify>,
+    task: JoinHandle<()>,
+}
+
+/// Runs until it is dropped; the workers end with it.
+pub async fn run(context: Arc<Context>) {
+    let mut changes = context.stores.subscribe();
+    let secrets = Arc::new(Secrets::new(context.client.clone(), context.stores.clone()));
+    let mut supervisor = Supervisor { context, secrets, workers: HashMap::new() };
+    supervisor.look(&[Changed::All]).await;
+    loop {
+        let mut gathered = Vec::new();
+        match tokio::time::timeout(IDLE, changes.recv()).await {
+            Ok(Ok(change)) => gathered.push(change),
+            Ok(Err(_)) | Err(_) => gathered.push(Changed::All),
+        }
+        tokio::time::sleep(DEBOUNCE).await;
+        while gathered.len() < 1024 {
+            match changes.try_recv() {
+                Ok(change) => gathered.push(change),
+                Err(tokio::sync::broadcast::error::TryRecvError::Empty) => break,
+                Err(_) => gathered.push(Changed::All),
+            }
+        }
+        supervisor.look(&gathered).await;
+    }
+}
+
+struct Supervisor {
+    context: Arc<Context>,
+    secrets: Arc<Secrets>,
+    workers: HashMap<Key, Running>,
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        self.workers.values().for_each(|running| running.task.abort());
+    }
+}
+
+impl Supervisor {
+    async fn look(&mut self, changes: &[Changed]) {
+        let clusters: BTreeSet<Key> =
+            self.context.stores.clusters.state_filter(has_accounts).iter().map(|c| key(&**c)).collect();
+        self.workers.retain(|cluster, running| {
+            let stays = clusters.contains(cluster);
+            if !stays {
+                running.task.abort();
+                self.context.clients.forget(cluster);
+            }
+            stays
+        });
+        for cluster in &clusters {
+            if !self.workers.contains_key(cluster) {
+                let wake = Arc::new(Notify::new());
+                let worker = Worker::new(self.context.clone(), self.secrets.clone(), cluster.clone());
+                let task = tokio::spawn(worker.run(wake.clone()));
+                self.workers.insert(cluster.clone(), Running { wake, task });
+            } else if changes.iter().any(|change| self.concerns(change, cluster)) {
+                self.workers[cluster].wake.notify_one();
+            }
+        }
+        if changes.iter().any(|change| !matches!(change, Changed::Secret(_) | Changed::Backups)) {
+            self.homeless().await;
+        }
+        if changes.contains(&Changed::All) {
+            self.secrets.prune();
+        }
+    }
+
+    fn concerns(&self, change: &Changed, cluster: &Key) -> bool {
+        match change {
+            Changed::All => true,
+            Changed::Backups => false,
+            Changed::Cluster(changed) => changed == cluster,
+            Changed::Account(namespace, named) => {
+                *namespace == cluster.0 && named.as_ref().is_none_or(|named| *named == cluster.1)
+            }
+            Changed::Secret((namespace, name)) => {
+                let is_here = |named: Option<&ClusterRef>| {
+                    named.map_or(namespace.as_str(), |r| r.namespace_for(namespace)) == cluster.0
+                };
+                let refers = |m: &Mailbox| {
+                    m.spec.password_secret_ref.as_ref().is_some_and(|r| r.name == *name)
+                        || mailbox::credentials_name(m) == *name
+                };
+                let stores = &self.context.stores;
+                let of_mailbox = stores.mailboxes.find(|m| {
+                    m.namespace().as_ref() == Some(namespace)
+                        && refers(m)
+                        && is_here(m.spec.cluster_ref.as_ref())
+                });
+                let of_domain = || {
+                    stores.domains.find(|d| {
+                        d.namespace().as_ref() == Some(namespace)
+                            && dkim_secret_name(d) == *name
+                            && is_here(d.spec.cluster_ref.as_ref())
+                    })
+                };
+                of_mailbox.is_some() || of_domain().is_some()
+            }
+        }
+    }
+
+    /// Answers for resources whose MailCluster is not there.
+    async fn homeless(&self) {
+        let stores = &self.context.stores;
+        let domains = stores.domains.state();
+        // Hardly any of thousands.
+        let mailboxes =
+            stores.mailboxes.state_filter(|m| self.lacks_cluster(m, m.spec.cluster_ref.as_ref()).is_some());
+        let lists =
+            stores.lists.state_filter(|l| self.lacks_cluster(l, l.spec.cluster_ref.as_ref()).is_some());
+        let (now, context) = (Timestamp::now(), &self.context);
+        // Before their finalizers go: the MailCluster may come back with its volumes, and they must not come back with it.
+        let is_leaving = |meta: &ObjectMeta| meta.deletion_timestamp.is_some();
+        let mailboxes_leave = mailboxes.iter().filter(|mailbox| is_leaving(&mailbox.metadata));
+        let lists_leave = lists.iter().filter(|list| is_leaving(&list.metadata));
+        let departed = mailboxes_leave.filter_map(|mailbox| Departed::mailbox(mailbox));
+        let departed = departed.chain(lists_leave.filter_map(|list| Departed::list(list))).collect();
+        let failed = tombstones::write_down(&context.client, departed).await;
+        let waits = |meta: &ObjectMeta, named: Option<&ClusterRef>| {
+            let namespace = meta.namespace.as_deref().unwrap_or_default();
+            is_leaving(meta)
+                && failed.contains(named.map_or(namespace, |named| named.namespace_for(namespace)))
+        };
+        let domains = futures::stream::iter(domains).for_each_concurrent(CONCURRENCY, async |domain| {
+            let Some(observed) = self.lacks_cluster(&*domain, domain.spec.cluster_ref.as_ref()) else {
+                return;
+            };
+            let status = maildomain::status(&domain, &observed, maildomain::Facts::default(), now);
+            let old = domain.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
+            if leave(context, &*domain).await && domain.status.as_ref() != Some(&status) {
+                context.events.transition(&*domain, old, &status.conditions).await;
+                warn_on(write(&context.client, &*domain, &status).await);
+            }
+        });
+        domains.await;
+        let mailboxes = futures::stream::iter(mailboxes).for_each_concurrent(CONCURRENCY, async |mailbox| {
+            let Some(observed) = self.lacks_cluster(&*mailbox, mailbox.spec.cluster_ref.as_ref()) else {
+                return;
+            };
+            if waits(&mailbox.metadata, mailbox.spec.cluster_ref.as_ref()) {
+                return;
+            }
+            let status = mailbox::status(&mailbox, &observed, Facts::default(), now);
+            let old = mailbox.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
+            if leave(context, &*mailbox).await && mailbox.status.as_ref() != Some(&status) {
+                context.events.transition(&*mailbox, old, &status.conditions).await;
+                warn_on(write(&context.client, &*mailbox, &status).await);
+            }
+        });
+        mailboxes.await;
+        let lists = futures::stream::iter(lists).for_each_concurrent(CONCURRENCY, async |list| {
+            let Some(observed) = self.lacks_cluster(&*list, list.spec.cluster_ref.as_ref()) else {
+                return;
+            };
+            if waits(&list.metadata, list.spec.cluster_ref.as_ref()) {
+                return;
+            }
+            let status = mailinglist::status(&list, &observed, None, now);
+            let old = list.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
+            if leave(context, &*list).await && list.status.as_ref() != Some(&status) {
+                context.events.transition(&*list, old, &status.conditions).await;
+                warn_on(write(&context.client, &*list, &status).await);
+            }
+        });
+        lists.await;
+    }
+
+    /// The conditions of a resource whose MailCluster is not there, or is on its way out.
+    fn lacks_cluster<K: Resource>(&self, object: &K, named: Option<&ClusterRef>) -> Option<Vec<Observed>> {
+        if is_paused(object) {
+            return None;
+        }
+        let namespace = object.meta().namespace.clone().unwrap_or_default();
+        let stores = &self.context.stores;
+        if object.meta().deletion_timestamp.is_some() {
+            let home = named.map_or(&*namespace, |named| named.namespace_for(&namespace));
+            // It may belong to one that cannot be read, and must not go before its mail does.
+            let may_be_hidden = !stores.unreadable.of::<MailCluster>(home).is_empty();
+            // Who may not use a MailCluster any more leaves it all the same: that is for its worker.
+            let has_worker =
+                named.is_some_and(|named| stores.cluster(home, &named.name).is_some_and(|c| is_there(&c)));
+            if may_be_hidden || has_worker {
+                return None;
+            }
+        }
+        let observed = match stores.cluster_of(&namespace, named) {
+            Ok(cluster) if is_there(&cluster) => return None,
+            Ok(cluster) => {
+                let text =
+                    format!("MailCluster {} is being deleted; apply it again to keep it", cluster.name_any());
+                Observed::no(kind::READY, reason::CLUSTER_NOT_FOUND, text)
+            }
+            Err(observed) => observed,
+        };
+        Some(vec![observed])
+    }
+}
+
+fn is_there(cluster: &MailCluster) -> bool {
+    cluster.metadata.deletion_timestamp.is_none()
+}
+
+/// What a rehearsal restored is nobody's wish.
+fn has_accounts(cluster: &MailCluster) -> bool {
+    is_there(cluster) && !is_rehearsal(cluster)
+}
+
+/// Takes the finalizer off an object that is being deleted; answers whether the object stays.
+async fn leave<K: crate::runtime::status::Ours>(context: &Context, object: &K) -> bool {
+    if object.meta().deletion_timestamp.is_none() {
+        return true;
+    }
+    warn_on(set_finalizer(&context.client, object, false).await);
+    false
+}
+
+/// What fails here is tried again when the object is looked at next.
+fn warn_on(result: Result<(), kube::Error>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "failed to write an object that belongs to no MailCluster");
+    }
+}
+
+/// What is being deleted and waits for its finalizer to go, by the names that the mailnodes know it by.
+fn leaving(members: &Members) -> impl Iterator<Item = String> {
+    fn leaves<K: Ours>(object: &K) -> bool {
+        object.meta().deletion_timestamp.is_some() && has_finalizer(object)
+    }
+    let domains = members.domains.iter().filter(|domain| leaves(&***domain));
+    let mailboxes = members.mailboxes.iter().filter(|mailbox| leaves(&***mailbox));
+    let lists = members.lists.iter().filter(|list| leaves(&***list));
+    domains
+        .map(|domain| domain.spec.domain.to_lowercase())
+        .chain(mailboxes.map(|mailbox| mailbox.spec.address.to_lowercase()))
+        .chain(lists.map(|list| list.spec.address.to_lowercase()))
+}
+
+/// Whether what the object asks is carried out.
+fn is_looked_after<K: Ours>(object: &K, tenancy: &Tenancy) -> bool {
+    object.meta().deletion_timestamp.is_none() && !is_paused(object) && tenancy.allows(object)
+}

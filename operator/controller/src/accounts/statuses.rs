@@ -1,0 +1,584 @@
+//! Statuses of the resources of one MailCluster, and the end of their finalizers once the mailnodes hold nothing of them.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Instant,
+};
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{ResourceExt as _, core::object::HasStatus};
+use quorumail_client::{
+    admin::{AdminError, Listing},
+    ownership::domain_of,
+};
+use quorumail_core::{
+    accounts::{
+        Members,
+        plan::{Plan, Verdict},
+    },
+    dkim::StoredKey,
+    dns,
+    mailbox::{self, Facts},
+    maildomain, mailinglist,
+    tenancy::Tenancy,
+};
+use quorumail_crds::{
+    MailDomain, MailDomainSpec, MailDomainStatus, Mailbox, MailboxStatus, MailingList, MailingListStatus,
+    condition::{Observed, find, kind, reason},
+    is_paused,
+    mailbox::Usage,
+    maildomain::DnsRecord,
+};
+
+use super::{CONCURRENCY, in_flight::Unanswered, secrets::discard};
+use crate::{
+    dns::endpoint,
+    runtime::{
+        clients::Connection,
+        context::Context,
+        status::{Ours, refusal, set_finalizer, write},
+    },
+};
+
+/// Addresses in one question for usage.
+const USAGE_BATCH: usize = 1_000;
+/// Statuses that are written in one round only because the usage changed; the others follow in the next round.
+const MAX_USAGE_WRITES: usize = 500;
+
+/// What one round of the worker has gathered and planned.
+pub(super) struct Round<'a> {
+    pub(super) members: &'a Members,
+    pub(super) plan: &'a Plan,
+    /// DKIM keys by the uid of the domain, or why there are none.
+    pub(super) keys: &'a BTreeMap<String, Result<Vec<StoredKey>, Observed>>,
+    /// `spec.hostname` of the MailCluster.
+    pub(super) hostname: Option<&'a str>,
+}
+
+/// Writes them, from what the mailnodes answered, and remembers what it wrote.
+pub(super) struct Statuses {
+    context: Arc<Context>,
+    /// What the mailnodes refused since the last full listing, by name: the revision, and why. Without a revision: what the API server
+    /// refused, or a removal.
+    pub(super) refused: HashMap<String, (String, Observed)>,
+    pub(super) unanswered: Unanswered,
+    usage: HashMap<String, Usage>,
+    /// Of mailing lists, by address.
+    list_facts: HashMap<String, mailinglist::Facts>,
+    /// Statuses written since the last full listing, by uid: the watch may not have brought them back yet.
+    domains: HashMap<String, MailDomainStatus>,
+    mailboxes: HashMap<String, MailboxStatus>,
+    lists: HashMap<String, MailingListStatus>,
+    usage_writes: usize,
+}
+
+impl Statuses {
+    /// Of a worker that starts now.
+    pub(super) fn new(context: Arc<Context>) -> Self {
+        Self {
+            context,
+            refused: HashMap::new(),
+            unanswered: Unanswered::new(Instant::now()),
+            usage: HashMap::new(),
+            list_facts: HashMap::new(),
+            domains: HashMap::new(),
+            mailboxes: HashMap::new(),
+            lists: HashMap::new(),
+            usage_writes: 0,
+        }
+    }
+
+    /// Begins anew with a full listing that was `asked` for then: asks the mailnodes for what else is told.
+    pub(super) async fn renew(
+        &mut self,
+        connection: &Connection,
+        members: &Members,
+        asked: Instant,
+    ) -> Result<(), AdminError> {
+        self.domains.clear();
+        self.mailboxes.clear();
+        self.lists.clear();
+        self.list_facts = list_facts(connection, members).await?;
+        self.usage_writes = 0;
+        self.usage.clear();
+        self.ask_usage(connection, members, |_| true).await?;
+        self.unanswered.forget(asked);
+        Ok(())
+    }
+
+    /// Asks for the usage of mailboxes that the mailnodes hold and that it is not known of: of those that came since the last full
+    /// listing, and may have mail.
+    pub(super) async fn ask_usage(
+        &mut self,
+        connection: &Connection,
+        members: &Members,
+        holds: impl Fn(&str) -> bool,
+    ) -> Result<(), AdminError> {
+        let addresses = members.mailboxes.iter().map(|mailbox| mailbox.spec.address.to_lowercase());
+        let unknown = |address: &String| holds(address) && !self.usage.contains_key(address);
+        let addresses: Vec<_> = addresses.filter(unknown).collect();
+        for chunk in addresses.chunks(USAGE_BATCH) {
+            for usage in connection.admin.usage(chunk.to_vec()).await? {
+                let used = Usage { bytes: usage.bytes, messages: usage.messages };
+                self.usage.insert(usage.address.to_lowercase(), used);
+            }
+        }
+        Ok(())
+    }
+
+    /// The mailnodes hold a mailbox that they did not hold before: a new one is empty, one that comes back may not be.
+    pub(super) fn arrived(&mut self, address: &str, comes_back: bool) {
+        if comes_back {
+            self.usage.remove(address);
+        } else {
+            self.usage.insert(address.to_owned(), Usage::default());
+        }
+    }
+
+    /// What is said of those that may not use the MailCluster is not written here.
+    pub(super) fn forget_outsiders(&mut self, members: &Members) {
+        let outsiders = members.domains.iter().filter(|d| !members.tenancy.allows(&***d));
+        outsiders.for_each(|d| drop(self.domains.remove(&d.uid().unwrap_or_default())));
+        let outsiders = members.mailboxes.iter().filter(|m| !members.tenancy.allows(&***m));
+        outsiders.for_each(|m| drop(self.mailboxes.remove(&m.uid().unwrap_or_default())));
+        let outsiders = members.lists.iter().filter(|l| !members.tenancy.allows(&***l));
+        outsiders.for_each(|l| drop(self.lists.remove(&l.uid().unwrap_or_default())));
+    }
+
+    /// Writes statuses, and takes finalizers off, of the resources whose name is to be reported on.
+    pub(super) async fn report(
+        &mut self,
+        round: &Round<'_>,
+        listing: &Listing,
+        about: impl Fn(&str) -> bool,
+    ) -> Result<(), kube::Error> {
+        let &Round { members, plan, .. } = round;
+        let now = Timestamp::now();
+        let mut counts: HashMap<&str, u32> = HashMap::new();
+        for address in listing.mailboxes.keys() {
+            *counts.entry(domain_of(address)).or_default() += 1;
+        }
+        let mut work = Vec::new();
+        for domain in members.domains.iter().filter(|d| about(&d.spec.domain.to_lowercase())) {
+            let name = domain.spec.domain.to_lowercase();
+            let is_held = listing.domains.contains_key(&name);
+            match self.outcome(plan, domain.metadata.uid.as_deref(), &name, is_held) {
+                Outcome::Skip => {}
+                Outcome::Release => {
+                    let is_outlived = domain.uid().is_some_and(|uid| plan.outlived.contains(&uid));
+                    work.push(Work::ReleaseDomain(domain.clone(), is_outlived));
+                }
+                Outcome::Show(observed) => {
+                    let mailboxes = is_held.then(|| counts.get(name.as_str()).copied().unwrap_or(0));
+                    work.extend(self.domain_work(round, listing, domain, observed, mailboxes, now));
+                }
+            }
+        }
+        for mailbox in members.mailboxes.iter().filter(|m| about(&m.spec.address.to_lowercase())) {
+            let name = mailbox.spec.address.to_lowercase();
+            let held = listing.mailboxes.get(&name);
+            match self.outcome(plan, mailbox.metadata.uid.as_deref(), &name, held.is_some()) {
+                Outcome::Skip => {}
+                Outcome::Release => work.push(Work::ReleaseMailbox(mailbox.clone())),
+                Outcome::Show(mut observed) => {
+                    let uid = mailbox.metadata.uid.as_deref().unwrap_or_default();
+                    observed.extend(plan.lacking.get(uid).cloned());
+                    let facts = Facts {
+                        partition: held.map(|m| m.partition),
+                        usage: self.usage.get(&name).copied(),
+                        default_quota: plan.default_quota(&name),
+                    };
+                    work.extend(self.mailbox_work(mailbox, &observed, facts, now));
+                }
+            }
+        }
+        for list in members.lists.iter().filter(|l| about(&l.spec.address.to_lowercase())) {
+            let name = list.spec.address.to_lowercase();
+            let held = listing.lists.contains_key(&name);
+            match self.outcome(plan, list.metadata.uid.as_deref(), &name, held) {
+                Outcome::Skip => {}
+                Outcome::Release => work.push(Work::ReleaseList(list.clone())),
+                Outcome::Show(mut observed) => {
+                    let uid = list.metadata.uid.as_deref().unwrap_or_default();
+                    observed.extend(plan.lacking.get(uid).cloned());
+                    work.extend(self.list_work(list, &observed, now));
+                }
+            }
+        }
+        self.carry_out(work).await
+    }
+
+    fn domain_work(
+        &mut self,
+        round: &Round<'_>,
+        listing: &Listing,
+        domain: &Arc<MailDomain>,
+        mut observed: Vec<Observed>,
+        mailboxes: Option<u32>,
+        now: Timestamp,
+    ) -> Option<Work> {
+        let base = with_written(domain, &self.domains);
+        let uid = base.metadata.uid.as_deref().unwrap_or_default();
+        let facts = self.domain_facts(round, listing, &base, &mut observed);
+        if round.plan.contested.contains(uid) {
+            observed.push(contested());
+        }
+        observed.extend(round.plan.lacking.get(uid).cloned());
+        if !self.context.settings.no_probes {
+            let old = base.status.as_ref().map_or(&[][..], |status| &status.conditions);
+            let incoming = !self.context.settings.no_incoming_probes;
+            observed.push(self.context.probing.observed(uid, old, incoming));
+        }
+        let status = maildomain::status(&base, &observed, maildomain::Facts { mailboxes, ..facts }, now);
+        if base.status.as_ref() == Some(&status) {
+            return None;
+        }
+        self.domains.insert(uid.to_owned(), status.clone());
+        Some(Work::Domain(base, status))
+    }
+
+    fn list_work(&mut self, list: &Arc<MailingList>, observed: &[Observed], now: Timestamp) -> Option<Work> {
+        let base = with_written(list, &self.lists);
+        let facts = self.list_facts.get(&list.spec.address.to_lowercase());
+        let status = mailinglist::status(&base, observed, facts, now);
+        if base.status.as_ref() == Some(&status) {
+            return None;
+        }
+        self.lists.insert(list.uid().unwrap_or_default(), status.clone());
+        Some(Work::List(base, status))
+    }
+
+    fn mailbox_work(
+        &mut self,
+        mailbox: &Arc<Mailbox>,
+        observed: &[Observed],
+        facts: Facts<'_>,
+        now: Timestamp,
+    ) -> Option<Work> {
+        let base = with_written(mailbox, &self.mailboxes);
+        let status = mailbox::status(&base, observed, facts, now);
+        let old = base.status.clone().unwrap_or_default();
+        if base.status.is_some() && old == status {
+            return None;
+        }
+        let only_usage = base.status.is_some() && MailboxStatus { usage: old.usage, ..status.clone() } == old;
+        if only_usage {
+            let is_worth_it =
+                mailbox::tells_usage(mailbox.metadata.uid.as_deref(), old.usage, status.usage, now);
+            if !is_worth_it || self.usage_writes >= MAX_USAGE_WRITES {
+                return None;
+            }
+            self.usage_writes += 1;
+        }
+        self.mailboxes.insert(mailbox.uid().unwrap_or_default(), status.clone());
+        Some(Work::Mailbox(base, status))
+    }
+
+    /// What is to be said of a domain's keys and records, besides that it is served.
+    fn domain_facts(
+        &self,
+        round: &Round<'_>,
+        listing: &Listing,
+        domain: &MailDomain,
+        observed: &mut Vec<Observed>,
+    ) -> maildomain::Facts {
+        let uid = domain.metadata.uid.as_deref().unwrap_or_default();
+        let old = domain.status.as_ref().map_or(&[][..], |status| &status.dns_records);
+        let before = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        let verified =
+            |records: &[DnsRecord]| dns::verified(records, self.context.dns.address(uid, records, before));
+        match round.keys.get(uid) {
+            None => maildomain::Facts::default(),
+            Some(Err(why)) => {
+                observed.push(why.clone());
+                observed.push(verified(old));
+                maildomain::Facts::default()
+            }
+            Some(Ok(keys)) => {
+                let spec = as_served(domain, observed, listing);
+                let wanted = dns::records(&spec, round.hostname, keys);
+                let records = self.context.dns.with_states(uid, wanted, old);
+                observed.push(dns::dkim_ready(keys, &records));
+                let mut verified = verified(&records);
+                if verified.status == Some(true)
+                    && domain.spec.mta_sts.is_some()
+                    && let Some(problem) = self.context.dns.policy_problem(uid, before)
+                {
+                    verified = problem;
+                }
+                observed.push(verified);
+                maildomain::Facts {
+                    records: Some(records),
+                    mta_sts_policy: round.hostname.and_then(|name| dns::sts_policy(&spec, name)),
+                    mailboxes: None,
+                }
+            }
+        }
+    }
+
+    /// What is to be said of a resource now.
+    fn outcome(&self, plan: &Plan, uid: Option<&str>, name: &str, held: bool) -> Outcome {
+        match self.outcome_by(plan, uid, name, held) {
+            // An account that still arrived would be left with nobody.
+            Outcome::Release if self.unanswered.until(name).is_some() => {
+                let text = "waiting for what the mailnodes may still do of what they were asked before";
+                Outcome::Show(vec![Observed::no(kind::READY, reason::DELETING, text)])
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn outcome_by(&self, plan: &Plan, uid: Option<&str>, name: &str, held: bool) -> Outcome {
+        let refused = self.refused.get(name).map(|(_, observed)| observed.clone());
+        match uid.and_then(|uid| plan.verdicts.get(uid)) {
+            Some(Verdict::Released) => Outcome::Release,
+            Some(Verdict::Outside) => Outcome::Skip,
+            Some(Verdict::Leaving) => match refused {
+                // Refused for good: the resource must not hang on it.
+                Some(observed) if held && observed.reason == reason::PENDING => Outcome::Show(vec![observed]),
+                _ if held && (refused.is_none() || has_pending(&self.refused, name)) => {
+                    let text = "waiting for the mailnodes to remove it";
+                    Outcome::Show(vec![Observed::no(kind::READY, reason::DELETING, text)])
+                }
+                _ => Outcome::Release,
+            },
+            Some(Verdict::Blocked(observed)) => Outcome::Show(vec![observed.clone()]),
+            Some(Verdict::Paused) => Outcome::Show(vec![
+                Observed::unknown(kind::READY, reason::BY_ANNOTATION, "not looked at while it is paused"),
+                Observed::yes(
+                    kind::PAUSED,
+                    reason::BY_ANNOTATION,
+                    "reconciliation is stopped by the annotation quorumail.io/paused; take it away to go on",
+                ),
+            ]),
+            Some(Verdict::Partly(why)) => Outcome::Show(vec![refused.unwrap_or_else(|| why.clone())]),
+            Some(Verdict::Wanted) => match refused {
+                Some(observed) => Outcome::Show(vec![observed]),
+                None => {
+                    let text = "the mailnodes confirmed it as asked";
+                    Outcome::Show(vec![Observed::yes(kind::READY, reason::SYNCED, text)])
+                }
+            },
+            None => Outcome::Show(vec![Observed::no(kind::READY, reason::PENDING, "not looked at yet")]),
+        }
+    }
+
+    /// The mailnodes cannot be asked: what was confirmed stays so, the rest says what it waits for.
+    pub(super) async fn unreachable(&mut self, members: &Members, why: String) -> Result<(), kube::Error> {
+        let observed = vec![Observed::no(kind::READY, reason::PENDING, why)];
+        let now = Timestamp::now();
+        let mut work = Vec::new();
+        for domain in &members.domains {
+            let told = domain.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
+            if is_waiting(&**domain, told, &members.tenancy) {
+                work.push(Work::Domain(domain.clone(), maildomain::waiting(domain, &observed, now)));
+            }
+        }
+        for mailbox in &members.mailboxes {
+            let told = mailbox.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
+            if is_waiting(&**mailbox, told, &members.tenancy) {
+                work.extend(self.mailbox_work(mailbox, &observed, Facts::default(), now));
+            }
+        }
+        for list in &members.lists {
+            let told = list.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
+            if is_waiting(&**list, told, &members.tenancy) {
+                work.extend(self.list_work(list, &observed, now));
+            }
+        }
+        self.carry_out(work).await
+    }
+
+    async fn carry_out(&self, work: Vec<Work>) -> Result<(), kube::Error> {
+        let context = &self.context;
+        let done =
+            futures::stream::iter(work).map(|work| work.carry_out(context)).buffer_unordered(CONCURRENCY);
+        done.try_collect().await
+    }
+}
+
+/// What a domain asks for, without the aliases that others have: its records would speak for them.
+fn as_served<'a>(
+    domain: &'a MailDomain,
+    observed: &[Observed],
+    listing: &Listing,
+) -> Cow<'a, MailDomainSpec> {
+    let mut spec = Cow::Borrowed(&domain.spec);
+    if observed.iter().any(|told| told.reason == reason::ALIAS_CONFLICT) {
+        let own = domain.spec.domain.to_lowercase();
+        spec.to_mut().aliases.retain(|alias| listing.aliases.get(&alias.to_lowercase()) == Some(&own));
+    }
+    spec
+}
+
+enum Outcome {
+    Show(Vec<Observed>),
+    Release,
+    /// Somebody else tells it.
+    Skip,
+}
+
+enum Work {
+    Domain(Arc<MailDomain>, MailDomainStatus),
+    Mailbox(Arc<Mailbox>, MailboxStatus),
+    List(Arc<MailingList>, MailingListStatus),
+    /// And whether its domain is served on.
+    ReleaseDomain(Arc<MailDomain>, bool),
+    ReleaseMailbox(Arc<Mailbox>),
+    ReleaseList(Arc<MailingList>),
+}
+
+impl Work {
+    /// Does it. What the API server refuses for this object is tried again after the next full listing.
+    async fn carry_out(self, context: &Context) -> Result<(), kube::Error> {
+        let what = self.what();
+        match self.try_to(context).await {
+            Err(error) if refusal(&error).is_some() => {
+                tracing::warn!(%error, what, "the API server refused a status, or the end of an object");
+                Ok(())
+            }
+            done => done,
+        }
+    }
+
+    /// Kind, namespace and name.
+    fn what(&self) -> String {
+        fn named<K: Ours>(object: &K) -> String {
+            format!("{} {}/{}", K::kind(&()), object.namespace().unwrap_or_default(), object.name_any())
+        }
+        match self {
+            Self::Domain(domain, _) | Self::ReleaseDomain(domain, _) => named(&**domain),
+            Self::Mailbox(mailbox, _) | Self::ReleaseMailbox(mailbox) => named(&**mailbox),
+            Self::List(list, _) | Self::ReleaseList(list) => named(&**list),
+        }
+    }
+
+    async fn try_to(self, context: &Context) -> Result<(), kube::Error> {
+        match self {
+            Self::Domain(domain, status) => {
+                write(&context.client, &*domain, &status).await?;
+                let old = domain.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
+                context.events.transition(&*domain, old, &status.conditions).await;
+            }
+            Self::Mailbox(mailbox, mut status) => {
+                let made = mailbox.status.as_ref().and_then(|old| old.credentials_secret.clone());
+                if made.is_some()
+                    && status.credentials_secret.is_none()
+                    && !discard(&context.client, &mailbox).await?
+                {
+                    // It is tried again after the next full listing.
+                    status.credentials_secret = made;
+                }
+                write(&context.client, &*mailbox, &status).await?;
+                let old = mailbox.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
+                context.events.transition(&*mailbox, old, &status.conditions).await;
+            }
+            Self::List(list, status) => {
+                write(&context.client, &*list, &status).await?;
+                let old = list.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
+                context.events.transition(&*list, old, &status.conditions).await;
+            }
+            Self::ReleaseList(list) => release(context, &*list).await?,
+            Self::ReleaseDomain(domain, is_outlived) => {
+                if is_outlived {
+                    endpoint::leave_behind(&context.client, &domain).await?;
+                }
+                release(context, &*domain).await?;
+            }
+            Self::ReleaseMailbox(mailbox) => release(context, &*mailbox).await?,
+        }
+        Ok(())
+    }
+}
+
+async fn release<K: Ours>(context: &Context, object: &K) -> Result<(), kube::Error> {
+    match set_finalizer(&context.client, object, false).await {
+        // Somebody wrote in between; the watch brings the new version, and the resync the next try.
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+        other => other,
+    }
+}
+
+/// Whether something in a domain could not be changed yet, as a mailing list that goes with it: until then the mailnodes refuse to remove
+/// the domain, and not for good.
+fn has_pending(refused: &HashMap<String, (String, Observed)>, domain: &str) -> bool {
+    refused.iter().any(|(name, (_, why))| why.reason == reason::PENDING && domain_of(name) == domain)
+}
+
+/// Whether it is told what it waits for while the mailnodes cannot be asked. `told` is the generation that its status was observed for,
+/// and its conditions.
+fn is_waiting<K: Ours>(object: &K, told: Option<(Option<i64>, &[Condition])>, tenancy: &Tenancy) -> bool {
+    let is_confirmed = told.is_some_and(|(generation, conditions)| {
+        generation == object.meta().generation && find(conditions, kind::READY).is_some()
+    });
+    !is_confirmed && !is_paused(object) && tenancy.allows(object)
+}
+
+/// Of a domain that another namespace claims as well.
+fn contested() -> Observed {
+    let text =
+        "a MailDomain of another namespace claims this domain, or an alias of it, as well; this one has it";
+    Observed::yes(kind::CONTESTED, reason::CONFLICT, text)
+}
+
+/// The object with the status that was written last.
+fn with_written<K>(object: &Arc<K>, written: &HashMap<String, K::Status>) -> Arc<K>
+where
+    K: Ours + HasStatus,
+    K::Status: Clone,
+{
+    let Some(status) = written.get(object.meta().uid.as_deref().unwrap_or_default()) else {
+        return object.clone();
+    };
+    let mut object = (**object).clone();
+    *object.status_mut() = Some(status.clone());
+    Arc::new(object)
+}
+
+/// What the mailnodes tell of the lists.
+async fn list_facts(
+    connection: &Connection,
+    members: &Members,
+) -> Result<HashMap<String, mailinglist::Facts>, AdminError> {
+    let addresses: Vec<_> = members.lists.iter().map(|list| list.spec.address.to_lowercase()).collect();
+    if addresses.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let states = connection.admin.lists(addresses, false).await?;
+    let facts = states.into_iter().map(|state| {
+        let facts = mailinglist::Facts {
+            members: state.members,
+            held: u32::try_from(state.held.len()).unwrap_or(u32::MAX),
+            bouncing: state.bouncing,
+        };
+        (state.address.to_lowercase(), facts)
+    });
+    Ok(facts.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_is_not_done_with_while_something_in_it_has_to_go() {
+        let refused = |reason, name: &str| {
+            let why = Observed::no(kind::READY, reason, "the mailnodes answered");
+            HashMap::from([(name.to_owned(), (String::new(), why))])
+        };
+        assert!(has_pending(&refused(reason::PENDING, "all@x.org"), "x.org"));
+        for (reason, name) in [
+            (reason::PENDING, "all@y.org"),
+            (reason::PENDING, "x.org"),
+            // A mailbox of another domain has an alias in it, and stays.
+            (reason::CONFLICT, "x.org"),
+            (reason::REFUSED, "all@x.org"),
+        ] {
+            assert!(!has_pending(&refused(reason, name), "x.org"), "{reason} {name}");
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! The records of a domain as a DNSEndpoint, from which external-dns publishes them where its CRD is installed.
+
+use std::collections::BTreeMap;
+
+use kube::{
+    Api, Client, Resource as _, ResourceExt as _,
+    api::{ApiResource, DynamicObject, Patch, PatchParams},
+    core::GroupVersionKind,
+};
+use quorumail_core::{
+    dns::{TTL, is_within},
+    maildomain::is_served,
+    names::FIELD_MANAGER,
+};
+use quorumail_crds::{MailDomain, maildomain::DnsRecord};
+use serde_json::json;
+
+use crate::runtime::applied::is_as_wanted;
+
+fn resource() -> ApiResource {
+    let kind = GroupVersionKind::gvk("externaldns.k8s.io", "v1alpha1", "DNSEndpoint");
+    ApiResource::from_gvk_with_plural(&kind, "dnsendpoints")
+}
+
+/// The object. It goes with its MailDomain, and has no record of another domain: whoever may make a MailDomain would speak for all others.
+pub fn endpoint(domain: &MailDomain, records: &[DnsRecord]) -> DynamicObject {
+    let own = std::iter::once(&domain.spec.domain).chain(&domain.spec.aliases);
+    let own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
+    let is_own = |record: &&DnsRecord| own.iter().any(|name| is_within(&record.name, name));
+    let mut sets: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for record in records.iter().filter(is_own) {
+        // external-dns takes an SRV record with the final dot only (RFC 2782), others in every version without; a text is its own matter.
+        let value = match record.type_.as_str() {
+            "TXT" | "SRV" => record.value.as_str(),
+            _ => record.value.trim_end_matches('.'),
+        };
+        sets.entry((&record.name, &record.type_)).or_default().push(value);
+    }
+    let endpoints: Vec<_> = sets
+        .into_iter()
+        .map(|((name, type_), targets)| {
+            json!({"dnsName": name, "recordType": type_, "recordTTL": TTL, "targets": targets})
+        })
+        .collect();
+    let mut object = DynamicObject::new(&domain.name_any(), &resource());
+    object.metadata.namespace = domain.namespace();
+    object.metadata.owner_references = domain.controller_owner_ref(&()).map(|owner| vec![owner]);
+    object.metadata.labels = Some(BTreeMap::from([
+        ("app.kubernetes.io/managed-by".to_owned(), FIELD_MANAGER.to_owned()),
+        ("app.kubernetes.io/part-of".to_owned(), "quorumail".to_owned()),
+    ]));
+    object.data = json!({"spec": {"endpoints": endpoints}});
+    object
+}
+
+/// Applies it. False: the CRD is not installed.
+async fn apply(client: &Client, object: &DynamicObject) -> Result<bool, kube::Error> {
+    let namespace = object.namespace().unwrap_or_default();
+    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
+    answered(api.patch(&object.name_any(), &PatchParams::apply(FIELD_MANAGER), &Patch::Apply(object)).await)
+}
+
+/// Has the object of a MailDomain stay without it. False: there is none.
+async fn disown(client: &Client, domain: &MailDomain) -> Result<bool, kube::Error> {
+    let namespace = domain.namespace().unwrap_or_default();
+    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
+    let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+    let patch = Patch::Merge(json!({"metadata": {"ownerReferences": null}}));
+    answered(api.patch(&domain.name_any(), &params, &patch).await)
+}
+
+fn answered(answer: Result<DynamicObject, kube::Error>) -> Result<bool, kube::Error> {
+    match answer {
+        Ok(_) => Ok(true),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// The records of the domain itself.
+fn without_aliases(domain: &MailDomain, records: &[DnsRecord]) -> Vec<DnsRecord> {
+    let aliases: Vec<String> = domain.spec.aliases.iter().map(|alias| alias.to_lowercase()).collect();
+    let is_of_alias = |record: &DnsRecord| aliases.iter().any(|alias| is_within(&record.name, alias));
+    records.iter().filter(|record| !is_of_alias(record)).cloned().collect()
+}
+
+/// Hands the records over, where they do not stand there yet. False: the CRD is not installed. A refusal is an error: a quota or a
+/// policy of one namespace says nothing about the others.
+pub async fn publish(
+    client: &Client,
+    domain: &MailDomain,
+    records: &[DnsRecord],
+) -> Result<bool, kube::Error> {
+    let wanted = endpoint(domain, records);
+    let namespace = wanted.namespace().unwrap_or_default();
+    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
+    match api.get(&wanted.name_any()).await {
+        Ok(found) if is_as_wanted(&found, &wanted) => Ok(true),
+        Ok(_) => apply(client, &wanted).await,
+        // Only who knows the kind says which object is missing.
+        Err(kube::Error::Api(status)) if status.code == 404 && status.details.is_some() => {
+            apply(client, &wanted).await
+        }
+        Err(error) => answered(Err(error)),
+    }
+}
+
+/// Has the records of a MailDomain stay that goes while its domain is served on: without them no mail would come in. Who deletes in the
+/// foreground, as GitOps tools do, has taken them already, and they are made anew.
+pub async fn leave_behind(client: &Client, domain: &MailDomain) -> Result<(), kube::Error> {
+    let Some(status) = &domain.status else { return Ok(()) };
+    let mut object = endpoint(domain, &status.dns_records);
+    object.metadata.owner_references = None;
+    let left = if is_served(domain) {
+        apply(client, &object).await
+    } else {
+        // Perhaps since it goes: what was published stays as it is.
+        match disown(client, domain).await {
+            Ok(false) => {
+                object.data = endpoint(domain, &without_aliases(domain, &status.dns_records)).data;
+                apply(client, &object).await
+            }
+            left => left,
+        }
+    };
+    match left {
+        // The MailDomain must not wait for somebody to mend that.
+        Err(kube::Error::Api(refused)) if refused.code < 500 => {
+            let domain = &domain.spec.domain;
+            tracing::warn!(domain, error = refused.message, "records of a domain that is served on may go");
+            Ok(())
+        }
+        Err(error) => Err(error),
+        Ok(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::jiff::Timestamp;
+    use quorumail_core::dns;
+    use quorumail_crds::{
+        MailDomainStatus,
+        condition::{Observed, kind, merge, reason},
+    };
+
+    use super::*;
+
+    #[test]
+    fn only_who_has_a_domain_speaks_for_it() {
+        let mut domain: MailDomain = serde_yaml::from_str(
+            "{apiVersion: quorumail.io/v1alpha1, kind: MailDomain, metadata: {name: x}, spec: {domain: x.org}}",
+        )
+        .unwrap();
+        assert!(!is_served(&domain), "nobody has said so yet");
+        for (ready, expected) in [
+            (Observed::yes(kind::READY, reason::SYNCED, ""), true),
+            (Observed::no(kind::READY, reason::ALIAS_CONFLICT, ""), true),
+            (Observed::no(kind::READY, reason::CONFLICT, ""), false),
+            (Observed::no(kind::READY, reason::PENDING, ""), false),
+        ] {
+            let conditions = merge(&[], &[ready], None, Timestamp::UNIX_EPOCH);
+            domain.status = Some(MailDomainStatus { conditions, ..MailDomainStatus::default() });
+            assert_eq!(is_served(&domain), expected, "{:?}", domain.status);
+        }
+    }
+
+    #[test]
+    fn records_of_one_name_and_type_are_one_endpoint() {
+        let domain: MailDomain = serde_yaml::from_str(
+            "{apiVersion: quorumail.io/v1alpha1, kind: MailDomain, metadata: {name: x, namespace: n, uid: u}, \
+             spec: {domain: x.org, aliases: [x.net], dmarc: {rua: reports@x.org}}}",
+        )
+        .unwrap();
+        let mut records = dns::records(&domain.spec, Some("mail.x.org"), &[]);
+        records.push(DnsRecord { value: "20 b.x.org.".to_owned(), ..records[0].clone() });
+        let elsewhere = "x.org._report._dmarc.others.org";
+        records.push(DnsRecord { name: elsewhere.to_owned(), ..records[1].clone() });
+        let object = endpoint(&domain, &records);
+        assert_eq!(object.types.as_ref().unwrap().kind, "DNSEndpoint");
+        assert_eq!(object.owner_references()[0].uid, "u");
+        let endpoints = object.data["spec"]["endpoints"].as_array().unwrap();
+        let find = |name: &str, type_: &str| {
+            endpoints.iter().find(|e| e["dnsName"] == name && e["recordType"] == type_).unwrap()["targets"]
+                .clone()
+        };
+        assert_eq!(find("x.org", "MX"), json!(["10 mail.x.org", "20 b.x.org"]));
+        assert_eq!(find("_imaps._tcp.x.org", "SRV"), json!(["0 1 993 mail.x.org."]));
+        assert_eq!(find("_dmarc.x.org", "TXT"), json!(["v=DMARC1; p=none; rua=mailto:reports@x.org"]));
+        assert_eq!(find("x.net._report._dmarc.x.org", "TXT"), json!(["v=DMARC1"]));
+        assert!(endpoints.iter().all(|one| one["dnsName"] != elsewhere), "that is for its owner to say");
+        let own = without_aliases(&domain, &records);
+        let mut found = object.clone();
+        found.labels_mut().insert("of".to_owned(), "others".to_owned());
+        assert!(is_as_wanted(&found, &object));
+        assert!(!is_as_wanted(&found, &endpoint(&domain, &own)));
+        found.metadata.owner_references = None;
+        assert!(!is_as_wanted(&found, &object), "it would stay when the domain goes");
+        assert!(own.iter().any(|record| record.name == "_dmarc.x.org"), "{own:?}");
+        assert!(records.iter().any(|record| record.name == "_dmarc.x.net"), "{records:?}");
+        assert!(own.iter().all(|record| record.name != "_dmarc.x.net"), "{own:?}");
+    }
+}

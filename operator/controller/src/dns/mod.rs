@@ -1,0 +1,6 @@
+//! Background loops that use DNS: verifying and publishing the records of domains, and checking block lists.
+
+pub mod block_lists;
+pub mod endpoint;
+pub mod mta_sts;
+pub mod watch;

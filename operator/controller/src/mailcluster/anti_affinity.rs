@@ -1,0 +1,158 @@
+//! Whether mailnodes share a Kubernetes node whose loss would stop partitions, and which of them is to leave it. Pure.
+//!
+//! While a node is drained Kubernetes starts its pod beside another one, and leaves it there. A pod that came with its volume can go on
+//! with it: the operator takes it away once a node that had a mailnode before has none and takes pods. Of others people are told.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use quorumail_crds::{
+    MailCluster,
+    condition::{Observed, find, kind, reason},
+};
+use quorumail_proto::admin::ClusterStatus;
+use serde::{Deserialize, Serialize};
+
+use super::{status, update::passed, volumes::Claims};
+
+/// How long mailnodes must have shared a Kubernetes node before replicas are moved for it: one that is drained is back by then as a rule.
+const LASTING: Duration = Duration::from_secs(600);
+
+/// Names of the Kubernetes nodes that mailnodes are on, by the number of the mailnode.
+pub type Places = BTreeMap<u64, String>;
+
+/// Where each mailnode is whose pod has a Kubernetes node and is not ending.
+pub fn places(cluster: &MailCluster, pods: &[Pod]) -> Places {
+    let prefix = format!("{}-", cluster.name_any());
+    let place = |pod: &Pod| {
+        let number = pod.name_any().strip_prefix(&prefix)?.parse::<u64>().ok()?;
+        let host = pod.spec.as_ref()?.node_name.clone()?;
+        pod.metadata.deletion_timestamp.is_none().then_some((number, host))
+    };
+    pods.iter().filter_map(place).collect()
+}
+
+/// A Kubernetes node that has most replicas of some groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Crowd {
+    /// Its name.
+    pub host: String,
+    /// The numbers of the mailnodes on it.
+    pub mailnodes: BTreeSet<u64>,
+    /// How many groups its loss would stop.
+    pub groups: usize,
+}
+
+/// The Kubernetes node whose loss would stop most groups; none where no loss of one stops any. Groups with a single replica are as asked.
+pub fn crowd(told: &ClusterStatus, places: &Places) -> Option<Crowd> {
+    let mut stopped: BTreeMap<&str, usize> = BTreeMap::new();
+    for group in status::groups(told).into_values().filter(|group| group.voters.len() > 1) {
+        let mut voters: BTreeMap<&str, usize> = BTreeMap::new();
+        for host in group.voters.iter().filter_map(|voter| places.get(voter)) {
+            *voters.entry(host).or_default() += 1;
+        }
+        if let Some((host, _)) = voters.into_iter().find(|(_, count)| count * 2 > group.voters.len()) {
+            *stopped.entry(host).or_default() += 1;
+        }
+    }
+    let (host, groups) = stopped.into_iter().max_by_key(|(_, groups)| *groups)?;
+    let there = places.iter().filter(|(_, place)| *place == host);
+    Some(Crowd { host: host.to_owned(), mailnodes: there.map(|(number, _)| *number).collect(), groups })
+}
+
+/// What is kept, with the StatefulSet, of when no Kubernetes node had most replicas of a group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Apart {
+    /// Where all mailnodes were.
+    pub places: Places,
+    /// The uids of their PersistentVolumeClaims. A volume that was made later may be kept where it is.
+    pub claims: Claims,
+    /// Those that were taken away since to be apart again. Once each: Kubernetes may have no other place for one.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub moved: BTreeSet<u64>,
+}
+
+impl Apart {
+    /// Whether nothing is kept.
+    pub fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
+    /// The mailnode that is to leave a crowd, and the Kubernetes nodes that had one and have none now.
+    pub fn guest(&self, crowd: &Crowd, now: &Places, claims: &Claims) -> Option<(u64, BTreeSet<&str>)> {
+        let came = |number: &u64| {
+            !self.moved.contains(number)
+                && self.places.get(number).is_some_and(|before| *before != crowd.host)
+                && self.claims.get(number) == claims.get(number)
+        };
+        let number = crowd.mailnodes.iter().rev().copied().find(came)?;
+        let taken: BTreeSet<&String> = now.values().collect();
+        let free = self.places.values().filter(|host| !taken.contains(host));
+        let free: BTreeSet<&str> = free.map(String::as_str).collect();
+        (!free.is_empty()).then_some((number, free))
+    }
+}
+
+/// The condition; none where there is but one mailnode, and while one is on no Kubernetes node: then it stays as it was. `moves`: whether the
+/// operator may read Kubernetes nodes, without which it moves none.
+pub fn condition(
+    cluster: &MailCluster,
+    told: Option<&ClusterStatus>,
+    (now, claims): (&Places, &Claims),
+    apart: &Apart,
+    moves: bool,
+) -> Option<Observed> {
+    const KIND: &str = kind::REPLICAS_APART;
+    if cluster.spec.nodes == 1 {
+        return None;
+    }
+    let Some(told) = told else {
+        return Some(Observed::unknown(KIND, reason::NOT_REACHABLE, "no mailnode could be asked"));
+    };
+    if now.len() < told.nodes.len() {
+        // A pod that is replaced may come back beside another, or apart.
+        return None;
+    }
+    let Some(crowd) = crowd(told, now) else {
+        let text = "no Kubernetes node has most replicas of a partition";
+        return Some(Observed::yes(KIND, reason::SPREAD, text));
+    };
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let pods: Vec<String> = crowd.mailnodes.iter().map(|number| format!("{name}-{number}")).collect();
+    let guest = apart.guest(&crowd, now, claims).filter(|_| moves);
+    let pod = match &guest {
+        Some((number, _)) => format!("{name}-{number}"),
+        None => pods.last().cloned().unwrap_or_default(),
+    };
+    let by_itself = guest.map(|(_, free)| {
+        let free = Vec::from_iter(free).join(" or ");
+        format!("{pod} leaves it by itself when {free} takes pods again; ")
+    });
+    let text = format!(
+        "Kubernetes node {} has most replicas of {} groups, with pods {}, and its loss stops them; {}once another node has room: \
+         kubectl -n {namespace} delete pod {pod} (docs/how-to/node-loss.md)",
+        crowd.host,
+        crowd.groups,
+        pods.join(", "),
+        by_itself.unwrap_or_default()
+    );
+    let alone = apart.is_empty() && crowd.mailnodes.len() == now.len();
+    Some(Observed::no(KIND, if alone { reason::ONE_NODE } else { reason::SHARED_NODE }, text))
+}
+
+/// Whether most replicas of some group have been on one Kubernetes node for long.
+pub fn lasts(cluster: &MailCluster, now: Timestamp) -> bool {
+    let conditions = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+    let apart = find(conditions, kind::REPLICAS_APART);
+    apart.is_some_and(|apart| apart.status == "False" && passed(apart.last_transition_time.0, now, LASTING))
+}
+
+#[cfg(test)]
+#[path = "anti_affinity_tests.rs"]
+mod tests;

@@ -1,0 +1,427 @@
+//! From what was observed of a MailCluster to its status. Pure.
+//!
+//! Nothing is Ready because pods run: a majority of the mailnodes must answer, and the directory and every partition
+//! must have a leader, as told by the mailnodes themselves.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    core::v1::{Pod, Service},
+};
+use kube::ResourceExt as _;
+use quorumail_core::{
+    names::zone_label,
+    scaling::{Shape, Stage},
+};
+use quorumail_crds::{
+    MailCluster, MailClusterStatus,
+    condition::{Observed, WAITING, find, kind, merge, reason},
+    mailcluster::{Endpoints, NodeStatus, PartitionsStatus},
+};
+use quorumail_proto::admin::{ClusterStatus, GroupStatus};
+use semver::Version;
+
+use super::{
+    update::{REVISION_LABEL, Step},
+    volumes::Volumes,
+};
+use crate::runtime::observations::block_lists::asked;
+
+/// What was observed.
+#[derive(Debug, Default)]
+pub struct Observation {
+    /// What a mailnode told of the cluster, or why none could be asked.
+    pub told: Option<Result<ClusterStatus, String>>,
+    /// The pods of the cluster.
+    pub pods: Vec<Pod>,
+    /// The StatefulSet after it was applied.
+    pub nodes: Option<StatefulSet>,
+    /// The Service after it was applied.
+    pub service: Option<Service>,
+    /// The nodes that it has and is to have.
+    pub shape: Option<Shape>,
+    /// Pods that are not ready, where it is known why: that, and what to do.
+    pub unready: BTreeMap<String, String>,
+    /// The step of an update that was taken.
+    pub step: Option<Step>,
+    /// Why the update that is asked for was taken back.
+    pub failed_update: Option<String>,
+    /// The volumes, and what keeps them from growing.
+    pub volumes: Volumes,
+    /// What block lists say, where the cluster names some.
+    pub block_listed: Option<Observed>,
+    /// What cert-manager says of the certificate, where it is asked for one.
+    pub certificate: Option<Observed>,
+    /// Whether a Kubernetes node has most replicas of a partition, where there are several mailnodes; none where it cannot be told now.
+    pub apart: Option<Observed>,
+    /// What keeps the cluster from being founded; a condition of type Ready.
+    pub problem: Option<Observed>,
+    /// What keeps a cluster that is there from being as asked, as what the API server refused; a condition of type Ready.
+    pub held_up: Option<Observed>,
+    /// Why the PodDisruptionBudget is not as it should be.
+    pub unguarded: Option<Observed>,
+}
+
+impl Observation {
+    /// With what keeps the spec from being brought about, a condition of type Ready. `is_founded`: its mailnodes go on as they are. Until
+    /// then whoever answers is of a cluster before it.
+    pub fn new(wrong: Option<Observed>, is_founded: bool) -> Self {
+        let (problem, held_up) = if is_founded { (None, wrong) } else { (wrong, None) };
+        Self { problem, held_up, ..Self::default() }
+    }
+}
+
+/// The group of the directory; partitions are numbered from 1.
+const DIRECTORY_GROUP: u32 = 0;
+
+/// The status.
+pub fn status(cluster: &MailCluster, seen: &Observation, now: Timestamp) -> MailClusterStatus {
+    let old = cluster.status.clone().unwrap_or_default();
+    let told = seen.told.as_ref().and_then(|t| t.as_ref().ok());
+    let nodes = nodes(cluster, seen, told);
+    let ready_nodes = nodes.iter().filter(|n| n.ready).count();
+    let partitions = told.map(|told| partitions(cluster, told));
+    let mut observed = vec![
+        ready(cluster, seen, told, partitions.as_ref()),
+        progressing(cluster, seen),
+        degraded(cluster, seen, &nodes, partitions.as_ref()),
+    ];
+    if observed[0].status == Some(true) {
+        observed.extend(unfinished(seen, &observed[1], &observed[2]));
+    }
+    observed.extend(seen.apart.clone());
+    observed.extend(seen.certificate.clone());
+    observed.extend(seen.block_listed.clone());
+    let mut conditions = merge(&old.conditions, &observed, cluster.metadata.generation, now);
+    // Not told now: what was known is still the best there is.
+    let mut keep = |kind: &str| conditions.extend(find(&old.conditions, kind).cloned());
+    if seen.apart.is_none() && cluster.spec.nodes > 1 {
+        keep(kind::REPLICAS_APART);
+    }
+    if seen.block_listed.is_none() && asked(cluster).is_some() {
+        keep(kind::BLOCK_LISTED);
+    }
+    MailClusterStatus {
+        observed_generation: cluster.metadata.generation,
+        conditions,
+        ready_nodes: u32::try_from(ready_nodes).unwrap_or(u32::MAX),
+        restored_time: old.restored_time,
+        updated_nodes: u32::try_from(updated(seen)).unwrap_or(u32::MAX),
+        version: nodes.iter().filter_map(|n| n.version.clone()).min_by_key(|v| Version::parse(v).ok()),
+        nodes,
+        partitions,
+        endpoints: Some(endpoints(cluster, seen.service.as_ref())),
+    }
+}
+
+/// The status of a cluster that is left alone: what was observed last, marked as paused.
+pub fn paused(cluster: &MailCluster, now: Timestamp) -> MailClusterStatus {
+    let mut status = cluster.status.clone().unwrap_or_default();
+    let text = "reconciliation is stopped by the annotation quorumail.io/paused; take it away to go on";
+    let observed = Observed::yes(kind::PAUSED, reason::BY_ANNOTATION, text);
+    let mut paused = merge(&status.conditions, &[observed], cluster.metadata.generation, now);
+    status.conditions.retain(|c| c.type_ != kind::PAUSED);
+    status.conditions.append(&mut paused);
+    status
+}
+
+fn nodes(cluster: &MailCluster, seen: &Observation, told: Option<&ClusterStatus>) -> Vec<NodeStatus> {
+    let pods: BTreeMap<String, &Pod> = seen.pods.iter().map(|pod| (pod.name_any(), pod)).collect();
+    let node = |number: u32| {
+        let name = format!("{}-{number}", cluster.name_any());
+        let report = told.and_then(|t| t.nodes.iter().find(|n| n.node == u64::from(number)));
+        let status = report.filter(|r| r.reachable).and_then(|r| r.status.as_ref());
+        NodeStatus {
+            ready: status.is_some_and(|s| s.ready),
+            version: status.map(|s| s.version.clone()).filter(|v| !v.is_empty()),
+            node: pods.get(&name).and_then(|pod| pod.spec.as_ref()?.node_name.clone()),
+            zone: report.map(|r| zone_label(&r.zone).to_owned()).filter(|zone| !zone.is_empty()),
+            leaving: report.is_some_and(|r| r.leaving),
+            replicas: report.map_or(0, |r| r.replicas),
+            target_replicas: report.map_or(0, |r| r.target_replicas),
+            name,
+        }
+    };
+    let running = seen.shape.map_or(0, |shape| u32::try_from(shape.running).unwrap_or(u32::MAX));
+    (0..cluster.spec.nodes.max(running)).map(node).collect()
+}
+
+/// Of several reports on one group, that of its leader knows most.
+pub fn groups(told: &ClusterStatus) -> BTreeMap<u32, &GroupStatus> {
+    let mut groups: BTreeMap<u32, &GroupStatus> = BTreeMap::new();
+    for group in &told.groups {
+        let better = groups.get(&group.group).is_none_or(|known| {
+            (group.term, group.leader.is_some(), group.in_sync.len())
+                > (known.term, known.leader.is_some(), known.in_sync.len())
+        });
+        if better {
+            groups.insert(group.group, group);
+        }
+    }
+    groups
+}
+
+fn partitions(cluster: &MailCluster, told: &ClusterStatus) -> PartitionsStatus {
+    let total = if told.partitions > 0 { told.partitions } else { cluster.spec.partitions };
+    let replicas = cluster.spec.nodes.min(3) as usize;
+    let groups = groups(told);
+    // Those that leave do so only once the replicas that stay are in step.
+    let stays = |voter: &u64| *voter < u64::from(cluster.spec.nodes);
+    let lacks = |group: &GroupStatus| {
+        let behind = |voter: &u64| stays(voter) && !group.in_sync.contains(voter);
+        group.in_sync.len() < replicas || group.voters.iter().any(behind)
+    };
+    let (mut leaderless, mut under_replicated) = (0, 0);
+    for partition in 1..=total {
+        match groups.get(&partition).filter(|g| g.leader.is_some()) {
+            None => leaderless += 1,
+            Some(group) if lacks(group) => under_replicated += 1,
+            Some(_) => {}
+        }
+    }
+    PartitionsStatus {
+        total,
+        available: total - leaderless,
+        under_replicated,
+        leaderless,
+        moving: told.moving,
+    }
+}
+
+fn ready(
+    cluster: &MailCluster,
+    seen: &Observation,
+    told: Option<&ClusterStatus>,
+    partitions: Option<&PartitionsStatus>,
+) -> Observed {
+    if let Some(problem) = &seen.problem {
+        return problem.clone();
+    }
+    let no = |reason, message: String| Observed::no(kind::READY, reason, message);
+    let (Some(told), Some(partitions)) = (told, partitions) else {
+        // A cluster that serves mail is Ready, and only not as asked.
+        if let Some(held_up) = &seen.held_up {
+            return held_up.clone();
+        }
+        let why = match &seen.told {
+            Some(Err(why)) => format!(": {why}"),
+            _ => String::new(),
+        };
+        return no(reason::NOT_REACHABLE, format!("no mailnode could be asked{why}{}", unready(seen)));
+    };
+    if let Some(outage) = outage(cluster, told) {
+        return outage;
+    }
+    let (answering, all) = answering(cluster, told);
+    let text = format!(
+        "{answering} of {all} mailnodes answer and all {} partitions have a leader",
+        partitions.total
+    );
+    Observed::yes(kind::READY, reason::QUORUM, text)
+}
+
+/// How many mailnodes answer, and of how many. Those that are still being taken in do not count yet.
+fn answering(cluster: &MailCluster, told: &ClusterStatus) -> (usize, usize) {
+    let groups = groups(told);
+    let voters = groups.get(&DIRECTORY_GROUP).map(|group| group.voters.clone()).unwrap_or_default();
+    let counts = |node: u64| voters.is_empty() || voters.contains(&node);
+    let answering = told.nodes.iter().filter(|n| n.reachable && counts(n.node)).count();
+    (answering, if voters.is_empty() { cluster.spec.nodes as usize } else { voters.len() })
+}
+
+/// What keeps mail from being served, by what the mailnodes tell.
+pub fn outage(cluster: &MailCluster, told: &ClusterStatus) -> Option<Observed> {
+    let no = |reason, text: String| Some(Observed::no(kind::READY, reason, text));
+    let (answering, all) = answering(cluster, told);
+    if answering * 2 <= all {
+        return no(reason::NO_QUORUM, format!("{answering} of {all} mailnodes answer; a majority is needed"));
+    }
+    let PartitionsStatus { leaderless, total, .. } = partitions(cluster, told);
+    let directory = groups(told).get(&DIRECTORY_GROUP).is_some_and(|group| group.leader.is_some());
+    if directory && leaderless == 0 {
+        return None;
+    }
+    let directory = if directory { "" } else { "; the directory has none either" };
+    no(reason::LEADERLESS, format!("{leaderless} of {total} partitions have no leader{directory}"))
+}
+
+/// Why pods are not ready, to be added to a text.
+fn unready(seen: &Observation) -> String {
+    let whys: Vec<String> = seen.unready.iter().map(|(pod, why)| format!("; pod {pod}: {why}")).collect();
+    whys.concat()
+}
+
+/// Number of pods that are made from the template that the StatefulSet has.
+fn updated(seen: &Observation) -> usize {
+    let set = seen.nodes.as_ref();
+    let Some(revision) = set.and_then(|set| set.status.as_ref()?.update_revision.as_ref()) else { return 0 };
+    seen.pods.iter().filter(|pod| pod.labels().get(REVISION_LABEL) == Some(revision)).count()
+}
+
+fn progressing(cluster: &MailCluster, seen: &Observation) -> Observed {
+    let wanted = i32::try_from(cluster.spec.nodes).unwrap_or(i32::MAX);
+    let yes = |reason, text: String| Observed::yes(kind::PROGRESSING, reason, text);
+    let Some(set) = &seen.nodes else {
+        let text = match (&seen.held_up, &seen.problem) {
+            (Some(_), _) => "nothing is changed until what condition Degraded tells is mended",
+            (_, Some(_)) => "nothing is changed until what condition Ready tells is mended",
+            _ => "the StatefulSet has not been made yet",
+        };
+        return yes(reason::ROLLING_OUT, text.to_owned());
+    };
+    let count = format!("{} of {wanted} pods are updated", updated(seen));
+    match &seen.step {
+        Some(Step::Replace { ordinal, .. }) => {
+            let text = format!("{count}; pod {}-{ordinal} is replaced", cluster.name_any());
+            return yes(reason::ROLLING_OUT, text);
+        }
+        Some(Step::Wait { reason, message, .. }) => return yes(reason, format!("{count}; {message}")),
+        Some(Step::RollBack(_)) => {
+            return yes(reason::ROLLING_OUT, "the pods go back to what they were before".to_owned());
+        }
+        Some(Step::Stuck(message)) => {
+            return Observed::no(kind::PROGRESSING, reason::UPDATE_FAILED, format!("{count}; {message}"));
+        }
+        Some(Step::Idle | Step::Settled) | None => {}
+    }
+    let ready = set.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0);
+    if let Some(text) = moving(seen).filter(|_| ready >= wanted) {
+        return yes(reason::MOVING, text);
+    }
+    if ready < wanted {
+        return yes(reason::ROLLING_OUT, format!("{ready} of {wanted} pods are ready, {count}"));
+    }
+    if seen.failed_update.is_some() {
+        let text = "all pods are ready, as they were before the update that failed; see condition Degraded";
+        return Observed::no(kind::PROGRESSING, reason::UPDATE_FAILED, text);
+    }
+    if let Some(text) = seen.volumes.growing(&cluster.spec.storage.size) {
+        return yes(reason::VOLUMES_GROWING, text);
+    }
+    Observed::no(kind::PROGRESSING, reason::SETTLED, "all pods are ready and as asked")
+}
+
+/// What those who judge by kstatus are told of a cluster that serves mail and is not as asked. A mailnode that is away is no change that
+/// anybody waits for.
+fn unfinished(seen: &Observation, progressing: &Observed, degraded: &Observed) -> Option<Observed> {
+    let is_held_up = seen.held_up.as_ref().is_some_and(|why| !WAITING.contains(&why.reason));
+    let is_refused = degraded.reason == reason::VOLUMES_NOT_GROWN;
+    if is_held_up || is_refused || seen.failed_update.is_some() || matches!(seen.step, Some(Step::Stuck(_))) {
+        return Some(degraded.stalled());
+    }
+    let is_replaced = matches!(seen.step, Some(Step::Wait { .. } | Step::Replace { .. }));
+    let changes = is_replaced
+        || seen.held_up.is_some()
+        || is_resized(seen)
+        || progressing.reason == reason::VOLUMES_GROWING;
+    (changes && progressing.status == Some(true))
+        .then(|| Observed { kind: kind::RECONCILING, ..progressing.clone() })
+}
+
+/// Whether replicas are still moved for another number of nodes, by what those tell that answer.
+fn is_resized(seen: &Observation) -> bool {
+    let (Some(shape), Some(Ok(told))) = (seen.shape, &seen.told) else { return false };
+    let answers = || told.nodes.iter().filter_map(|report| report.status.as_ref());
+    let is_planned = || {
+        answers().any(|status| status.plan.as_ref().is_some_and(|plan| plan.generation == shape.generation))
+    };
+    shape.generation > 1
+        && (shape.running != shape.staying
+            || told.moving > 0
+            || answers().any(|status| status.generation < shape.generation)
+            || !is_planned())
+}
+
+/// What moves because the number of nodes was changed, in words.
+fn moving(seen: &Observation) -> Option<String> {
+    let (shape, told) = (seen.shape?, seen.told.as_ref()?.as_ref().ok()?);
+    if shape.generation <= 1 || (shape.stage(told) != Stage::Moving && shape.running == shape.staying) {
+        return None;
+    }
+    let paused = if told.paused.is_empty() { String::new() } else { format!("; paused: {}", told.paused) };
+    Some(format!(
+        "{} groups change their members for {} nodes, of {} that there are{paused}",
+        told.moving, shape.staying, shape.running
+    ))
+}
+
+fn degraded(
+    cluster: &MailCluster,
+    seen: &Observation,
+    nodes: &[NodeStatus],
+    partitions: Option<&PartitionsStatus>,
+) -> Observed {
+    let all = cluster.spec.nodes as usize;
+    if let Some(held_up) = &seen.held_up {
+        return Observed { kind: kind::DEGRADED, status: Some(true), ..held_up.clone() };
+    }
+    if let Some(why) = &seen.failed_update {
+        let text = format!(
+            "the update was taken back because {why}; the pods stay as they were before until the spec changes: correct it"
+        );
+        return Observed::yes(kind::DEGRADED, reason::UPDATE_FAILED, text);
+    }
+    if let Some(Step::Stuck(why)) = &seen.step {
+        return Observed::yes(
+            kind::DEGRADED,
+            reason::UPDATE_FAILED,
+            format!("the update does not go on: {why}"),
+        );
+    }
+    if let Some(Step::Wait { message, overdue: true, .. }) = &seen.step {
+        let text = format!(
+            "the update has waited for longer than a new pod may take, and goes on waiting: {message}"
+        );
+        return Observed::yes(kind::DEGRADED, reason::UPDATE_PAUSED, text);
+    }
+    let Some(partitions) = partitions else {
+        return Observed::unknown(kind::DEGRADED, reason::NOT_REACHABLE, "no mailnode could be asked");
+    };
+    let unready_nodes = nodes.iter().take(all).filter(|node| !node.ready).count();
+    if unready_nodes > 0 {
+        let mut text = format!("{unready_nodes} of {all} mailnodes are not ready{}", unready(seen));
+        let there = nodes.len();
+        if there > all {
+            text.push_str(&format!(
+                "; the {} others leave only once all replicas are on those that stay: get these ready, or set spec.nodes to \
+                 {there} again",
+                there - all
+            ));
+        }
+        return Observed::yes(kind::DEGRADED, reason::NODES_NOT_READY, text);
+    }
+    let lacking = partitions.under_replicated + partitions.leaderless;
+    if lacking > 0 {
+        let mut text = format!("{lacking} of {} partitions lack a replica that is in step", partitions.total);
+        if let Some(unguarded) = &seen.unguarded {
+            text.push_str(&format!("; drain no node until they have it: {}", unguarded.message));
+        }
+        return Observed::yes(kind::DEGRADED, reason::UNDER_REPLICATED, text);
+    }
+    if let Some(observed) = seen.volumes.degraded(&cluster.spec.storage.size) {
+        return observed;
+    }
+    Observed::no(
+        kind::DEGRADED,
+        reason::ALL_HEALTHY,
+        "every mailnode is ready and every partition fully replicated",
+    )
+}
+
+fn endpoints(cluster: &MailCluster, service: Option<&Service>) -> Endpoints {
+    let host = format!("{}.{}.svc", cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let ingress =
+        service.and_then(|s| s.status.as_ref()?.load_balancer.as_ref()?.ingress.clone()).unwrap_or_default();
+    Endpoints {
+        smtp: format!("{host}:25"),
+        submissions: format!("{host}:465"),
+        imaps: format!("{host}:993"),
+        external: ingress.into_iter().filter_map(|i| i.hostname.or(i.ip)).collect(),
+    }
+}
+
+#[cfg(test)]
+#[path = "status_tests.rs"]
+mod tests;

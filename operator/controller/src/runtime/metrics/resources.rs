@@ -1,0 +1,67 @@
+//! Gauges that mirror the status of resources.
+
+use prometheus::{IntGaugeVec, Opts, Registry};
+
+/// All of them, and which are shown.
+#[derive(Clone)]
+pub struct ResourceMetrics {
+    pub(crate) records: IntGaugeVec,
+    pub(crate) near_quota: IntGaugeVec,
+    pub(crate) ready: IntGaugeVec,
+    pub(crate) apart: IntGaugeVec,
+    pub(crate) nodes: IntGaugeVec,
+    pub(crate) listings: IntGaugeVec,
+    pub(crate) waiting: IntGaugeVec,
+}
+
+impl ResourceMetrics {
+    /// Makes and registers them.
+    pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let gauge = |name: &str, help: &str, labels: &[&str]| IntGaugeVec::new(Opts::new(name, help), labels);
+        let all = Self {
+            records: gauge(
+                "quorumail_domain_dns_records",
+                "DNS records that a domain needs, by what they are for and by what was found.",
+                &["namespace", "mailcluster", "domain", "purpose", "state"],
+            )?,
+            near_quota: gauge(
+                "quorumail_mailboxes_near_quota",
+                "Mailboxes that use more than nine tenths of their quota.",
+                &["namespace", "mailcluster"],
+            )?,
+            ready: gauge(
+                "quorumail_mailcluster_ready",
+                "1 while the MailCluster is Ready.",
+                &["namespace", "mailcluster"],
+            )?,
+            apart: gauge(
+                "quorumail_mailcluster_replicas_apart",
+                "1 while no Kubernetes node has most replicas of a partition.",
+                &["namespace", "mailcluster"],
+            )?,
+            nodes: gauge(
+                "quorumail_mailcluster_nodes",
+                "Mailnodes that there are to be, and those that serve mail.",
+                &["namespace", "mailcluster", "state"],
+            )?,
+            listings: gauge(
+                "quorumail_block_list_addresses",
+                "Addresses that mail leaves from, by block list and by what it says of them.",
+                &["namespace", "mailcluster", "list", "state"],
+            )?,
+            waiting: gauge(
+                "quorumail_operator_change_waiting_seconds",
+                "For how long the change of a resource has waited that has waited longest, by kind.",
+                &["kind"],
+            )?,
+        };
+        registry.register(Box::new(all.waiting.clone()))?;
+        registry.register(Box::new(all.listings.clone()))?;
+        registry.register(Box::new(all.records.clone()))?;
+        registry.register(Box::new(all.ready.clone()))?;
+        registry.register(Box::new(all.apart.clone()))?;
+        registry.register(Box::new(all.nodes.clone()))?;
+        registry.register(Box::new(all.near_quota.clone()))?;
+        Ok(all)
+    }
+}

@@ -1,0 +1,5 @@
+//! The latest results of the background loops, which the controllers turn into conditions.
+
+pub mod block_lists;
+pub mod dns;
+pub mod probes;

@@ -1,0 +1,171 @@
+//! Writing statuses and finalizers.
+
+use kube::{
+    Api, Client, Resource, ResourceExt as _,
+    api::{Patch, PatchParams},
+};
+use quorumail_core::names::FIELD_MANAGER;
+use quorumail_crds::{
+    DIRECTORY_FINALIZER,
+    condition::{Observed, reason},
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+/// A resource of ours.
+pub trait Ours:
+    Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
+    + Clone
+    + DeserializeOwned
+    + std::fmt::Debug
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<K> Ours for K where
+    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
+        + Clone
+        + DeserializeOwned
+        + std::fmt::Debug
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+fn api_of<K: Ours>(client: &Client, object: &K) -> Api<K> {
+    Api::namespaced(client.clone(), &object.namespace().unwrap_or_default())
+}
+
+/// Whether an error says that the object is not there any more, which leaves nothing to do.
+fn is_gone(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 404)
+}
+
+/// Characters that are told of why the API server refused something.
+const MAX_WORDS: usize = 600;
+
+/// Why the API server refused this one request, where others may be taken: a quota, a policy or a rule is against it, or a webhook that has
+/// to agree does not answer. It will be refused again until somebody changes that.
+pub fn refusal(error: &kube::Error) -> Option<String> {
+    match error {
+        kube::Error::Api(status) if matches!(status.code, 400 | 403 | 413 | 422) || lacks_webhook(error) => {
+            Some(status.message.chars().take(MAX_WORDS).collect())
+        }
+        _ => None,
+    }
+}
+
+/// Whether an admission webhook with `failurePolicy: Fail` could not be asked. The API server says so with the code of its own failures, and
+/// takes what that webhook is not for. It may answer again at any time.
+pub fn lacks_webhook(error: &kube::Error) -> bool {
+    let kube::Error::Api(status) = error else { return false };
+    status.code == 500 && status.message.contains("failed calling webhook")
+}
+
+/// A refusal as what is to be told of the object, by a condition of type `kind`.
+pub fn refused(error: &kube::Error, kind: &'static str, action: &str) -> Option<Observed> {
+    let words = refusal(error)?;
+    let text = format!("the API server refused to let the operator {action}: {words}");
+    Some(Observed::no(kind, reason::APPLY_FAILED, text))
+}
+
+/// Takes a refusal for what is to be told of the object, as a condition of type `kind`: the others must not wait for it.
+pub fn or_told<T>(
+    done: Result<Result<T, Observed>, kube::Error>,
+    kind: &'static str,
+    action: &str,
+) -> Result<Result<T, Observed>, kube::Error> {
+    match done {
+        Err(error) => match refused(&error, kind, action) {
+            Some(observed) => Ok(Err(observed)),
+            None => Err(error),
+        },
+        done => done,
+    }
+}
+
+/// Applies the whole status.
+pub async fn write<K: Ours>(client: &Client, object: &K, status: &impl Serialize) -> Result<(), kube::Error> {
+    let body = serde_json::json!({
+        "apiVersion": K::api_version(&()),
+        "kind": K::kind(&()),
+        "metadata": {"name": object.name_any()},
+        "status": status,
+    });
+    let params = PatchParams::apply(FIELD_MANAGER).force();
+    match api_of(client, object).patch_status(&object.name_any(), &params, &Patch::Apply(body)).await {
+        Ok(_) => Ok(()),
+        Err(error) if is_gone(&error) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether our finalizer is there.
+pub fn has_finalizer<K: Resource>(object: &K) -> bool {
+    object.finalizers().iter().any(|f| f == DIRECTORY_FINALIZER)
+}
+
+/// Adds or removes our finalizer; on the version that was seen, so that nobody else's is lost. That an object is gone is an error (404)
+/// where it was to get one.
+pub async fn set_finalizer<K: Ours>(client: &Client, object: &K, present: bool) -> Result<(), kube::Error> {
+    if has_finalizer(object) == present {
+        return Ok(());
+    }
+    let mut finalizers: Vec<_> =
+        object.finalizers().iter().filter(|f| *f != DIRECTORY_FINALIZER).cloned().collect();
+    if present {
+        finalizers.push(DIRECTORY_FINALIZER.to_owned());
+    }
+    let body = serde_json::json!({
+        "metadata": {"resourceVersion": object.resource_version(), "uid": object.uid(), "finalizers": finalizers},
+    });
+    let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+    let patched =
+        api_of(client, object).patch_metadata(&object.name_any(), &params, &Patch::Merge(body)).await;
+    match patched {
+        Ok(_) => Ok(()),
+        Err(error) if !present && is_gone(&error) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumail_crds::condition::kind;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_told_and_other_failures_stay_failures() {
+        let failed = |code: u16| {
+            let status = kube::core::Status::failure("exceeded quota: small", "Some").with_code(code);
+            or_told::<()>(Err(kube::Error::Api(Box::new(status))), kind::READY, "make its Secret")
+        };
+        for code in [400, 403, 422] {
+            let told = failed(code).unwrap().unwrap_err();
+            assert_eq!(
+                (told.kind, told.reason, told.status),
+                (kind::READY, reason::APPLY_FAILED, Some(false))
+            );
+            assert!(told.message.ends_with("make its Secret: exceeded quota: small"), "{}", told.message);
+        }
+        for code in [401, 404, 409, 429, 500, 503] {
+            assert!(failed(code).is_err(), "{code}");
+        }
+    }
+
+    #[test]
+    fn a_webhook_that_does_not_answer_stops_only_what_it_is_for() {
+        let refusal = |code: u16, message: &str| {
+            let status = kube::core::Status::failure(message, "InternalError").with_code(code);
+            refusal(&kube::Error::Api(Box::new(status)))
+        };
+        let silent = "Internal error occurred: failed calling webhook \"policies.example\": failed to call webhook: \
+                      Post \"https://policies.team-a.svc:443/?timeout=10s\": connection refused";
+        assert_eq!(refusal(500, silent).as_deref(), Some(silent));
+        assert_eq!(refusal(500, "Internal error occurred: etcdserver: no leader"), None);
+        assert_eq!(refusal(503, silent), None, "the API server itself does not answer");
+    }
+}

@@ -1,0 +1,164 @@
+//! From MailingLists to what the directory should hold of them, and a verdict on each. Pure; a part of the [`plan`](super::plan::plan).
+
+use kube::{
+    ResourceExt as _,
+    core::{Selector, SelectorExt as _},
+};
+use quorumail_client::ownership::{Owner, domain_of};
+use quorumail_crds::{
+    MAX_LIST_LOCAL, Mailbox, MailingList,
+    condition::{Observed, kind, reason},
+    is_paused,
+};
+use quorumail_message::Address;
+
+use super::plan::{
+    DEFAULT_KEEP_SECONDS, ObservedDirectory, Plan, Verdict, conflict, is_leaving, keep_list_seconds,
+    not_served, uid,
+};
+use crate::{
+    directory::{DesiredList, Listing},
+    tenancy::taken,
+};
+
+/// Most members of one list, with those that its selector means.
+const MAX_MEMBERS: usize = 10_000;
+/// Longest sum of their addresses, in bytes.
+const MAX_MEMBER_BYTES: usize = 512 * 1024;
+
+/// Decides on all lists of one MailCluster, and adds them to the plan.
+pub(super) fn judge_lists(
+    plan: &mut Plan,
+    lists: &[&MailingList],
+    mailboxes: &[&Mailbox],
+    seen: ObservedDirectory<'_>,
+) {
+    let ObservedDirectory { listing, tenancy } = seen;
+    for list in lists.iter().filter(|list| !is_leaving(**list)) {
+        let verdict = judge(plan, list, mailboxes, seen);
+        plan.verdicts.insert(uid(*list), verdict);
+    }
+    // Lists go with their domain, and are kept whatever they say of their own end: they come back with it.
+    let dropped = listing.lists.keys().filter(|a| plan.desired.remove_domains.contains(domain_of(a)));
+    plan.desired.remove_lists.extend(dropped.map(|address| (address.clone(), DEFAULT_KEEP_SECONDS)));
+    for list in lists.iter().copied().filter(|list| is_leaving(*list)) {
+        let address = list.spec.address.to_lowercase();
+        let is_own = tenancy.may_remove(list, listing.list_owner(&address).as_ref())
+            && plan.is_domain_of(&tenancy.owner(list), domain_of(&address), listing);
+        let verdict = if is_paused(list) {
+            Verdict::Paused
+        } else if !is_own
+            || plan.is_inherited(&address, lists.iter().map(|l| (*l, &l.spec.address)))
+            || !listing.lists.contains_key(&address)
+        {
+            Verdict::Released
+        } else {
+            plan.desired.remove_lists.insert(address, keep_list_seconds(list));
+            Verdict::Leaving
+        };
+        plan.verdicts.insert(uid(list), verdict);
+    }
+}
+
+fn invalid(message: String) -> Verdict {
+    Verdict::Blocked(Observed::no(kind::READY, reason::INVALID_SPEC, message))
+}
+
+fn judge(
+    plan: &mut Plan,
+    list: &MailingList,
+    mailboxes: &[&Mailbox],
+    ObservedDirectory { listing, tenancy }: ObservedDirectory<'_>,
+) -> Verdict {
+    if !tenancy.allows(list) {
+        return Verdict::Outside;
+    }
+    if is_paused(list) {
+        return Verdict::Paused;
+    }
+    let address = list.spec.address.to_lowercase();
+    let domain = domain_of(&address);
+    let owner = tenancy.owner(list);
+    if !plan.is_domain_of(&owner, domain, listing) {
+        return Verdict::Blocked(not_served(domain));
+    }
+    if listing.is_anothers(&address, &owner) {
+        return Verdict::Blocked(taken("address", &address));
+    }
+    if let Some(holder) = plan.other_holder(list, &address) {
+        return Verdict::Blocked(conflict("address", &address, holder));
+    }
+    if !is_served(plan, domain, listing) {
+        return Verdict::Blocked(plan.unserved(&address, listing));
+    }
+    // Mail for a mailbox whose domain is a slip of the pen would go to whoever has that domain.
+    let is_here = |mailbox: &Mailbox| {
+        let domain = domain_of(&mailbox.spec.address).to_lowercase();
+        plan.is_domain_of(&owner, &domain, listing) && is_served(plan, &domain, listing)
+    };
+    match wanted(list, owner.clone(), mailboxes, is_here) {
+        Ok(wanted) => {
+            plan.desired.lists.insert(address, wanted);
+            Verdict::Wanted
+        }
+        Err(message) => invalid(message),
+    }
+}
+
+fn is_served(plan: &Plan, domain: &str, listing: &Listing) -> bool {
+    let is_there = plan.desired.domains.contains_key(domain) || listing.domains.contains_key(domain);
+    is_there && !plan.desired.remove_domains.contains(domain)
+}
+
+/// The list as it should be, or what is wrong with it.
+fn wanted(
+    list: &MailingList,
+    owner: Owner,
+    mailboxes: &[&Mailbox],
+    is_here: impl Fn(&Mailbox) -> bool,
+) -> Result<DesiredList, String> {
+    let local = list.spec.address.split('@').next().unwrap_or_default();
+    if local.len() > MAX_LIST_LOCAL {
+        return Err(format!("the local part of its address has more than {MAX_LIST_LOCAL} characters"));
+    }
+    for member in &list.spec.members {
+        if let Err(error) = member.address.parse::<Address>() {
+            return Err(format!("member {:?}: {error}; correct or remove it", member.address));
+        }
+        if member.address.eq_ignore_ascii_case(&list.spec.address) {
+            return Err("the list is its own member; remove it from members".to_owned());
+        }
+    }
+    let wanted = DesiredList::new(&list.spec, owner, selected(list, mailboxes, is_here)?);
+    let bytes: usize = wanted.members.keys().map(String::len).sum();
+    if wanted.members.len() > MAX_MEMBERS || bytes > MAX_MEMBER_BYTES {
+        return Err(format!(
+            "it has {} members whose addresses take {bytes} bytes; {MAX_MEMBERS} with {MAX_MEMBER_BYTES} bytes are the most: make \
+             several lists, and one that they are members of",
+            wanted.members.len()
+        ));
+    }
+    Ok(wanted)
+}
+
+/// Addresses of mailboxes that the list's selector means and whose domain `is_here`.
+fn selected(
+    list: &MailingList,
+    mailboxes: &[&Mailbox],
+    is_here: impl Fn(&Mailbox) -> bool,
+) -> Result<Vec<String>, String> {
+    let Some(selector) = &list.spec.member_selector else { return Ok(Vec::new()) };
+    let selector =
+        Selector::try_from(selector.clone()).map_err(|error| format!("memberSelector: {error}"))?;
+    let meant = mailboxes.iter().filter(|mailbox| {
+        !is_leaving(**mailbox)
+            && mailbox.namespace() == list.namespace()
+            && selector.matches(mailbox.labels())
+            && is_here(mailbox)
+    });
+    Ok(meant.map(|mailbox| mailbox.spec.address.to_lowercase()).collect())
+}
+
+#[cfg(test)]
+#[path = "lists_tests.rs"]
+mod tests;

@@ -1,0 +1,23 @@
+//! Plans the directory of one MailCluster from its MailDomains, Mailboxes and MailingLists. No I/O.
+
+mod lists;
+pub mod plan;
+mod unresolved;
+
+use std::sync::Arc;
+
+use quorumail_crds::{MailDomain, Mailbox, MailingList};
+
+use crate::tenancy::Tenancy;
+
+/// The resources that mean one MailCluster, whether they may use it or not.
+pub struct Members {
+    /// Which namespaces may use the cluster.
+    pub tenancy: Tenancy,
+    /// Its MailDomains.
+    pub domains: Vec<Arc<MailDomain>>,
+    /// Its Mailboxes.
+    pub mailboxes: Vec<Arc<Mailbox>>,
+    /// Its MailingLists.
+    pub lists: Vec<Arc<MailingList>>,
+}

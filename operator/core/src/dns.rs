@@ -1,0 +1,461 @@
+//! The DNS records that a domain needs, and whether what stands in DNS is as it should be. Pure.
+
+use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr};
+
+use quorumail_authentication::{
+    dns::{Answer, Kind},
+    sts,
+};
+use quorumail_crds::{
+    MailDomainSpec,
+    condition::{Observed, kind, reason},
+    maildomain::{DmarcPolicy, DnsRecord, DnsState, MtaStsMode, SpfOthers},
+};
+
+use crate::dkim::StoredKey;
+
+/// A character-string of a TXT record is no longer. RFC 1035 3.3.
+const MAX_STRING: usize = 255;
+/// Seconds for which resolvers keep a record.
+pub const TTL: u32 = 3600;
+/// What the name of a host of an MTA-STS policy begins with. RFC 8461 3.3.
+pub const STS_HOST: &str = "mta-sts.";
+/// What the name of a host of settings for mail programs begins with.
+pub const SETTINGS_HOST: &str = "autoconfig.";
+/// What a domain says that takes DMARC reports on another one. RFC 7489 7.1.
+const TAKES_REPORTS: &str = "v=DMARC1";
+/// Longest text of what was found, in characters.
+const MAX_FOUND: usize = 512;
+/// Names of records in a message of a condition.
+const MAX_NAMED: usize = 4;
+
+/// What to do where the MailCluster has no name that others find.
+pub const NO_HOSTNAME: &str = "others have no name to send mail to: set spec.hostname of the MailCluster, and the records that lead there are listed as well";
+
+/// All records of the domain and its aliases. `hostname`: `spec.hostname` of the MailCluster; without it there are none that name a host,
+/// since the name of a Service is of no use to others. `keys`: those that are published.
+pub fn records(spec: &MailDomainSpec, hostname: Option<&str>, keys: &[StoredKey]) -> Vec<DnsRecord> {
+    let host = hostname.map(|name| format!("{}.", name.trim_end_matches('.').to_lowercase()));
+    let policy = hostname.and_then(|hostname| sts_policy(spec, hostname));
+    let keys: Vec<(&str, String)> =
+        keys.iter().filter_map(|key| Some((key.selector.as_str(), key.record().ok()?))).collect();
+    let mut all = Vec::new();
+    let domains = std::iter::once(&spec.domain).chain(&spec.aliases);
+    for domain in domains.map(|domain| domain.to_lowercase()) {
+        let mut add = |name: String, type_: &str, value: String| {
+            all.push(DnsRecord {
+                name,
+                type_: type_.to_owned(),
+                value,
+                state: DnsState::Unknown,
+                found: None,
+                checked_at: None,
+            });
+        };
+        if let Some(host) = &host {
+            add(domain.clone(), "MX", format!("10 {host}"));
+        }
+        add(domain.clone(), "TXT", spf(spec));
+        for (selector, text) in &keys {
+            add(format!("{selector}._domainkey.{domain}"), "TXT", text.clone());
+        }
+        add(format!("_dmarc.{domain}"), "TXT", dmarc(spec));
+        if let Some(receiver) = outside_receiver(spec, &domain) {
+            add(format!("{domain}._report._dmarc.{receiver}"), "TXT", TAKES_REPORTS.to_owned());
+        }
+        if let Some((policy, host)) = policy.as_ref().zip(host.as_ref()) {
+            // RFC 8461 3.1: the id changes with the policy.
+            let id = blake3::hash(policy.as_bytes()).to_hex();
+            add(format!("_mta-sts.{domain}"), "TXT", format!("v=STSv1; id={}", &id[..20]));
+            // RFC 8461 3.3: the host that is asked for the policy.
+            add(format!("{STS_HOST}{domain}"), "CNAME", host.clone());
+        }
+        if let Some(report) = &spec.tls_rpt {
+            let text = format!("v=TLSRPTv1; rua=mailto:{}", report.rua.to_lowercase());
+            add(format!("_smtp._tls.{domain}"), "TXT", text);
+        }
+        let Some(host) = &host else { continue };
+        // RFC 6186 3.1 to 3.3, RFC 8314 5.1; TLS from the start is preferred.
+        for (service, priority, port) in
+            [("_submissions", 0, 465), ("_submission", 10, 587), ("_imaps", 0, 993), ("_imap", 10, 143)]
+        {
+            add(format!("{service}._tcp.{domain}"), "SRV", format!("{priority} 1 {port} {host}"));
+        }
+        // Thunderbird and others ask this host for settings over HTTP.
+        add(format!("{SETTINGS_HOST}{domain}"), "CNAME", host.clone());
+    }
+    all
+}
+
+fn spf(spec: &MailDomainSpec) -> String {
+    let mut text = "v=spf1 mx".to_owned();
+    for include in &spec.spf.include {
+        text.push_str(" include:");
+        text.push_str(&include.to_lowercase());
+    }
+    for address in &spec.spf.addresses {
+        text.push_str(if address.contains(':') { " ip6:" } else { " ip4:" });
+        text.push_str(&address.to_lowercase());
+    }
+    text.push_str(match spec.spf.others {
+        SpfOthers::SoftFail => " ~all",
+        SpfOthers::Fail => " -all",
+        SpfOthers::Neutral => " ?all",
+    });
+    text
+}
+
+fn dmarc(spec: &MailDomainSpec) -> String {
+    let policy = match spec.dmarc.policy {
+        DmarcPolicy::None => "none",
+        DmarcPolicy::Quarantine => "quarantine",
+        DmarcPolicy::Reject => "reject",
+    };
+    let mut text = format!("v=DMARC1; p={policy}");
+    if let Some(rua) = &spec.dmarc.rua {
+        text.push_str("; rua=mailto:");
+        text.push_str(&rua.to_lowercase());
+    }
+    text
+}
+
+/// The domain that DMARC reports on `domain` go to, where nobody sends them before it says that it takes them: where it is of another
+/// organisation. RFC 7489 7.1. Of two that lie within each other it is one.
+fn outside_receiver(spec: &MailDomainSpec, domain: &str) -> Option<String> {
+    let receiver = spec.dmarc.rua.as_ref()?.rsplit_once('@')?.1.to_lowercase();
+    (!is_within(domain, &receiver) && !is_within(&receiver, domain)).then_some(receiver)
+}
+
+/// Whether a record may be one that nobody needs: that by which a domain takes DMARC reports on another, where both lie within one domain.
+/// They are of one organisation then, unless that is a public suffix such as `co.uk` (RFC 7489 3.2), of which there is no list here.
+fn may_be_needless(record: &DnsRecord) -> bool {
+    let Some((domain, receiver)) = record.name.split_once("._report._dmarc.") else { return false };
+    let common = domain.rsplit('.').zip(receiver.rsplit('.')).take_while(|(one, other)| one == other);
+    common.count() > 1
+}
+
+/// Whether a name is this domain or lies within it.
+pub fn is_within(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+/// The policy that is to be served over HTTPS, where one is asked for. RFC 8461 3.2.
+pub fn sts_policy(spec: &MailDomainSpec, hostname: &str) -> Option<String> {
+    let mode = match spec.mta_sts.as_ref()?.mode {
+        MtaStsMode::Testing => sts::Mode::Testing,
+        MtaStsMode::Enforce => sts::Mode::Enforce,
+    };
+    Some(sts::policy(mode, hostname))
+}
+
+/// What a record is looked up as.
+pub fn kind_of(record: &DnsRecord) -> Kind {
+    match record.type_.as_str() {
+        "MX" => Kind::Mx,
+        "SRV" => Kind::Srv,
+        // What others come to counts, not how: it may be an address as well, or somebody else's name.
+        "CNAME" => Kind::Address,
+        _ => Kind::Txt,
+    }
+}
+
+/// The record as lines of a zone file. RFC 1035 5.1.
+pub fn zone_line(record: &DnsRecord) -> String {
+    let value = match record.type_.as_str() {
+        "TXT" => strings(&record.value).join(" "),
+        _ => record.value.clone(),
+    };
+    format!("{}. {TTL} IN {} {value}", record.name, record.type_)
+}
+
+/// A text as quoted strings, none too long.
+fn strings(text: &str) -> Vec<String> {
+    let parts = text.as_bytes().chunks(MAX_STRING);
+    parts
+        .map(|part| {
+            let mut quoted = "\"".to_owned();
+            for byte in part {
+                match byte {
+                    b'"' | b'\\' => {
+                        quoted.push('\\');
+                        quoted.push(char::from(*byte));
+                    }
+                    b' '..=b'~' => quoted.push(char::from(*byte)),
+                    other => drop(write!(quoted, "\\{other:03}")),
+                }
+            }
+            quoted.push('"');
+            quoted
+        })
+        .collect()
+}
+
+/// Whether what DNS says is what is wanted, and what stands there otherwise.
+pub fn judge(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<String>) {
+    let records = match answer {
+        Answer::Failed(why) => return (DnsState::Unknown, Some(shown(why))),
+        Answer::Nothing => return (DnsState::Missing, None),
+        Answer::Records(records) => records,
+    };
+    let found = || Some(shown(&records.join(" | ")));
+    let there = match wanted.type_.as_str() {
+        "MX" => {
+            let preference = |record: &String| record.split(' ').next()?.parse::<u16>().ok();
+            let ours = records.iter().filter(|record| last_word(record) == last_word(&wanted.value));
+            let (ours, first) = (ours.map(preference).min(), records.iter().map(preference).min());
+            if ours.is_some() && ours != first {
+                // Mail goes elsewhere first: to a filter, or still to where it went before.
+                return (DnsState::Present, found());
+            }
+            ours.is_some()
+        }
+        "CNAME" => true,
+        "SRV" => {
+            // Priority and weight are a matter of taste.
+            let place = |text: &str| text.split(' ').skip(2).map(str::to_lowercase).collect::<Vec<_>>();
+            records.iter().any(|record| place(record) == place(&wanted.value))
+        }
+        _ => return judge_text(&wanted.value, records),
+    };
+    if there { (DnsState::Present, None) } else { (DnsState::Mismatch, found()) }
+}
+
+/// Whether a host that was found is a name for the wanted one, and what it is a name for otherwise: somebody else may answer there, as where
+/// a zone has an address for every name. That is well, and nobody must vouch for it.
+pub fn judge_alias(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<String>) {
+    match answer {
+        Answer::Records(names) if names.iter().any(|name| last_word(name) == last_word(&wanted.value)) => {
+            (DnsState::Present, None)
+        }
+        Answer::Records(names) => (DnsState::Present, Some(shown(&names.join(" | ")))),
+        Answer::Nothing => (DnsState::Present, Some("addresses of its own".to_owned())),
+        Answer::Failed(why) => (DnsState::Unknown, Some(shown(why))),
+    }
+}
+
+fn last_word(text: &str) -> String {
+    text.rsplit(' ').next().unwrap_or_default().trim_end_matches('.').to_lowercase()
+}
+
+fn judge_text(wanted: &str, records: &[String]) -> (DnsState, Option<String>) {
+    let version = wanted.split([' ', ';']).next().unwrap_or_default().to_lowercase();
+    // Other texts may stand at the same name; a DKIM record may leave its version out (RFC 6376 3.6.1).
+    let of_the_kind = |text: &&String| {
+        let text = text.trim_start().to_lowercase();
+        (text.starts_with(&version) && !text[version.len()..].starts_with(|c: char| c.is_alphanumeric()))
+            || version == "v=dkim1"
+    };
+    let same: Vec<&String> = records.iter().filter(of_the_kind).collect();
+    let ok = match same.as_slice() {
+        [] => return (DnsState::Missing, None),
+        // RFC 7489 7.1: one of them is enough.
+        _ if wanted == TAKES_REPORTS => true,
+        [one] => match version.as_str() {
+            "v=spf1" => spf_covers(one, wanted),
+            _ => tags_cover(one, wanted),
+        },
+        // More than one is an error. RFC 7208 4.5, RFC 9989 4.10.
+        _ => false,
+    };
+    if ok {
+        return (DnsState::Present, None);
+    }
+    let found: Vec<&str> = same.iter().map(|text| text.as_str()).collect();
+    (DnsState::Mismatch, Some(shown(&found.join(" | "))))
+}
+
+/// Every mechanism that is wanted is there; what is said of other hosts is the owner's choice, as long as it is no pass.
+fn spf_covers(found: &str, wanted: &str) -> bool {
+    let terms = |text: &str| text.to_lowercase().split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let is_all = |term: &String| term.trim_start_matches(['+', '-', '~', '?']) == "all";
+    let mut found = terms(found);
+    // RFC 7208 5.1: what stands behind `all` is never looked at.
+    found.truncate(found.iter().position(is_all).map_or(usize::MAX, |at| at + 1));
+    let passes_all = found.iter().any(|term| term == "all" || term == "+all");
+    let has = |term: &String| {
+        let is_it = |found: &String| {
+            let found = found.strip_prefix('+').unwrap_or(found);
+            found == term || Network::of(found).zip(Network::of(term)).is_some_and(|(a, b)| a.has(&b))
+        };
+        found.iter().any(is_it)
+    };
+    !passes_all && terms(wanted).iter().filter(|term| !is_all(term)).all(has)
+}
+
+/// The addresses that a mechanism of an SPF record names. RFC 7208 5.6.
+struct Network {
+    address: IpAddr,
+    bits: u32,
+}
+
+impl Network {
+    fn of(term: &str) -> Option<Self> {
+        let text = term.strip_prefix("ip4:").or_else(|| term.strip_prefix("ip6:"))?;
+        let (address, bits) = text.split_once('/').map_or((text, None), |(a, bits)| (a, Some(bits)));
+        let address: IpAddr = address.parse().ok()?;
+        let most: u32 = if address.is_ipv4() { 32 } else { 128 };
+        let bits = match bits {
+            Some(bits) => bits.parse::<u32>().ok()?,
+            None => most,
+        };
+        (bits <= most).then_some(Self { address, bits })
+    }
+
+    fn has(&self, other: &Self) -> bool {
+        let differ = match (self.address, other.address) {
+            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        self.bits <= other.bits && self.bits <= differ
+    }
+}
+
+/// RFC 6376 3.2: names and values; white space in keys does not count.
+fn tags(text: &str) -> BTreeMap<String, String> {
+    let pairs = text.split(';').filter_map(|tag| tag.split_once('='));
+    pairs
+        .map(|(name, value)| {
+            (name.trim().to_lowercase(), value.chars().filter(|c| !c.is_whitespace()).collect())
+        })
+        .collect()
+}
+
+/// Every tag that is wanted is there with that value; more may be said.
+fn tags_cover(found: &str, wanted: &str) -> bool {
+    let has = tags(found);
+    let strictness = |policy: &str| ["none", "quarantine", "reject"].iter().position(|p| *p == policy);
+    tags(wanted).iter().all(|(name, value)| {
+        let there = has.get(name).map(String::as_str);
+        match (name.as_str(), there) {
+            ("v", Some(there)) => there.eq_ignore_ascii_case(value),
+            // RFC 6376 3.6.1: the version and `k=rsa` may be left out.
+            ("v", None) => value == "DKIM1",
+            ("k", None) => value == "rsa",
+            ("rua", Some(there)) => there.to_lowercase().split(',').any(|uri| uri == value.as_str()),
+            ("p", Some(there)) if strictness(value).is_some() => {
+                strictness(&there.to_lowercase()) >= strictness(value)
+            }
+            (_, Some(there)) => there == value,
+            (_, None) => false,
+        }
+    })
+}
+
+/// Printable, and not too long.
+fn shown(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { '?' } else { c }).take(MAX_FOUND).collect()
+}
+
+/// The host that records lead others to: that of the MX. None where the MailCluster has no hostname.
+pub fn host_of(records: &[DnsRecord]) -> Option<String> {
+    records.iter().find(|record| record.type_ == "MX").map(|record| last_word(&record.value))
+}
+
+/// What to do about a host that has no address.
+pub fn no_address(host: &str) -> String {
+    format!(
+        "{host} has no address: publish an A or AAAA record for it, with the address at which others reach the MailCluster"
+    )
+}
+
+/// Whether all records are as they should be, and lead somewhere. `address`: what was found of the addresses of their host, [`host_of`].
+pub fn verified(records: &[DnsRecord], address: DnsState) -> Observed {
+    let host = host_of(records);
+    let records: Vec<&DnsRecord> = records.iter().filter(|record| !may_be_needless(record)).collect();
+    let of = |state: DnsState| records.iter().copied().filter(move |record| record.state == state);
+    let wrong: Vec<_> = of(DnsState::Missing).chain(of(DnsState::Mismatch)).collect();
+    let unknown: Vec<_> = of(DnsState::Unknown).collect();
+    let mut problems = Vec::new();
+    match &host {
+        // Nothing is listed yet.
+        None if records.is_empty() => {}
+        None => problems.push((reason::HOSTNAME_NOT_SET, NO_HOSTNAME.to_owned())),
+        Some(host) if address == DnsState::Missing => {
+            problems.push((reason::HOST_NOT_FOUND, no_address(host)));
+        }
+        Some(_) => {}
+    }
+    if !wrong.is_empty() {
+        let text = format!(
+            "{} of {} records are missing or differ: {}; `quorumail domain dns` shows what to publish",
+            wrong.len(),
+            records.len(),
+            named(&wrong)
+        );
+        problems.push((reason::RECORDS_WRONG, text));
+    }
+    if let Some(&(first, _)) = problems.first() {
+        let texts: Vec<_> = problems.iter().map(|(_, text)| text.as_str()).collect();
+        return Observed::no(kind::DNS_VERIFIED, first, texts.join("; "));
+    }
+    let unanswered = match host {
+        _ if !unknown.is_empty() => named(&unknown),
+        None => "its records".to_owned(),
+        Some(host) if address != DnsState::Present => format!("the address of {host}"),
+        Some(_) => {
+            let text = format!("all {} records are seen", records.len());
+            return Observed::yes(kind::DNS_VERIFIED, reason::RECORDS_PRESENT, text);
+        }
+    };
+    let text = format!("DNS was not asked yet or did not answer for {unanswered}");
+    Observed::unknown(kind::DNS_VERIFIED, reason::DNS_UNKNOWN, text)
+}
+
+fn named(records: &[&DnsRecord]) -> String {
+    let names = records.iter().take(MAX_NAMED).map(|record| format!("{} {}", record.type_, record.name));
+    let mut text = names.collect::<Vec<_>>().join(", ");
+    if records.len() > MAX_NAMED {
+        let _ = write!(text, " and {} more", records.len() - MAX_NAMED);
+    }
+    text
+}
+
+/// Whether the record of a key is seen wherever it is wanted, at a domain and its aliases: mail of each is signed with it.
+pub fn is_key_seen(records: &[DnsRecord], selector: &str) -> bool {
+    let place = format!("{selector}._domainkey.");
+    let mut of_key = records.iter().filter(|record| record.name.starts_with(&place)).peekable();
+    of_key.peek().is_some() && of_key.all(|record| record.state == DnsState::Present)
+}
+
+/// Whether mail of the domain is signed with keys whose records are seen.
+pub fn dkim_ready(keys: &[StoredKey], records: &[DnsRecord]) -> Observed {
+    let signing: Vec<&StoredKey> =
+        keys.iter().filter(|key| key.active.is_some() && key.retired.is_none()).collect();
+    if signing.is_empty() {
+        let text = "spec.dkim.algorithms is empty: mail of the domain is not signed";
+        return Observed::no(kind::DKIM_READY, reason::NOT_SIGNED, text);
+    }
+    let of_signing = records.iter().filter(|record| {
+        signing.iter().any(|key| record.name.starts_with(&format!("{}._domainkey.", key.selector)))
+    });
+    let of_signing: Vec<&DnsRecord> = of_signing.collect();
+    let of = |state: DnsState| of_signing.iter().copied().filter(move |record| record.state == state);
+    let wrong: Vec<_> = of(DnsState::Missing).chain(of(DnsState::Mismatch)).collect();
+    let unknown: Vec<_> = of(DnsState::Unknown).collect();
+    if !wrong.is_empty() {
+        let text = format!("mail is signed, but others cannot check it: publish {}", named(&wrong));
+        Observed::no(kind::DKIM_READY, reason::RECORDS_WRONG, text)
+    } else if !unknown.is_empty() {
+        let text = format!("mail is signed; DNS did not tell of {}", named(&unknown));
+        Observed::unknown(kind::DKIM_READY, reason::DNS_UNKNOWN, text)
+    } else {
+        let text = format!("mail is signed with {} keys, whose records are seen", signing.len());
+        Observed::yes(kind::DKIM_READY, reason::SIGNING, text)
+    }
+}
+
+/// What a record is for.
+pub fn purpose(record: &DnsRecord) -> &'static str {
+    match record.type_.as_str() {
+        "MX" => "mx",
+        "TXT" if record.name.starts_with("_dmarc.") => "dmarc",
+        "TXT" if record.name.contains("._domainkey.") => "dkim",
+        "TXT" if record.value.starts_with("v=spf1") => "spf",
+        _ => "other",
+    }
+}
+
+#[cfg(test)]
+#[path = "dns_tests.rs"]
+mod tests;

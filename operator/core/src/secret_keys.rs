@@ -1,0 +1,26 @@
+//! Keys of the values in the Secrets that the operator reads and writes.
+
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+
+/// Keys of TLS Secrets.
+pub const CA_KEY: &str = "ca.crt";
+/// Certificate chain.
+pub const CERT_KEY: &str = "tls.crt";
+/// Private key.
+pub const KEY_KEY: &str = "tls.key";
+
+/// A text from a Secret.
+pub fn text(secret: &Secret, key: &str) -> Option<String> {
+    let ByteString(bytes) = secret.data.as_ref()?.get(key)?;
+    String::from_utf8(bytes.clone()).ok()
+}
+
+/// Key of the value in the Secret: the keys with their history, JSON.
+pub const DKIM_KEYS: &str = "keys.json";
+
+/// Key of the Secret with the credentials: who it is.
+pub const ACCESS_KEY: &str = "accessKeyId";
+/// Key of the Secret with the credentials: the secret.
+pub const SECRET_KEY: &str = "secretAccessKey";
+/// Key of the Secret with the authorities.
+pub const CA: &str = "ca.crt";

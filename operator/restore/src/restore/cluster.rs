@@ -1,0 +1,517 @@
+//! Mail into a living cluster: one stream for each mailbox, begun again at another node when it breaks. What is there is
+//! found by the nodes, so that nothing is put twice. What cannot come back under the UIDs that it had follows in a second one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    mem,
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use quorumail_client::admin::{AdminClient, ImportFailure};
+use quorumail_proto::admin::{
+    ImportFolder, ImportItem, ImportResult, ImportStart, MailFolder, MailMessage, MessageImported,
+    import_folder::Uids, import_item, import_result, message_imported::Outcome,
+};
+use quorumail_store::{FolderInfo, MessageMeta, Store, UidValidity};
+use tokio::sync::{Notify, mpsc};
+
+use super::{
+    MAX_PROBLEMS, RestoreError, RestoreRequest, Scope, Tally,
+    missing::{self, Mark, Missing, Sought},
+    retry::RetryBudget,
+    scope::Part,
+    verify::{Expected, Message, Print, flags_hash, tell_unmet, verify},
+    walk::{self, Ahead, Item},
+};
+
+/// Items on their way to the node.
+const UNSENT: usize = 16;
+/// Bytes of a body in one item.
+const PIECE: usize = 512 << 10;
+/// What was put is read back and compared whenever it comes to so many bytes. The stream waits meanwhile, which a node bears for five
+/// minutes, also where a network is slow.
+const COMPARED_AT_ONCE: u64 = 128 << 20;
+/// So many more count for each message: some fifty are remembered of it until then.
+const MORE_OF_EACH: u64 = 3 << 10;
+
+/// Why a stream ended too early.
+enum Broken {
+    /// It is begun again.
+    Again(String),
+    /// It is of no use for this mailbox.
+    Mailbox(String),
+    /// For the whole restore.
+    Restore(RestoreError),
+}
+
+impl From<ImportFailure> for Broken {
+    fn from(failure: ImportFailure) -> Self {
+        match failure {
+            ImportFailure::Again(text) => Self::Again(text),
+            ImportFailure::Refused(text) => Self::Mailbox(text),
+        }
+    }
+}
+
+/// What is sent of a mailbox, and how.
+enum Pass {
+    /// All that is asked for, under the UIDs that it had.
+    AsItWas,
+    /// What that left out, under new UIDs. The bytes name this run: what it sends twice is put once.
+    Anew(Arc<Missing>, [u8; 16]),
+}
+
+/// What is known of one pass over all attempts.
+#[derive(Default)]
+struct Journey {
+    /// Messages that were told in the progress.
+    told: u64,
+    /// Messages that were added by earlier attempts.
+    added_before: u64,
+    /// Messages that were compared, from the first one on.
+    compared: u64,
+    /// Of these, what was not there any more.
+    unmet: Sought,
+    /// What is to be found when the others are read back; nothing where they are not.
+    expected: Expected,
+    /// What could not be put back as it was.
+    missing: Missing,
+}
+
+/// Restores what is wanted of one mailbox. What goes wrong with it alone is a problem and no error. Of a cluster that `was_lost`, folders that
+/// got mail before their turn have their UIDs back all the same.
+pub(super) async fn restore_mailbox(
+    admin: &AdminClient,
+    store: &Store,
+    part: &Part,
+    request: &RestoreRequest,
+    was_lost: bool,
+    ahead: &Ahead,
+    tally: &Tally<'_>,
+) -> Result<(), RestoreError> {
+    let mut part = part.clone();
+    if !part.is_another() && request.prefix.is_none() && !was_lost {
+        part.renamed = Arc::new(missing::renamed(admin, store, &part, request).await?);
+    }
+    let part = &part;
+    let mailbox = Mailbox { admin, store, part, request, was_lost, ahead, tally };
+    let (mut missing, mut unmet) = match part.is_another() {
+        true => (missing::everything(store, part, request).await?, Sought::default()),
+        false => match mailbox.pass(&Pass::AsItWas).await? {
+            Some(journey) => (journey.missing, journey.unmet),
+            None => return Ok(()),
+        },
+    };
+    if !missing.is_empty() {
+        match missing::take_out_present(admin, store, part, request, &mut missing).await? {
+            Ok((present, left)) => {
+                tally.add(|restored| {
+                    restored.already_there += present.there;
+                    restored.elsewhere += present.elsewhere;
+                });
+                if !part.is_another() {
+                    tally.expect(left.messages, left.bytes);
+                }
+            }
+            Err(reason) => {
+                tally.problem(format!("{}: {reason}", part.to));
+                return Ok(());
+            }
+        }
+    }
+    if !missing.is_empty() {
+        if part.is_another() {
+            tally.add(|restored| restored.folders += missing.folders());
+        }
+        // Of a whole cluster, what was brought back and deleted since stays deleted: each run is the same one.
+        let run = if request.scope == Scope::Cluster { [0; 16] } else { rand::random() };
+        let Some(anew) = mailbox.pass(&Pass::Anew(Arc::new(missing), run)).await? else { return Ok(()) };
+        unmet.extend(anew.unmet);
+    }
+    tell_unmet(admin, store, part, request, unmet, tally).await?;
+    tally.mailbox_done();
+    Ok(())
+}
+
+/// A mailbox on its way.
+#[derive(Clone, Copy)]
+struct Mailbox<'a, 'p> {
+    admin: &'a AdminClient,
+    store: &'a Store,
+    part: &'a Part,
+    request: &'a RestoreRequest,
+    was_lost: bool,
+    ahead: &'a Ahead,
+    tally: &'a Tally<'p>,
+}
+
+impl Mailbox<'_, '_> {
+    /// None when the mailbox takes nothing, which is told.
+    async fn pass(self, pass: &Pass) -> Result<Option<Journey>, RestoreError> {
+        let mut journey = Journey::default();
+        let mut retries = RetryBudget::new();
+        loop {
+            let state = Mutex::new(State { compared: journey.compared, ..State::default() });
+            let attempt = Attempt { mailbox: self, pass, state, answered: Notify::new() };
+            let told = journey.told;
+            match attempt.run(retries.turn(), &mut journey).await {
+                Ok(()) => {
+                    let expected = mem::take(&mut journey.expected);
+                    journey.unmet.extend(self.compare(expected).await?);
+                    return Ok(Some(journey));
+                }
+                Err(Broken::Again(reason)) => {
+                    if journey.told > told {
+                        retries.renew();
+                    }
+                    retries.again(&self.part.to, &reason).await?;
+                }
+                Err(Broken::Mailbox(text)) => {
+                    self.tally.problem(format!("{}: {text}", self.part.to));
+                    return Ok(None);
+                }
+                Err(Broken::Restore(error)) => return Err(error),
+            }
+        }
+    }
+
+    /// Answers what is not there any more.
+    async fn compare(self, expected: Expected) -> Result<Sought, RestoreError> {
+        verify(self.admin, &self.part.to, self.request.locked, expected, self.tally).await
+    }
+}
+
+/// One stream.
+struct Attempt<'a, 'p> {
+    mailbox: Mailbox<'a, 'p>,
+    pass: &'a Pass,
+    state: Mutex<State>,
+    /// Told whenever no message waits for its answer.
+    answered: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// Messages sent so far.
+    sent: u64,
+    all_sent: bool,
+    /// How many of them were compared, and what the others have of [`COMPARED_AT_ONCE`].
+    compared: u64,
+    uncompared: u64,
+    unmet: Sought,
+    /// Sent and not answered, by number.
+    waiting: HashMap<u64, Sent>,
+    folders: u64,
+    added: u64,
+    added_bytes: u64,
+    there: u64,
+    /// Messages that were restored before and have been deleted since.
+    deleted_since: u64,
+    /// What is left for the next pass.
+    missing: Missing,
+    /// Folders that were refused, and why.
+    refused_folders: BTreeMap<String, String>,
+    /// Messages that were refused, by folder and reason: how many, and the UID of the first one.
+    refused: BTreeMap<(String, String), (u64, u32)>,
+    /// Messages whose bodies cannot be read: as many as are told one by one, and how many more.
+    lost: Vec<String>,
+    more_lost: u64,
+    expected: Expected,
+}
+
+struct Sent {
+    folder: String,
+    /// As it was in the backup.
+    message: Message,
+}
+
+impl Attempt<'_, '_> {
+    async fn run(self, turn: usize, journey: &mut Journey) -> Result<(), Broken> {
+        let outcome = self.stream(turn, journey.told).await;
+        let Mailbox { part, tally, .. } = self.mailbox;
+        let mut state = self.state.into_inner();
+        let whole = state.all_sent && state.waiting.is_empty();
+        let outcome = outcome.and_then(|()| match whole {
+            true => Ok(()),
+            false => Err(Broken::Again("the answers ended too early".to_owned())),
+        });
+        journey.told = journey.told.max(state.sent - state.waiting.len() as u64);
+        journey.compared = state.compared;
+        journey.unmet.extend(mem::take(&mut state.unmet));
+        tally.add(|restored| {
+            restored.messages += state.added;
+            restored.bytes += state.added_bytes;
+        });
+        if outcome.is_err() {
+            journey.added_before += state.added;
+            return outcome;
+        }
+        tally.add(|restored| {
+            restored.folders += if matches!(self.pass, Pass::AsItWas) { state.folders } else { 0 };
+            restored.already_there += state.there.saturating_sub(journey.added_before);
+            restored.deleted_since += state.deleted_since;
+            restored.problem_count += state.more_lost;
+        });
+        for problem in problems(&part.to, &state) {
+            tally.problem(problem);
+        }
+        journey.expected = state.expected;
+        journey.missing = state.missing;
+        Ok(())
+    }
+
+    /// Sends and hears until both have come to their end.
+    async fn stream(&self, turn: usize, told: u64) -> Result<(), Broken> {
+        let (send, items) = mpsc::channel(UNSENT);
+        let waits = || !self.state.lock().waiting.is_empty();
+        let call = self.mailbox.admin.import_mailbox(turn, items, waits, |result| self.take(result, told));
+        let feed = self.feed(send);
+        tokio::pin!(call, feed);
+        tokio::select! {
+            ended = &mut call => ended,
+            fed = &mut feed => match fed {
+                Ok(()) => call.await,
+                Err(error) => Err(Broken::Restore(error)),
+            },
+        }
+    }
+
+    /// Sends the mailbox. That the node hears no more is no error: its answer tells why.
+    async fn feed(&self, send: mpsc::Sender<ImportItem>) -> Result<(), RestoreError> {
+        let Mailbox { store, part, request, was_lost, ahead, .. } = self.mailbox;
+        let (only, uids) = match self.pass {
+            Pass::AsItWas if request.prefix.is_none() => (None, Uids::Keep),
+            Pass::AsItWas => (None, Uids::OfSource),
+            Pass::Anew(missing, _) => (Some(Arc::clone(missing)), Uids::New),
+        };
+        let mut items = walk::walk(store, part, request, ahead, only);
+        let start = import_item::Item::Start(ImportStart { address: part.to.clone() });
+        let mut is_heard = send.send(ImportItem { item: Some(start) }).await.is_ok();
+        let (mut folder, mut uid_validity) = (String::new(), UidValidity(0));
+        while let Some(item) = items.recv().await
+            && is_heard
+        {
+            match item? {
+                Item::Folder(info, name) => {
+                    self.state.lock().folders += 1;
+                    let wanted = import_folder(&info, &name, request.prefix.is_none(), uids);
+                    let wanted = ImportFolder { reclaim: was_lost, ..wanted };
+                    (folder, uid_validity) = (name, info.uid_validity);
+                    is_heard = send_one(&send, import_item::Item::Folder(wanted)).await;
+                }
+                Item::Lost(uid, reason) => {
+                    let mut state = self.state.lock();
+                    if state.lost.len() < MAX_PROBLEMS {
+                        state.lost.push(format!("{folder}, UID {}: {reason}", uid.0));
+                    } else {
+                        state.more_lost += 1;
+                    }
+                }
+                Item::Message(meta, body, _room) => {
+                    let is_enough = self.note(&folder, &meta, &body);
+                    let source = match self.pass {
+                        Pass::AsItWas => Vec::new(),
+                        Pass::Anew(_, run) => missing::source(run, uid_validity, &meta).to_vec(),
+                    };
+                    let message = MailMessage { source, ..import_message(&meta) };
+                    is_heard = send_one(&send, import_item::Item::Message(message)).await;
+                    for piece in body.chunks(PIECE) {
+                        is_heard = is_heard && send_one(&send, import_item::Item::Body(piece.to_vec())).await;
+                    }
+                    if is_enough && is_heard {
+                        self.compare().await?;
+                    }
+                }
+            }
+        }
+        self.state.lock().all_sent = is_heard;
+        Ok(())
+    }
+
+    /// Compares what was sent since the last time, once all of it is answered.
+    async fn compare(&self) -> Result<(), RestoreError> {
+        while !self.state.lock().waiting.is_empty() {
+            self.answered.notified().await;
+        }
+        let expected = self.state.lock().expected.take();
+        let unmet = self.mailbox.compare(expected).await?;
+        let mut state = self.state.lock();
+        state.unmet.extend(unmet);
+        (state.compared, state.uncompared) = (state.sent, 0);
+        Ok(())
+    }
+
+    /// Answers whether it is time to compare what was sent.
+    fn note(&self, folder: &str, meta: &MessageMeta, body: &[u8]) -> bool {
+        let is_compared = {
+            let state = self.state.lock();
+            self.mailbox.request.verify && state.sent >= state.compared
+        };
+        let flags = flags_hash(meta.flags.iter().map(|flag| flag.0.as_str()));
+        let print = match is_compared {
+            true => Print::of(meta, body),
+            false => Print { content: Print::UNREAD, mark: Mark::of(meta) },
+        };
+        let message = Message { uid: meta.uid.0, flags, print };
+        let mut state = self.state.lock();
+        let number = state.sent;
+        state.sent += 1;
+        state.waiting.insert(number, Sent { folder: folder.to_owned(), message });
+        if !is_compared {
+            return false;
+        }
+        state.uncompared += u64::from(meta.size) + MORE_OF_EACH;
+        state.uncompared >= COMPARED_AT_ONCE
+    }
+
+    fn take(&self, result: ImportResult, told: u64) -> Result<(), Broken> {
+        match result.result {
+            Some(import_result::Result::Folder(folder)) => {
+                let mut state = self.state.lock();
+                match self.pass {
+                    _ if folder.refused.is_empty() => {
+                        state.expected.open(folder.name, folder.uid_validity);
+                    }
+                    // It may take new UIDs.
+                    Pass::AsItWas => state.missing.refuse(&folder.name),
+                    Pass::Anew(..) => {
+                        state.refused_folders.insert(folder.name, folder.refused);
+                    }
+                }
+                Ok(())
+            }
+            Some(import_result::Result::Message(message)) => {
+                let (answered, size) = self.take_message(message)?;
+                // What an attempt before told already is not told again.
+                if answered > told {
+                    self.mailbox.tally.looked_at(1, size);
+                }
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Messages answered so far, and the size of this one.
+    fn take_message(&self, message: MessageImported) -> Result<(u64, u64), Broken> {
+        let mut state = self.state.lock();
+        let sent = state.waiting.remove(&message.number);
+        let Some(Sent { folder, message: sent }) = sent else {
+            return Err(Broken::Mailbox("a message was answered that was not sent".to_owned()));
+        };
+        if state.waiting.is_empty() {
+            self.answered.notify_one();
+        }
+        let size = sent.print.mark.size;
+        let outcome = message.outcome();
+        match (outcome, self.pass) {
+            (Outcome::Added | Outcome::AlreadyThere, _) => {
+                if self.mailbox.request.verify && message.number >= state.compared {
+                    state.expected.add(folder, Message { uid: message.uid, ..sent });
+                }
+                if outcome == Outcome::Added {
+                    state.added += 1;
+                    state.added_bytes += size;
+                } else {
+                    state.there += 1;
+                }
+            }
+            // A cluster that was lost is in use again while the rest of it comes back, and what people delete stays deleted. Who
+            // asks for less wants to have that back.
+            (Outcome::Gone, Pass::AsItWas) if self.mailbox.request.scope != Scope::Cluster => {
+                state.missing.add(&folder, sent.uid);
+            }
+            (Outcome::Gone, _) => state.deleted_since += 1,
+            (Outcome::Refused | Outcome::Unspecified, _) if state.missing.is_refused(&folder) => {
+                state.missing.add(&folder, sent.uid);
+            }
+            (Outcome::Refused | Outcome::Unspecified, _) => {
+                let refused = state.refused.entry((folder, message.reason)).or_insert((0, sent.uid));
+                refused.0 += 1;
+                refused.1 = refused.1.min(sent.uid);
+            }
+        }
+        Ok((state.sent - state.waiting.len() as u64, size))
+    }
+}
+
+/// Whether it is heard.
+async fn send_one(send: &mpsc::Sender<ImportItem>, item: import_item::Item) -> bool {
+    send.send(ImportItem { item: Some(item) }).await.is_ok()
+}
+
+/// One line for what went wrong for the same reason.
+fn problems(address: &str, state: &State) -> Vec<String> {
+    let mut lines: Vec<String> = state.lost.iter().map(|lost| format!("{address}: {lost}")).collect();
+    let mut folders: BTreeSet<&String> = state.refused_folders.keys().collect();
+    for ((folder, reason), (count, first)) in &state.refused {
+        if state.refused_folders.contains_key(folder) {
+            folders.remove(folder);
+            let reason = &state.refused_folders[folder];
+            lines.push(format!("{address}: folder {folder}, {count} messages: {reason}"));
+            continue;
+        }
+        let hint = match reason.contains("quota") {
+            true => "; raise the quota of the mailbox and run the restore again",
+            false => "",
+        };
+        lines.push(format!(
+            "{address}: {count} messages of {folder}, the first with UID {first}: {reason}{hint}"
+        ));
+    }
+    let empty = folders.into_iter().map(|folder| (folder, &state.refused_folders[folder]));
+    lines.extend(empty.map(|(folder, reason)| format!("{address}: folder {folder}: {reason}")));
+    lines
+}
+
+fn import_folder(info: &FolderInfo, name: &str, in_place: bool, uids: Uids) -> ImportFolder {
+    let special_use = info.special_use.filter(|_| in_place).map(|use_| format!("{use_:?}"));
+    let folder = MailFolder {
+        name: name.to_owned(),
+        special_use: special_use.unwrap_or_default(),
+        subscribed: info.subscribed,
+        uid_validity: info.uid_validity.0,
+        uid_next: info.uid_next.0,
+        highest_mod_seq: info.highest_mod_seq.0,
+        messages: info.messages,
+        bytes: info.bytes,
+    };
+    ImportFolder { folder: Some(folder), uids: uids.into(), reclaim: false }
+}
+
+fn import_message(meta: &MessageMeta) -> MailMessage {
+    MailMessage {
+        uid: meta.uid.0,
+        flags: meta.flags.iter().map(|flag| flag.0.clone()).collect(),
+        internal_date: meta.internal_date.0,
+        size: meta.size.into(),
+        mod_seq: meta.mod_seq.0,
+        source: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_refused_for_one_reason_is_told_in_one_line() {
+        let mut state = State::default();
+        let quota = "the mailbox is over its quota".to_owned();
+        state.refused.insert(("INBOX".to_owned(), quota), (12, 5));
+        state.refused.insert(("Old".to_owned(), "the folder was refused".to_owned()), (3, 1));
+        state.refused_folders.insert("Old".to_owned(), "it holds other mail".to_owned());
+        state.refused_folders.insert("Empty".to_owned(), "it holds other mail".to_owned());
+        let lines = problems("a@example.org", &state);
+        assert_eq!(
+            lines,
+            [
+                "a@example.org: 12 messages of INBOX, the first with UID 5: the mailbox is over its quota; \
+                 raise the quota of the mailbox and run the restore again",
+                "a@example.org: folder Old, 3 messages: it holds other mail",
+                "a@example.org: folder Empty: it holds other mail",
+            ]
+        );
+    }
+}

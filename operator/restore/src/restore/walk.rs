@@ -1,0 +1,244 @@
+//! Reads the mailboxes of a loaded backup, in their order, a bounded number of bytes ahead of whoever writes.
+
+use std::{ops::ControlFlow, sync::Arc};
+
+use bytes::Bytes;
+use quorumail_backup::{BackupId, LoadedBackup, LoadedBodies, ReadAhead, Unread};
+use quorumail_store::{Export, FolderId, FolderInfo, MessageMeta, Store, StoreError, Uid};
+use tokio::{
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+};
+
+use super::{
+    RestoreError, RestoreRequest, Tally,
+    missing::Missing,
+    scope::{Part, Parts, Scope},
+};
+
+/// Names of folders that are shown to somebody who asked for one that is not there.
+const SHOWN_FOLDERS: usize = 20;
+/// Bytes of messages that are read and not yet written, over all mailboxes.
+const AHEAD_BYTES: usize = 64 << 20;
+/// Messages of one mailbox that are read and not yet written.
+const AHEAD: usize = 64;
+/// Messages of one mailbox that are fetched together, and their bytes, unless one has more; the next ones are on their way
+/// meanwhile.
+const PAGE: usize = 64;
+const PAGE_BYTES: u64 = 4 << 20;
+
+/// What is met on the way through a mailbox. Messages belong to the folder before them.
+pub(super) enum Item {
+    /// A folder, and the name that it gets.
+    Folder(FolderInfo, String),
+    /// A message.
+    Message(MessageMeta, Bytes, Room),
+    /// A message whose body the repository does not have any more.
+    Lost(Uid, String),
+}
+
+/// A part of the bytes that may be read ahead.
+pub(super) struct Room {
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Reads bodies ahead, so many bytes in all.
+#[derive(Clone)]
+pub(super) struct Ahead {
+    bodies: LoadedBodies,
+    room: Arc<Semaphore>,
+}
+
+impl Ahead {
+    pub(super) fn new(loaded: &LoadedBackup) -> Self {
+        Self { bodies: loaded.bodies().clone(), room: Arc::new(Semaphore::new(AHEAD_BYTES)) }
+    }
+
+    /// Blocks until there is room.
+    fn room(&self, runtime: &Handle, bytes: u32) -> Room {
+        let wanted = bytes.min(u32::try_from(AHEAD_BYTES).unwrap_or(u32::MAX));
+        let permit = runtime.block_on(Arc::clone(&self.room).acquire_many_owned(wanted));
+        Room { _permit: permit.expect("nobody closes it") }
+    }
+}
+
+/// Where a walk is told.
+pub(super) type Items = mpsc::Receiver<Result<Item, RestoreError>>;
+
+/// Walks through what is wanted of a mailbox: `only` this, where it is said. Dropping the receiver ends it.
+pub(super) fn walk(
+    store: &Store,
+    part: &Part,
+    request: &RestoreRequest,
+    ahead: &Ahead,
+    only: Option<Arc<Missing>>,
+) -> Items {
+    let (send, items) = mpsc::channel(AHEAD);
+    let walker = Walker {
+        store: store.clone(),
+        part: part.clone(),
+        scope: request.scope.clone(),
+        prefix: request.prefix.clone(),
+        only,
+        ahead: ahead.clone(),
+        runtime: Handle::current(),
+        send,
+    };
+    tokio::task::spawn_blocking(move || {
+        if let Err(error) = walker.run() {
+            // Nobody listens any more, or is about to hear it.
+            let _ = walker.send.blocking_send(Err(error));
+        }
+    });
+    items
+}
+
+struct Walker {
+    store: Store,
+    part: Part,
+    scope: Scope,
+    prefix: Option<String>,
+    only: Option<Arc<Missing>>,
+    ahead: Ahead,
+    runtime: Handle,
+    send: mpsc::Sender<Result<Item, RestoreError>>,
+}
+
+/// Messages whose bodies are on their way.
+struct Page {
+    /// Each with the number of pieces that its body comes in, or why it has none.
+    messages: Vec<(MessageMeta, Result<usize, String>)>,
+    bodies: ReadAhead,
+    /// The first message of the next one.
+    next: Option<Uid>,
+}
+
+impl Walker {
+    fn run(&self) -> Result<(), RestoreError> {
+        let Some(export) = self.store.export(self.part.partition.0)? else { return Ok(()) };
+        for folder in export.folders(self.part.mailbox)? {
+            if !self.scope.has_folder(&folder.name) {
+                continue;
+            }
+            let name = self.part.target_name(self.prefix.as_deref(), &folder.name);
+            if self.only.as_ref().is_some_and(|only| !only.has_folder(&name)) {
+                continue;
+            }
+            let id = folder.id;
+            let is_heard = self.send.blocking_send(Ok(Item::Folder(folder, name.clone()))).is_ok();
+            if !is_heard || !self.messages(&export, id, &name)? {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether anybody still listens.
+    fn messages(&self, export: &Export<'_>, folder: FolderId, name: &str) -> Result<bool, RestoreError> {
+        let (mut from, mut coming) = (Some(Uid(1)), None);
+        while let Some(first) = from {
+            let page = self.page(export, folder, name, first)?;
+            from = page.next;
+            if let Some(page) = coming.replace(page)
+                && !self.hand_on(page)?
+            {
+                return Ok(false);
+            }
+        }
+        coming.map_or(Ok(true), |last| self.hand_on(last))
+    }
+
+    fn page(
+        &self,
+        export: &Export<'_>,
+        folder: FolderId,
+        name: &str,
+        first: Uid,
+    ) -> Result<Page, RestoreError> {
+        let (mut messages, mut places, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
+        export.messages(self.part.mailbox, folder, first, &mut |message| {
+            if self.only.as_ref().is_some_and(|only| !only.has(name, message.meta.uid.0)) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            if messages.len() == PAGE || bytes >= PAGE_BYTES {
+                next = Some(message.meta.uid);
+                return Ok(ControlFlow::Break(()));
+            }
+            bytes += u64::from(message.meta.size);
+            let pieces = match message.body.places() {
+                Ok(found) => {
+                    places.extend_from_slice(&found);
+                    Ok(found.len())
+                }
+                Err(StoreError::Bodies(reason)) => Err(reason),
+                Err(other) => return Err(other),
+            };
+            messages.push((message.meta, pieces));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(Page { messages, bodies: self.ahead.bodies.read_ahead(places), next })
+    }
+
+    /// Whether anybody still listens.
+    fn hand_on(&self, page: Page) -> Result<bool, RestoreError> {
+        let Page { messages, mut bodies, .. } = page;
+        for (meta, pieces) in messages {
+            let room = self.ahead.room(&self.runtime, meta.size);
+            let item = match pieces.map_err(Unread::Lost).and_then(|pieces| bodies.whole(pieces)) {
+                Ok(body) => Item::Message(meta, body, room),
+                Err(Unread::Lost(reason)) => Item::Lost(meta.uid, reason),
+                Err(Unread::Stopped(reason)) => return Err(RestoreError::Unreadable(reason)),
+            };
+            if self.send.blocking_send(Ok(item)).is_err() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Counts what is to come, for the progress.
+pub(super) async fn count(
+    store: &Store,
+    parts: &Parts,
+    tally: &Tally<'_>,
+    scope: &Scope,
+    backup: &BackupId,
+) -> Result<(), RestoreError> {
+    let (store, meant) = (store.clone(), scope.clone());
+    let mailboxes: Vec<_> = parts.mailboxes.iter().map(|part| (part.partition.0, part.mailbox)).collect();
+    let counted = tokio::task::spawn_blocking(move || {
+        let (mut messages, mut bytes) = (0, 0);
+        let (mut met, mut others) = (0, Vec::new());
+        for (group, mailbox) in mailboxes {
+            let folders = store.export(group)?.map(|export| export.folders(mailbox)).transpose()?;
+            for folder in folders.unwrap_or_default() {
+                if meant.has_folder(&folder.name) {
+                    met += 1;
+                    messages += u64::from(folder.messages);
+                    bytes += folder.bytes;
+                } else if others.len() < SHOWN_FOLDERS {
+                    others.push(folder.name);
+                }
+            }
+        }
+        Ok::<_, StoreError>((messages, bytes, met, others))
+    });
+    let (messages, bytes, met, others) = joined(counted.await)?;
+    if met == 0
+        && let Scope::Folder { mailbox, folder } = scope
+    {
+        let what = format!("folder {folder} of {mailbox} (which has {})", others.join(", "));
+        return Err(RestoreError::NotThere { backup: backup.to_string(), what });
+    }
+    tally.expect(messages, bytes);
+    Ok(())
+}
+
+/// The result of blocking work; it is never cancelled, and does not panic but where an invariant is broken.
+pub fn joined<T, E>(result: Result<Result<T, E>, tokio::task::JoinError>) -> Result<T, E> {
+    match result {
+        Ok(result) => result,
+        Err(error) => std::panic::resume_unwind(error.into_panic()),
+    }
+}

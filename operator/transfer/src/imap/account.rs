@@ -1,0 +1,201 @@
+//! An account at another server: how it is reached, whom one trusts there, and what one logs in with.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use rustls::{
+    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    client::{
+        WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    },
+    pki_types::{CertificateDer, ServerName, UnixTime},
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+
+use super::{Imap, ImapError, Secret};
+use crate::migration::PAUSE;
+
+/// For a TCP connection and its TLS.
+const CONNECT: Duration = Duration::from_secs(20);
+/// For each answer, or piece of a long one.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How the connection is protected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Security {
+    /// TLS from the start.
+    Tls,
+    /// TLS after STARTTLS.
+    StartTls,
+    /// Not at all: password and mail can be read on the way.
+    None,
+}
+
+/// What one logs in with.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Login {
+    /// A password.
+    Password(String),
+    /// An OAuth 2.0 access token.
+    Token(String),
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Login")
+    }
+}
+
+/// A mailbox of another server.
+#[derive(Debug, Clone)]
+pub struct Account {
+    /// Name of the server, which its certificate must be for.
+    pub host: String,
+    /// Its port.
+    pub port: u16,
+    /// How the connection is protected.
+    pub security: Security,
+    /// Whose certificates are trusted.
+    pub roots: RootCertStore,
+    /// Certificates that are trusted for themselves, whatever they say: those of old servers are often signed by nobody else,
+    /// for another name, or for the use of an authority.
+    pub pinned: Vec<CertificateDer<'static>>,
+    /// Name to log in with.
+    pub user: String,
+    /// The secret.
+    pub login: Login,
+}
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+pub(crate) type Session = Imap<Box<dyn Stream>>;
+
+impl Account {
+    /// Logs in. A connection that breaks is tried `attempts` times; what is refused is not tried again.
+    pub(crate) async fn session(&self, attempts: usize) -> Result<Session, ImapError> {
+        let mut failures = 0;
+        loop {
+            match self.connect().await {
+                Err(error) if error.is_broken() && failures + 1 < attempts => {
+                    tracing::warn!(host = self.host, %error, "another server is tried again");
+                    failures += 1;
+                    tokio::time::sleep(PAUSE).await;
+                }
+                done => return done,
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Session, ImapError> {
+        let tcp = timeout(CONNECT, TcpStream::connect((self.host.as_str(), self.port)));
+        let tcp = tcp.await.map_err(|_| ImapError::Silent)??;
+        // The end of a message would wait until what was sent before it is acknowledged.
+        tcp.set_nodelay(true)?;
+        let mut imap: Session = match self.security {
+            Security::None => Imap::new(Box::new(tcp) as Box<dyn Stream>, RESPONSE_TIMEOUT).await?,
+            Security::Tls => Imap::new(self.protect(Box::new(tcp)).await?, RESPONSE_TIMEOUT).await?,
+            Security::StartTls => {
+                let plain = Imap::new(Box::new(tcp) as Box<dyn Stream>, RESPONSE_TIMEOUT).await?;
+                Imap::resumed(self.protect(plain.start_tls().await?).await?, RESPONSE_TIMEOUT)
+            }
+        };
+        let capabilities = imap.capabilities().await?;
+        let secret = match &self.login {
+            Login::Password(password) => Secret::Password(password),
+            Login::Token(token) => Secret::Token(token),
+        };
+        imap.log_in_by(&capabilities, &self.user, secret).await?;
+        Ok(imap)
+    }
+
+    async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ImapError> {
+        let name = ServerName::try_from(self.host.clone())
+            .map_err(|_| ImapError::Unable("its name is none that a certificate can be for"))?;
+        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring has cipher suites for TLS 1.2 and 1.3")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self.verifier()?))
+            .with_no_client_auth();
+        let connect = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        Ok(Box::new(timeout(CONNECT, connect).await.map_err(|_| ImapError::Silent)??))
+    }
+
+    fn verifier(&self) -> Result<Verifier, ImapError> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots.clone()), provider)
+            .build()
+            .map_err(|_| ImapError::Unable("there is no authority to verify its certificate by"))?;
+        Ok(Verifier { authorities, pinned: self.pinned.clone() })
+    }
+}
+
+/// Trusts what authorities have signed for the name of the server, and certificates that are known themselves.
+#[derive(Debug)]
+struct Verifier {
+    authorities: Arc<WebPkiServerVerifier>,
+    pinned: Vec<CertificateDer<'static>>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if self.pinned.iter().any(|known| known == end_entity) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        self.authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.authorities.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.authorities.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.authorities.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_never_shown() {
+        let account = Account {
+            host: "imap.example.org".into(),
+            port: 993,
+            security: Security::Tls,
+            roots: RootCertStore::empty(),
+            pinned: Vec::new(),
+            user: "a".into(),
+            login: Login::Password("s3cret".into()),
+        };
+        assert!(!format!("{account:?}").contains("s3cret"));
+    }
+}

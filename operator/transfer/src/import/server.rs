@@ -1,0 +1,381 @@
+//! A mailbox of another server, read by IMAP (RFC 3501 as RFC 9051 keeps it). Nothing is changed there, not even a flag.
+
+use std::collections::HashMap;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use quorumail_client::admin::source_of;
+use tokio::sync::mpsc;
+
+use super::{Candidate, ImportError, PAGE, Read, Source, SourceFolder};
+use crate::{
+    imap::{
+        ImapError,
+        account::Session,
+        folders::Folders,
+        quoted,
+        syntax::{self, Fetched, Listed},
+    },
+    migration::{ATTEMPTS, MAX_MESSAGE, PAUSE},
+};
+
+pub use crate::imap::account::{Account, Login, Security};
+
+/// Messages that are fetched with one command.
+const BATCH: usize = 100;
+/// Bytes of them, unless a single one is longer.
+const BATCH_BYTES: u64 = 8 << 20;
+/// Times that one message is tried by itself.
+const TRIES: usize = 3;
+
+/// The folder that is read.
+struct Open {
+    wire: String,
+    uid_validity: u32,
+    /// The next message by its number in the folder.
+    next: u32,
+    exists: u32,
+    /// The highest UID that was told.
+    last: u32,
+}
+
+/// Reads a mailbox of another server.
+pub struct Server {
+    account: Account,
+    session: Option<Session>,
+    folders: Vec<Listed>,
+    open: Option<Open>,
+    /// Whether the session has the folder selected.
+    is_selected: bool,
+}
+
+impl Server {
+    /// Nothing is connected yet.
+    pub fn new(account: Account) -> Self {
+        Self { account, session: None, folders: Vec::new(), open: None, is_selected: false }
+    }
+
+    fn failed(&self, error: &ImapError) -> ImportError {
+        ImportError::Source(format!("IMAP at {}: {error}", self.account.host))
+    }
+
+    fn unreadable(&self, error: &ImapError) -> ImportError {
+        ImportError::Folder(format!("IMAP at {}: {error}", self.account.host))
+    }
+
+    /// A session. A broken connection is made again; what is refused is not.
+    async fn connected(&mut self) -> Result<&mut Session, ImportError> {
+        if self.session.is_none() {
+            let attempts = if self.open.is_some() { ATTEMPTS } else { 1 };
+            let session = self.account.session(attempts).await;
+            let mut session = session.map_err(|error| self.failed(&error))?;
+            session.allow_literals(usize::try_from(MAX_MESSAGE).unwrap_or(usize::MAX));
+            self.session = Some(session);
+            self.is_selected = false;
+        }
+        Ok(self.session.as_mut().expect("it was made"))
+    }
+
+    /// Selects the open folder. One that cannot be opened, for whatever reason, is none of the others' business: some servers say
+    /// no, and some end the connection over a folder that is damaged.
+    async fn selected(&mut self) -> Result<&mut Session, ImportError> {
+        let mut tries = 0;
+        loop {
+            self.connected().await?;
+            if self.is_selected || self.open.is_none() {
+                break;
+            }
+            match self.select().await {
+                Ok(()) => self.is_selected = true,
+                Err(Failure::Imap(error)) => {
+                    tries += 1;
+                    let is_broken = error.is_broken();
+                    if is_broken {
+                        self.session = None;
+                    }
+                    if !is_broken || tries == TRIES {
+                        return Err(self.unreadable(&error));
+                    }
+                }
+                Err(Failure::Import(error)) => return Err(error),
+            }
+        }
+        Ok(self.session.as_mut().expect("it was made"))
+    }
+
+    async fn select(&mut self) -> Result<(), Failure> {
+        let (Some(session), Some(open)) = (&mut self.session, &mut self.open) else { return Ok(()) };
+        let command = format!("EXAMINE {}", name_out(&open.wire)?);
+        let responses = session.command(&command, &[]).await?;
+        let uid_validity = responses.iter().find_map(|response| syntax::code_of(response, "UIDVALIDITY"));
+        open.exists = responses
+            .iter()
+            .filter_map(|response| syntax::number_of(response, "EXISTS"))
+            .next_back()
+            .unwrap_or(0);
+        // What was told before is told apart by its UID.
+        open.next = 1;
+        let uid_validity = uid_validity.unwrap_or(0);
+        if open.last > 0 && open.uid_validity != uid_validity {
+            let text = "it was made anew meanwhile; run the import again";
+            return Err(ImportError::Folder(text.to_owned()).into());
+        }
+        open.uid_validity = uid_validity;
+        Ok(())
+    }
+
+    /// One page by numbers in the folder; none: there are no more.
+    async fn numbers(&mut self) -> Result<Option<Vec<Fetched>>, Failure> {
+        let session = self.selected().await?;
+        // Borrowed anew: `selected` may have changed it.
+        let _ = session;
+        let (Some(session), Some(open)) = (&mut self.session, &mut self.open) else { return Ok(None) };
+        if open.next > open.exists {
+            return Ok(None);
+        }
+        let to = open.exists.min(open.next.saturating_add(PAGE as u32 - 1));
+        let command = format!("FETCH {}:{to} (UID FLAGS INTERNALDATE RFC822.SIZE)", open.next);
+        let (mut found, mut gone, mut exists, last) = (Vec::new(), 0u32, open.exists, open.last);
+        let mut take = |mut response| {
+            if let Some(number) = syntax::number_of(&response, "EXISTS") {
+                exists = number;
+            } else if syntax::number_of(&response, "EXPUNGE").is_some() {
+                gone += 1;
+                exists = exists.saturating_sub(1);
+            } else if let Some(fetched) = syntax::fetched(&mut response)
+                && found.len() < 2 * PAGE
+                && fetched.size.is_some()
+                && fetched.uid.is_some_and(|uid| uid > last)
+            {
+                found.push(fetched);
+            }
+            Ok(())
+        };
+        session.each(&command, &mut take).await?;
+        open.exists = exists;
+        // What was expunged meanwhile has moved the others to the front.
+        open.next = (to + 1).saturating_sub(gone).max(1);
+        found.sort_by_key(|fetched| fetched.uid);
+        found.dedup_by_key(|fetched| fetched.uid);
+        open.last = found.last().and_then(|fetched| fetched.uid).unwrap_or(open.last).max(open.last);
+        Ok(Some(found))
+    }
+
+    /// Fetches the octets of messages with one command.
+    async fn octets(&mut self, uids: &[u32]) -> Result<HashMap<u32, Bytes>, Failure> {
+        let session = self.selected().await?;
+        let list: Vec<String> = uids.iter().map(u32::to_string).collect();
+        let command = format!("UID FETCH {} (UID BODY.PEEK[])", list.join(","));
+        let mut found = HashMap::new();
+        let mut take = |mut response| {
+            if let Some(Fetched { uid: Some(uid), body: Some(body), .. }) = syntax::fetched(&mut response)
+                && uids.contains(&uid)
+            {
+                found.insert(uid, Bytes::from(body));
+            }
+            Ok(())
+        };
+        session.each(&command, &mut take).await?;
+        Ok(found)
+    }
+
+    /// Reads messages; of each its octets, or why there are none.
+    async fn batch(&mut self, batch: &[(usize, u32)]) -> Result<Vec<Read>, ImportError> {
+        let uids: Vec<u32> = batch.iter().map(|(_, uid)| *uid).collect();
+        let mut found = match self.octets(&uids).await {
+            Ok(found) => found,
+            Err(failure) => {
+                // One of them may be what the server cannot give.
+                let mut found = HashMap::new();
+                let mut failure = Some(failure);
+                for uid in &uids {
+                    let mut tries = 0;
+                    loop {
+                        if let Some(failure) = failure.take() {
+                            self.give_up(failure)?;
+                        }
+                        match self.octets(&[*uid]).await {
+                            Ok(one) => {
+                                found.extend(one);
+                                break;
+                            }
+                            Err(again) if tries + 1 < TRIES => {
+                                tries += 1;
+                                failure = Some(again);
+                            }
+                            Err(last) => {
+                                self.give_up(last)?;
+                                break;
+                            }
+                        }
+                    }
+                }
+                found
+            }
+        };
+        let read = |(number, uid): &(usize, u32)| {
+            let body = found.remove(uid).ok_or_else(|| "the server does not give it".to_owned());
+            Read { number: *number, body }
+        };
+        Ok(batch.iter().map(read).collect())
+    }
+
+    /// Ends the session after a failure that another one may not have.
+    fn give_up(&mut self, failure: Failure) -> Result<(), ImportError> {
+        match failure {
+            Failure::Imap(error) => {
+                tracing::warn!(host = self.account.host, %error, "an import begins a new session");
+                if error.is_broken() {
+                    self.session = None;
+                }
+                Ok(())
+            }
+            Failure::Import(error) => Err(error),
+        }
+    }
+
+    async fn list(&mut self) -> Result<Vec<(Listed, Option<(u64, Option<u64>)>)>, ImapError> {
+        let session = self.session.as_mut().ok_or(ImapError::Silent)?;
+        let capabilities = session.capabilities().await?;
+        let offers = |name: &str| capabilities.iter().any(|known| known == name);
+        let folders = Folders::list(session, &capabilities).await?;
+        let what = if offers("STATUS=SIZE") || offers("IMAP4REV2") { "MESSAGES SIZE" } else { "MESSAGES" };
+        let mut found = Vec::new();
+        for folder in &folders.listed {
+            let Ok(name) = name_out(&folder.wire) else { continue };
+            let told = match session.command(&format!("STATUS {name} ({what})"), &[]).await {
+                Ok(responses) => responses.iter().find_map(syntax::status),
+                // It may not be opened; then that is said later.
+                Err(ImapError::Refused { .. }) => None,
+                Err(error) => return Err(error),
+            };
+            found.push((Listed { name: folders.name_here(folder), ..folder.clone() }, told));
+        }
+        Ok(found)
+    }
+}
+
+/// What another attempt may mend, and what ends the import.
+enum Failure {
+    Imap(ImapError),
+    Import(ImportError),
+}
+
+impl From<ImapError> for Failure {
+    fn from(error: ImapError) -> Self {
+        Self::Imap(error)
+    }
+}
+
+impl From<ImportError> for Failure {
+    fn from(error: ImportError) -> Self {
+        Self::Import(error)
+    }
+}
+
+/// A folder's name in a command.
+fn name_out(wire: &str) -> Result<String, ImportError> {
+    quoted(wire).ok_or_else(|| ImportError::Folder("it has a name that cannot be sent".to_owned()))
+}
+
+#[async_trait]
+impl Source for Server {
+    async fn folders(&mut self) -> Result<Vec<SourceFolder>, ImportError> {
+        self.open = None;
+        self.selected().await?;
+        let listed = self.list().await.map_err(|error| self.failed(&error))?;
+        let mut found = Vec::new();
+        self.folders.clear();
+        for (folder, told) in listed {
+            found.push(SourceFolder {
+                name: folder.name.clone(),
+                special_use: folder.special_use(),
+                is_view: folder.is_view(),
+                messages: told.map(|(messages, _)| messages),
+                bytes: told.and_then(|(_, bytes)| bytes),
+            });
+            self.folders.push(folder);
+        }
+        Ok(found)
+    }
+
+    async fn open(&mut self, folder: usize) -> Result<(), ImportError> {
+        let wire = self.folders[folder].wire.clone();
+        self.open = Some(Open { wire, uid_validity: 0, next: 1, exists: 0, last: 0 });
+        self.is_selected = false;
+        self.selected().await.map(drop)
+    }
+
+    async fn page(&mut self) -> Result<Vec<Candidate>, ImportError> {
+        let mut failures = 0;
+        let fetched = loop {
+            match self.numbers().await {
+                Ok(None) => return Ok(Vec::new()),
+                Ok(Some(found)) if found.is_empty() => {}
+                Ok(Some(found)) => break found,
+                Err(Failure::Imap(error)) if error.is_broken() && failures + 1 < ATTEMPTS => {
+                    failures += 1;
+                    self.give_up(Failure::Imap(error))?;
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Err(Failure::Imap(error)) => return Err(self.unreadable(&error)),
+                Err(Failure::Import(error)) => return Err(error),
+            }
+        };
+        let Some(open) = &self.open else { return Ok(Vec::new()) };
+        let (user, host) = (self.account.user.to_lowercase(), self.account.host.to_lowercase());
+        let candidate = |message: Fetched| {
+            let uid = message.uid?;
+            let (uid_validity, number) = (open.uid_validity.to_be_bytes(), uid.to_be_bytes());
+            let parts = [user.as_bytes(), host.as_bytes(), open.wire.as_bytes(), &uid_validity, &number];
+            Some(Candidate {
+                source: source_of("imap", &parts),
+                label: format!("UID {uid}"),
+                place: uid.into(),
+                flags: message.flags.unwrap_or_default(),
+                internal_date: message.internal_date.unwrap_or(0),
+                size: message.size.unwrap_or(0),
+            })
+        };
+        Ok(fetched.into_iter().filter_map(candidate).collect())
+    }
+
+    async fn read(&mut self, wanted: &[Candidate], out: mpsc::Sender<Read>) -> Result<(), ImportError> {
+        let mut ready: Vec<Read> = Vec::new();
+        let mut rest = wanted.iter().enumerate().peekable();
+        loop {
+            let (mut batch, mut bytes, mut too_large) = (Vec::new(), 0, None);
+            while let Some((number, candidate)) = rest.peek() {
+                if candidate.size > MAX_MESSAGE {
+                    too_large = Some(*number);
+                    rest.next();
+                    break;
+                }
+                bytes += candidate.size;
+                if !batch.is_empty() && (batch.len() == BATCH || bytes > BATCH_BYTES) {
+                    break;
+                }
+                batch.push((*number, u32::try_from(candidate.place).unwrap_or(0)));
+                rest.next();
+            }
+            let is_last = batch.is_empty() && too_large.is_none();
+            // The next ones come while these are written.
+            let sending = async {
+                for read in ready.drain(..) {
+                    if out.send(read).await.is_err() {
+                        return false;
+                    }
+                }
+                true
+            };
+            let fetching = async { if batch.is_empty() { Ok(Vec::new()) } else { self.batch(&batch).await } };
+            let (is_heard, fetched) = tokio::join!(sending, fetching);
+            ready = fetched?;
+            let large = |number| Read { number, body: Err(format!("it is larger than {MAX_MESSAGE} bytes")) };
+            ready.extend(too_large.map(large));
+            if !is_heard || is_last {
+                return Ok(());
+            }
+        }
+    }
+}
