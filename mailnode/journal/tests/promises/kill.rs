@@ -3,8 +3,6 @@
 //! The test runs itself as the child. What a kill can show is that nothing is acknowledged before it was written and
 //! that what is left can always be opened; what a loss of power does to unsynced pages is in `recovery.rs`.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::BTreeMap,
     env,
@@ -76,7 +74,7 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     let mut all = 0;
     for round in 0..ROUNDS {
         let mut child = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "nothing_acknowledged_is_lost_when_the_process_is_killed", "--nocapture"])
+            .args(["--exact", "kill::nothing_acknowledged_is_lost_when_the_process_is_killed", "--nocapture"])
             .env(CHILD, path)
             .stdout(Stdio::piped())
             .spawn()

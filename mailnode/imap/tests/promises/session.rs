@@ -1,13 +1,9 @@
 //! Promises of IMAP sessions, over real sockets.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
-
-mod testkit;
-
 use std::{sync::atomic::Ordering, time::Duration};
 
+use crate::testkit::{Client, Server, USER, config};
 use quorumail_imap::{Closed, Event, Limit, Limits};
-use testkit::{Client, Server, USER, config};
 use tokio::{net::TcpStream, time::timeout};
 
 const MAIL: &str = "From: a@x.org\r\nTo: b@y.org\r\nSubject: one\r\nMessage-ID: <1@x>\r\n\r\nbody\r\n";
@@ -27,7 +23,7 @@ async fn login_needs_the_right_password_and_says_no_more_than_that() {
 async fn authenticate_plain_works_with_and_without_initial_response() {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     let server = Server::start().await;
-    let response = STANDARD.encode(format!("\0{USER}\0{}", testkit::PASSWORD));
+    let response = STANDARD.encode(format!("\0{USER}\0{}", crate::testkit::PASSWORD));
     let mut client = server.connect().await;
     client.ok(&format!("AUTHENTICATE PLAIN {response}")).await;
     let mut client = server.connect().await;

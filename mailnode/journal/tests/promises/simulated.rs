@@ -1,8 +1,6 @@
 //! The journal on a disk that forgets, tears and fails, driven step by step: nothing acknowledged is lost, and every
 //! run follows from its seed.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::BTreeMap,
     sync::{

@@ -1,7 +1,5 @@
 //! Signatures made here, verified by mail-auth against a DNS server with the keys' own records. Names are promises.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -11,9 +9,9 @@ use quorumail_authentication::{
     Algorithm, Checker, Incoming, Outcome, SigningKey, Verdict, sign, testkit::Dns,
 };
 
-const RSA: &[u8] = include_bytes!("keys/rsa-2048.pk8");
+const RSA: &[u8] = include_bytes!("../keys/rsa-2048.pk8");
 /// The public part, as openssl writes it.
-const RSA_PUBLIC: &str = include_str!("keys/rsa-2048.spki.base64");
+const RSA_PUBLIC: &str = include_str!("../keys/rsa-2048.spki.base64");
 
 fn keys() -> Vec<SigningKey> {
     // RFC 8463 A.2, as PKCS #8 (RFC 8410 7).

@@ -1,7 +1,5 @@
 //! What a journal promises to those who append and read.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::BTreeSet,
     fs,

@@ -1,7 +1,5 @@
 //! What is found again after torn writes, flipped bits and lost files: what was safe, or a refusal that says where.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 
 use bytes::Bytes;

@@ -1,7 +1,5 @@
 //! Messages checked against a real resolver and a DNS server with a few names. Names are promises.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::{Duration, Instant};
 
 use quorumail_authentication::{Checker, Incoming, Outcome, Policy, Verdict, testkit::Dns};

@@ -1,13 +1,9 @@
 //! Programs that people use, against a server with a mailbox in memory. A program that is not installed is named and
 //! left out.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
-
-mod testkit;
-
 use std::{path::Path, process::Stdio, time::Duration};
 
-use testkit::{PASSWORD, Server, USER};
+use crate::testkit::{PASSWORD, Server, USER};
 use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
 const PATIENCE: Duration = Duration::from_secs(50);
@@ -42,7 +38,7 @@ async fn run(program: &str, arguments: &[&str], input: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imaplib_works_normally() {
     let server = Server::start().await;
-    let script = include_str!("imaplib_session.py");
+    let script = include_str!("../imaplib_session.py");
     let port = server.address.port().to_string();
     let said = run("python3", &["-c", script, &port, USER, PASSWORD], "").await;
     assert!(said.is_none_or(|said| said.trim_end().ends_with("all is well")));

@@ -1,14 +1,10 @@
 //! Promises about TLS.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
-
-mod testkit;
-
 use std::sync::Arc;
 
+use crate::testkit::{Client, Server, config};
 use quorumail_imap::{Config, Event, TlsSource};
 use rustls::pki_types::{PrivateKeyDer, ServerName};
-use testkit::{Client, Server, config};
 use tokio::{io::AsyncReadExt, io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::TlsConnector;
 

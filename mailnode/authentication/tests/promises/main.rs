@@ -1,0 +1,6 @@
+//! Integration tests of SPF, DKIM and DMARC: signing, and checks against a DNS server.
+
+#![allow(clippy::unwrap_used)]
+
+mod checks;
+mod signing;

@@ -1,0 +1,8 @@
+//! Integration tests of IMAP sessions, over real sockets and with real clients.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+mod clients;
+mod session;
+mod testkit;
+mod tls;

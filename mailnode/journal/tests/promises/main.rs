@@ -1,0 +1,8 @@
+//! Integration tests of the journal: durability, recovery and corruption, on real and simulated disks.
+
+#![allow(clippy::unwrap_used)]
+
+mod journal;
+mod kill;
+mod recovery;
+mod simulated;
