@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"sort"
 	"strings"
 	"syscall"
@@ -24,23 +25,54 @@ import (
 // cacheFormat changes when the way of building changes though no source file does.
 const cacheFormat = "1"
 
-// tools are the modules below tools/ with what they build. Each has its own go.mod: their dependencies disagree.
-var tools = []struct {
+// tool is a module below tools/ with the programs that it builds. Each has its own go.mod: their dependencies disagree.
+type tool struct {
 	folder, target string
 	programs       []string
-}{
-	{"coredns", ".", []string{"coredns"}},
-	{"certmanager", ".", []string{"certmanager"}}, // for the tests of certificates; after coredns, with which it shares the most
-	{"etcd", "tool", []string{"etcd"}},
-	{"helm", "tool", []string{"helm"}},
-	{"kubernetes", "tool", []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"}},
-	{"versitygw", "tool", []string{"versitygw"}}, // S3 on a folder, for the tests of backups
+	// conda names conda-forge's builds of the programs, which save most of the compile time. They have the major
+	// version of go.mod, and for Kubernetes also its minor version.
+	conda []string
 }
+
+var tools = []tool{
+	{"coredns", ".", []string{"coredns"}, nil},
+	{"certmanager", ".", []string{"certmanager"}, nil}, // after coredns, with which it shares the most
+	{"etcd", "tool", []string{"etcd"}, nil},
+	{"helm", "tool", []string{"helm"}, []string{"kubernetes-helm=3.19.0"}},
+	{"kubernetes", "tool", []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"},
+		[]string{"kubernetes-server=1.34.3", "kubernetes-node=1.34.3", "kubernetes-client=1.34.3"}},
+	{"versitygw", "tool", []string{"versitygw"}, nil}, // S3 on a folder
+}
+
+// extras are the folders below tools/ that only some tests need. A cluster runs without them.
+var extras = []string{"certmanager", "prometheusoperator", "versitygw"}
 
 // copied are folders of modules that the go.mod of a folder below tools/ requires, put beside the programs under a name of their own.
 var copied = []struct{ tool, module, folder, name string }{
 	{"certmanager", "github.com/cert-manager/cert-manager", "deploy/crds", "certmanager-crds"},
 	{"prometheusoperator", "github.com/prometheus-operator/prometheus-operator", "example/prometheus-operator-crd", "prometheus-operator-crds"},
+}
+
+// parseExtras reads the value of --extras: all, none, or names separated by commas.
+func parseExtras(value string) ([]string, error) {
+	switch value {
+	case "all":
+		return extras, nil
+	case "none":
+		return nil, nil
+	}
+	names := strings.Split(value, ",")
+	for _, name := range names {
+		if !slices.Contains(extras, name) {
+			return nil, fmt.Errorf("unknown extra %q; expected all, none, or some of %s", name, strings.Join(extras, ","))
+		}
+	}
+	return names, nil
+}
+
+// skipped reports whether a folder below tools/ is an extra that was not requested.
+func skipped(folder string, requested []string) bool {
+	return slices.Contains(extras, folder) && !slices.Contains(requested, folder)
 }
 
 // fetched are unpacked from Debian's packages and not installed: an installation would start daemons, or push out
@@ -128,8 +160,8 @@ func filesBelow(dir string) (files []string, err error) {
 	return files, err
 }
 
-// build makes whatever is missing and returns the cache folder.
-func build() (string, error) {
+// build makes whatever is missing of a cluster and the requested extras, and returns the cache folder.
+func build(requested ...string) (string, error) {
 	if err := installPackages(); err != nil {
 		return "", err
 	}
@@ -155,7 +187,7 @@ func build() (string, error) {
 	if err := fetchPrograms(bin); err != nil {
 		return "", err
 	}
-	if err := buildTools(bin); err != nil {
+	if err := buildTools(bin, requested); err != nil {
 		return "", err
 	}
 	if err := buildBase(dir); err != nil {
@@ -320,7 +352,7 @@ func fetchPrograms(bin string) error {
 	return nil
 }
 
-func buildTools(bin string) error {
+func buildTools(bin string, requested []string) error {
 	source, err := sourceDir()
 	if err != nil {
 		return err
@@ -332,8 +364,15 @@ func buildTools(bin string) error {
 				missing = true
 			}
 		}
-		if !missing {
+		if !missing || skipped(tool.folder, requested) {
 			continue
+		}
+		if tool.conda != nil && onPath("micromamba") {
+			err := installFromConda(tool, bin)
+			if err == nil {
+				continue
+			}
+			say("failed to install %s from conda-forge, building it instead: %v", tool.folder, err)
 		}
 		dir := filepath.Join(source, "tools", tool.folder)
 		flags := "-s -w"
@@ -366,14 +405,35 @@ func buildTools(bin string) error {
 			}
 		}
 	}
-	return copyFolders(source, bin)
+	return copyFolders(source, bin, requested)
+}
+
+// installFromConda puts conda-forge's builds of a tool's programs into bin.
+func installFromConda(t tool, bin string) error {
+	temporary, err := os.MkdirTemp(filepath.Dir(bin), "conda-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(temporary)
+	say("installing %s from conda-forge", strings.Join(t.conda, ", "))
+	prefix := filepath.Join(temporary, "env")
+	args := []string{"create", "--yes", "--quiet", "--always-copy", "--override-channels", "--channel", "conda-forge", "--prefix", prefix}
+	if err := run(exec.Command("micromamba", append(args, t.conda...)...)); err != nil {
+		return err
+	}
+	for _, p := range t.programs {
+		if err := os.Rename(filepath.Join(prefix, "bin", p), filepath.Join(bin, p)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // copyFolders puts what is taken as it is from modules beside the programs.
-func copyFolders(source, bin string) error {
+func copyFolders(source, bin string, requested []string) error {
 	for _, c := range copied {
 		to := filepath.Join(bin, c.name)
-		if _, err := os.Stat(to); err == nil {
+		if _, err := os.Stat(to); err == nil || skipped(c.tool, requested) {
 			continue
 		}
 		list := exec.Command("go", "mod", "download", "-json", c.module)

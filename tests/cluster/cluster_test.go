@@ -173,3 +173,27 @@ func TestPoliciesUniteAndOthersCloseNothing(t *testing.T) {
 		t.Errorf("nothing is closed, but only %q is let in", found)
 	}
 }
+
+func TestOnlyRequestedExtrasAreBuilt(t *testing.T) {
+	requested, err := parseExtras("versitygw")
+	if err != nil || skipped("versitygw", requested) || skipped("etcd", requested) || !skipped("certmanager", requested) {
+		t.Errorf("requested %v, error %v", requested, err)
+	}
+	if _, err := parseExtras("versitygw,etcd"); err == nil {
+		t.Error("an unknown extra was accepted")
+	}
+}
+
+func TestCondaInstallsTheKubernetesMinorVersionOfGoMod(t *testing.T) {
+	version, err := kubernetesVersion("tools/kubernetes")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tool := range tools {
+		for _, pkg := range tool.conda {
+			if tool.folder == "kubernetes" && !strings.Contains(pkg, "="+version[1]+"."+version[2]+".") {
+				t.Errorf("%s does not match %s", pkg, version[0])
+			}
+		}
+	}
+}

@@ -16,7 +16,8 @@ import (
 
 const usage = `cluster - a local Kubernetes of several nodes
 
-  cluster build                        build and fetch, once, what a cluster runs
+  cluster build [--extras all]         build and fetch, once, what a cluster runs, and the extras that tests use:
+                                       all, none, or some of certmanager,prometheusoperator,versitygw
   cluster up [--nodes 3]               start the cluster, or what is missing of it; prints its kubeconfig
   cluster down                         end it and remove all it made but the build
   cluster status [-o json]             nodes and their state
@@ -51,7 +52,7 @@ func main() {
 
 // options are the flags of all verbs; each verb reads those that concern it.
 type options struct {
-	name, network, output                string
+	name, network, output, extras        string
 	nodes, disks                         int
 	hard, all                            bool
 	image, containerfile, context, toTar string
@@ -83,6 +84,7 @@ func parse(args []string) (o *options, rest []string, err error) {
 	flags.StringVar(&o.network, "network", cmp.Or(os.Getenv("QUORUMAIL_CLUSTER_NETWORK"), "10.213"),
 		"first two numbers of the /16 that the cluster uses")
 	flags.StringVar(&o.output, "o", "", "output format: json")
+	flags.StringVar(&o.extras, "extras", "all", "test tools to build besides the cluster")
 	flags.IntVar(&o.nodes, "nodes", 3, "number of nodes")
 	flags.BoolVar(&o.hard, "hard", false, "without a shutdown")
 	flags.BoolVar(&o.all, "all", false, "every node")
@@ -147,7 +149,11 @@ func command(args []string) error {
 	}
 	switch verb {
 	case "build":
-		dir, err := build()
+		requested, err := parseExtras(o.extras)
+		if err != nil {
+			return err
+		}
+		dir, err := build(requested...)
 		if err == nil {
 			fmt.Println(filepath.Join(dir, "bin"))
 		}

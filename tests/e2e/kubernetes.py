@@ -244,7 +244,7 @@ class Local(Kubernetes):
         self.tool = str(OUT / "cluster")
         if not Path(self.tool).exists():
             raise Unavailable("out/cluster is not built (make cluster)")
-        run(self.tool, "build", quiet=False, timeout=3600)
+        run(self.tool, "build", "--extras=none", quiet=False, timeout=3600)
         run(self.tool, "up", quiet=False, timeout=900)
         super().__init__("local three-node cluster", env={"KUBECONFIG": run(self.tool, "kubeconfig").strip()},
                          bin_dir=run(self.tool, "bin").strip())
