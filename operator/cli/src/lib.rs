@@ -151,6 +151,9 @@ struct DevArgs {
     /// Name server to ask instead of those of this machine. May be given again.
     #[arg(long = "dns-server", value_name = "IP:PORT")]
     dns_servers: Vec<SocketAddr>,
+    /// Send a welcome message to the first mailbox, and print its password and how to read the message.
+    #[arg(long)]
+    welcome: bool,
 }
 
 /// For locks in a backup repository to be given back at the end.
@@ -202,6 +205,7 @@ impl Cli {
             Command::Node(command) => node::run(target, format, &command).await,
             Command::Volume(command) => volume::run(command).await,
             Command::Check(args) => check::run(target, format, &args).await,
+            Command::Dev(args) if args.welcome => Ok(quorumail_dev::run_with_welcome(args.into()).await?),
             Command::Dev(args) => Ok(quorumail_dev::run(args.into()).await?),
         }
     }

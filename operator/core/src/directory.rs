@@ -76,6 +76,14 @@ pub enum CredentialError {
 }
 
 impl Credential {
+    /// The password itself; none for a hash or a disabled login.
+    pub fn plaintext(&self) -> Option<&str> {
+        match self {
+            Self::Password(password) | Self::Generated(password) => Some(&password.0),
+            Self::None | Self::Hash(_) => None,
+        }
+    }
+
     /// From the value of a Secret. Line ends at its end are not part of it: `--from-file` brings them in.
     pub fn from_secret(value: &[u8]) -> Result<Self, CredentialError> {
         let text = std::str::from_utf8(value).map_err(|_| CredentialError::NotText)?;

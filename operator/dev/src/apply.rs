@@ -333,7 +333,7 @@ fn invalid(message: String) -> Observed {
 }
 
 /// The password that a mailbox's Secret holds.
-fn from_secret(mailbox: &Mailbox, resources: &Resources) -> Result<Credential, Observed> {
+pub(crate) fn from_secret(mailbox: &Mailbox, resources: &Resources) -> Result<Credential, Observed> {
     let Some(reference) = &mailbox.spec.password_secret_ref else { return Ok(directory::Credential::None) };
     let missing = |message| Observed::no(kind::READY, reason::SECRET_NOT_FOUND, message);
     let (name, key) = (&reference.name, &reference.key);

@@ -73,7 +73,7 @@ pub struct Endpoints {
 
 impl Place {
     /// `host:port` of a listener.
-    fn at(&self, port: u16) -> String {
+    pub(crate) fn at(&self, port: u16) -> String {
         format!("{}:{}", self.host, port + self.offset)
     }
 

@@ -12,6 +12,7 @@ pub mod nodes;
 pub mod resources;
 pub mod scale;
 pub mod state;
+mod welcome;
 
 use std::{
     collections::BTreeSet,
@@ -108,6 +109,15 @@ pub enum DevError {
 
 /// Runs until SIGTERM or SIGINT.
 pub async fn run(options: Options) -> Result<(), DevError> {
+    start(options, false).await
+}
+
+/// As [`run`]; once the nodes are ready, also sends a welcome message and prints how to log in and read it.
+pub async fn run_with_welcome(options: Options) -> Result<(), DevError> {
+    start(options, true).await
+}
+
+async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
     let stop = stop_on_signals().map_err(DevError::Signals)?;
     let program = find_mailnode(options.mailnode.as_deref())?;
     for file in &options.files {
@@ -145,8 +155,18 @@ pub async fn run(options: Options) -> Result<(), DevError> {
     // A change that the last run did not finish goes on.
     let scaling = cluster.shape.running != cluster.shape.staying;
     let told = BTreeSet::new();
-    let mut service =
-        Service { options, program, state, cluster, scaling, scale_problem: None, applier, told, every_node };
+    let mut service = Service {
+        options,
+        welcome,
+        program,
+        state,
+        cluster,
+        scaling,
+        scale_problem: None,
+        applier,
+        told,
+        every_node,
+    };
     service.run(nodes, stop).await
 }
 
@@ -164,6 +184,8 @@ enum After {
 /// The part that runs.
 struct Service {
     options: Options,
+    /// Whether to send a welcome message once the nodes are ready.
+    welcome: bool,
     program: PathBuf,
     state: State,
     cluster: Cluster,
@@ -207,6 +229,13 @@ impl Service {
         // All receivers gone means that all nodes have ended, which is told elsewhere.
         let _ = is_ready.send(true);
         say("ready");
+        let first = fleet.nodes().next().map(|node| node.place);
+        if let Some(place) = first.filter(|_| self.welcome) {
+            match welcome::send(&Resources::load(&self.options.files), place, self.state.path()).await {
+                Ok(instructions) => eprintln!("{instructions}"),
+                Err(reason) => eprintln!("failed to send the welcome message: {reason}"),
+            }
+        }
         let mut next = Instant::now() + RETRY;
         loop {
             tokio::select! {
