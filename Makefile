@@ -1,53 +1,81 @@
-# Quorumail. `make help` lists what there is. Everything here runs on a fresh Debian 12 with Rust and Go.
+# Quorumail. `make help` lists the targets. All of them run on a fresh Debian 12 with Rust and Go; `make dev` needs only Rust.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# dev: quick to build, assertions on. release: what is shipped and measured.
-PROFILE ?= dev
-TARGET  := $(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
+# dev: quickest to build. test: the mail path is optimised. Both have assertions on. release: shipped and measured.
+PROFILE ?= test
+TARGET  := $(if $(filter dev test,$(PROFILE)),debug,$(PROFILE))
 BIN     := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)/$(TARGET)
 OUT     := $(CURDIR)/out
 TOOLS   := $(HOME)/.cache/quorumail/tools
 DENY    := $(TOOLS)/bin/cargo-deny
+RUFF    := $(TOOLS)/bin/ruff
 PYTHON  := /usr/bin/python3
 IMAGE   ?= quorumail/quorumail:dev
 export QUORUMAIL_BIN := $(BIN)
-# Test programs are linked often and read seldom.
 export CARGO_TERM_PROGRESS_WHEN ?= never
 
 say = @printf '\n== %s (%s)\n' "$(1)" "$$(date +%T)"
 
 .PHONY: help
 help: ## This list
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
 
-# ---- what people type ------------------------------------------------------------------------------------------
+# ---- main targets ----------------------------------------------------------------------------------------------
+
+.PHONY: dev
+dev: PROFILE = dev
+dev: BUILD = -p quorumail-server -p quorumail-operator
+dev: build ## Three mailnodes on this machine with the sample's mailboxes and a welcome message (Ctrl-C stops them)
+	$(BIN)/quorumail dev --welcome -f manifests/samples/quickstart.yaml
 
 .PHONY: demo
-demo: packages build cluster image-archive ## The main job on a real Kubernetes, with a node lost on the way
+demo: PROFILE = dev
+demo: BUILD = -p quorumail-server -p quorumail-operator
+demo: PACKAGES = $(DEMO_PACKAGES)
+demo: EXTRAS = none
+demo: packages build cluster image-archive ## A tour on a real Kubernetes: install, send and read mail, kill a mailnode
 	$(call say,Demo)
 	$(PYTHON) tests/e2e/demo.py
 
-.PHONY: dev
-dev: build ## Three mailnodes on this machine with the sample's mailboxes (Ctrl-C ends them)
-	$(BIN)/quorumail dev -f manifests/samples/quickstart.yaml
-
 .PHONY: down
-down: ## Ends the local cluster with everything it started
+down: ## Stops the local Kubernetes and everything it started
 	@if [ -x $(OUT)/cluster ]; then $(OUT)/cluster down; fi
 
-# The faults and the cases of the property tests are the same each time, so that a run that fails points at a change;
-# `make chaos` and `make check` draw new ones.
-.PHONY: test
-test: export PROPTEST_RNG_SEED ?= $(or $(SEED),101)
-test: export BUILD = $(WHOLE)
-test: packages lint build ## Every test, the end-to-end tests on the local Kubernetes included
-	$(MAKE) --jobs=2 --output-sync=target unit sim-beside
-	$(MAKE) image-archive
-	$(MAKE) --jobs=$(E2E_JOBS) --output-sync=target e2e-kubernetes-1 e2e-kubernetes-2 without-kubernetes SEED=$(or $(SEED),101)
+# Both suites use fixed seeds, so that a failure points at a change; `make chaos` and `make check` draw new ones.
+test test-all: export PROPTEST_RNG_SEED ?= $(or $(SEED),101)
+test test-all: export BUILD = $(WHOLE)
+suite = @mkdir -p $(OUT); rm -f $(OUT)/stages; trap 'tests/stage.sh --summary $$SECONDS' EXIT; \
+	$(MAKE) --no-print-directory $(addprefix stage-,packages tools build image-archive) $(2); \
+	$(MAKE) --no-print-directory --jobs --output-sync=target $(1) $(2) SEED=$(or $(SEED),101) PREPARED=1
 
-# Simulated time takes no waiting, and tests wait a lot: the one does not disturb the other.
+.PHONY: test
+test: ## What CI runs: lint, crate and end-to-end tests, short simulation and chaos, the core promises on Kubernetes
+	$(call suite,stage-e2e-kubernetes-core lane-crates lane-processes,EXTRAS=versitygw SEEDS=300 MINUTES=1)
+
+.PHONY: test-all
+test-all: ## Every test: adds the other Kubernetes tests, long simulation and chaos, and the upgrade from 0.1.0
+	$(call suite,lane-kubernetes lane-all-local,)
+
+# A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
+# only compute have a low priority, so that they use the time that the others spend waiting.
+stage-%:
+	@$(if $(filter lint sim,$*),nice -n 10) tests/stage.sh $* $(STAGE_MAKE) $* $(if $(filter sim,$*),SEED=)
+# Not named $(MAKE) in the recipe, so that --output-sync prints the output of a stage in one piece.
+STAGE_MAKE = $(MAKE) --jobs=1 --output-sync=none --no-print-directory $(if $(PREPARED),-o packages -o cluster -o build)
+lane = status=0; for stage in $(1); do $(MAKE) --no-print-directory stage-$$stage || status=1; done; exit $$status
+
+.PHONY: lane-crates lane-processes lane-kubernetes lane-all-local
+lane-crates:
+	+@$(call lane,unit lint sim)
+lane-processes:
+	+@$(call lane,e2e-dev-built chaos)
+lane-kubernetes:
+	+@$(if $(QUORUMAIL_E2E_CONTEXT),$(call lane,e2e-kubernetes-1 e2e-kubernetes-2),$(MAKE) --no-print-directory stage-e2e-kubernetes-1 stage-e2e-kubernetes-2)
+lane-all-local:
+	+@$(call lane,unit e2e-dev-built lint sim e2e-upgrade chaos)
+
 .PHONY: sim-beside
 sim-beside:
 	chrt --idle 0 $(MAKE) sim SEED=
@@ -58,7 +86,7 @@ without-kubernetes:
 	$(MAKE) chaos
 
 .PHONY: check
-check: lint unit ## Lint and unit tests: the inner loop
+check: lint unit ## Lint and crate tests: the inner loop
 
 .PHONY: bench
 bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, backups beside restic, the operator with up to 10,000 mailboxes, lost nodes
@@ -121,28 +149,35 @@ build: ## The programs
 	cargo build --profile $(PROFILE) $(BUILD)
 
 .PHONY: unit
+unit: EXTRAS = versitygw
 unit: cluster ## cargo test
 	$(call say,Unit and crate tests)
 	cd tests/cluster && CGO_ENABLED=0 go test .
 	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) cargo test --workspace --exclude quorumail-sim --profile $(PROFILE)
 
 .PHONY: lint
-lint: packages $(DENY) cluster ## Formatting, clippy, licences, generated files, chart
+lint: EXTRAS = versitygw
+lint: packages $(DENY) $(RUFF) cluster ## Formatting, clippy, crate dependencies, licences, scripts, generated files, chart
 	$(call say,Lint)
 	cargo fetch --locked
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --profile $(PROFILE) -- -D warnings
-	cargo check --profile $(PROFILE) $(PROGRAMS)
+	$(PYTHON) tests/lint/layout.py
+	RUFF=$(RUFF) tests/lint/scripts.sh
+	$(PYTHON) -m pytest -q -p no:cacheprovider tests/lint
+	cargo clippy --workspace --all-targets -- -D warnings
+	cargo check $(PROGRAMS)
 	$(DENY) --offline check --hide-inclusion-graph licenses bans sources
 	for module in tests/cluster tests/e2e/kstatus; do (cd $$module && test -z "$$(gofmt -l . | tee /dev/stderr)" && go vet ./...) || exit 1; done
 	HELM=$$($(OUT)/cluster bin)/helm tests/lint-chart.sh
 	tests/lint-alerts.sh
 
-# End-to-end tests wait most of the time: side by side, those that do not need a Kubernetes, and the others on two. On a cluster that
-# the user named there is but one, and so they go one after the other. PYTEST takes further options; where they choose no test of a
-# part that is no failure.
+# End-to-end tests mostly wait, so they run in parallel: those without Kubernetes file by file in E2E_WORKERS processes,
+# the others on two clusters (one after the other on a cluster that the user named). PYTEST takes further options; it is
+# no failure when they select no test of a part.
 SECOND := $(foreach part,upgrade backup certificates certmanager recovery tenants namespaced,tests/e2e/test_kubernetes_$(part).py)
+UPGRADE := tests/e2e/test_rolling_upgrade.py
 E2E_JOBS := $(if $(QUORUMAIL_E2E_CONTEXT),1,3)
+E2E_WORKERS ?= 2
 pytest = $(PYTHON) -m pytest -q -ra --durations=8 -p no:cacheprovider $(1) $(PYTEST) || $(if $(PYTEST),[ $$? = 5 ],exit $$?)
 on_kubernetes = export QUORUMAIL_E2E=kubernetes QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) $(1); \
 	trap '$(OUT)/cluster down' EXIT; $(call pytest,$(2))
@@ -150,6 +185,7 @@ on_kubernetes = export QUORUMAIL_E2E=kubernetes QUORUMAIL_CLUSTER_BIN=$$($(OUT)/
 .PHONY: e2e
 e2e: packages build cluster image-archive ## End-to-end tests: real processes, real clients, real Kubernetes
 	$(MAKE) --jobs=$(E2E_JOBS) --output-sync=target e2e-kubernetes-1 e2e-kubernetes-2 e2e-dev-built
+	$(MAKE) e2e-upgrade
 
 .PHONY: e2e-dev
 e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
@@ -157,15 +193,27 @@ e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 .PHONY: e2e-dev-built
 e2e-dev-built:
 	$(call say,End-to-end tests without Kubernetes)
-	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); $(call pytest,tests/e2e)
+	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
+	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile)
+
+.PHONY: e2e-upgrade
+e2e-upgrade:
+	$(call say,Rolling upgrade from the last release)
+	$(call pytest,$(UPGRADE))
+
+.PHONY: e2e-kubernetes-core
+e2e-kubernetes-core: EXTRAS = versitygw
+e2e-kubernetes-core: cluster
+	$(call say,Core promises on Kubernetes)
+	$(call on_kubernetes,,tests/e2e -m core)
 
 .PHONY: e2e-kubernetes-1
-e2e-kubernetes-1:
+e2e-kubernetes-1: cluster
 	$(call say,End-to-end tests on Kubernetes)
 	$(call on_kubernetes,,tests/e2e $(SECOND:%=--ignore=%))
 
 .PHONY: e2e-kubernetes-2
-e2e-kubernetes-2:
+e2e-kubernetes-2: cluster
 	$(call say,End-to-end tests on a second Kubernetes)
 	$(call on_kubernetes,QUORUMAIL_CLUSTER_NAME=qm2 QUORUMAIL_CLUSTER_NETWORK=10.215,$(SECOND))
 
@@ -186,12 +234,14 @@ chaos-long: ## An hour of chaos, or as long as MINUTES says
 chaos-check: packages
 	$(PYTHON) -m pytest -q -p no:cacheprovider tests/chaos
 
+# Test tools to build besides the cluster: all, none, or some of certmanager,prometheusoperator,versitygw.
+EXTRAS ?= all
 .PHONY: cluster
 cluster: ## The program that runs the local Kubernetes, and the parts it runs
 	$(call say,Building the local Kubernetes (once))
 	@mkdir -p $(OUT)
 	cd tests/cluster && CGO_ENABLED=0 go build -o $(OUT)/cluster .
-	$(OUT)/cluster build
+	$(OUT)/cluster build --extras=$(EXTRAS)
 
 .PHONY: images
 images: ## The container image, release build, as out/quorumail.tar
@@ -213,8 +263,9 @@ manifests: ## Writes the generated files: CRDs, reference pages, plain manifests
 
 # ---- what this machine needs -----------------------------------------------------------------------------------
 
-PACKAGES := python3 python3-pytest python3-yaml python3-aiosmtpd python3-dkim python3-dnspython swaks libnet-ssleay-perl isync postfix dovecot-imapd prometheus \
-            lua5.1 libfaketime binutils iproute2 iptables e2fsprogs xfsprogs util-linux gcc libc6-dev
+DEMO_PACKAGES := python3 python3-pytest python3-yaml binutils iproute2 iptables util-linux gcc libc6-dev
+PACKAGES := $(DEMO_PACKAGES) python3-pytest-xdist python3-venv python3-aiosmtpd python3-dkim python3-dnspython swaks \
+            libnet-ssleay-perl isync postfix dovecot-imapd prometheus lua5.1 libfaketime e2fsprogs xfsprogs shellcheck curl
 .PHONY: packages
 packages:
 	@tests/packages.sh $(PACKAGES)
@@ -223,6 +274,20 @@ packages:
 bench-packages: packages
 	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic
 
+.PHONY: tools
+tools: cluster $(DENY) $(RUFF)
+
+# Compiling cargo-deny takes minutes, so conda-forge's build is used where micromamba is installed.
 $(DENY):
 	$(call say,Installing cargo-deny (once))
-	cargo install cargo-deny --version 0.20.2 --locked --root $(TOOLS)
+	mkdir -p $(@D)
+	{ command -v micromamba >/dev/null && \
+	  micromamba create --yes --quiet --override-channels --channel conda-forge --prefix $(TOOLS)/cargo-deny cargo-deny=0.19.0 && \
+	  ln -sf ../cargo-deny/bin/cargo-deny $@; } || cargo install cargo-deny --version 0.20.2 --locked --root $(TOOLS)
+
+$(RUFF): | packages
+	$(call say,Installing ruff (once))
+	mkdir -p $(@D)
+	$(PYTHON) -m venv $(TOOLS)/ruff
+	$(TOOLS)/ruff/bin/pip install --quiet ruff==0.16.9
+	ln -sf ../ruff/bin/ruff $@

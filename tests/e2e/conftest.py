@@ -59,3 +59,7 @@ def watch(cluster, tmp_path_factory):
             return stack.enter_context(Prometheus(tmp_path_factory.mktemp("prometheus"), jobs, cut))
 
         yield begin
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "core: a Kubernetes test that `make test` runs; the others run in `make test-all`")
