@@ -601,7 +601,7 @@ def test_an_update_that_does_not_get_well_is_taken_back(service, what):
             assert ready_pods(service) >= 2
             return degraded.get("reason") == "UpdateFailed" and ready_pods(service) == 3 and degraded
         told = mail.wait_for(taken_back, within=120, every=0.5, what="the update to be taken back")
-        assert "taken back" in told["message"] and "correct it" in told["message"], told
+        assert "rolled back" in told["message"] and "correct the spec" in told["message"], told
         assert judged_by_gitops(service) == ("Failed", "Degraded")
 
     assert_mail_went_on(watch_mail(service, update))
@@ -844,7 +844,7 @@ def test_create_change_and_delete_of_a_mailcluster(cluster):
 
         # So it is with a Secret that is missing.
         cluster.apply(spec(maxMessageSize="2Mi", relay={"host": "127.0.0.1", "port": 1, "secretRef": {"name": "relay"}}))
-        assert "Secret relay, which does not exist; make it" in degraded("SecretNotFound")["message"]
+        assert "Secret relay, which does not exist; create it" in degraded("SecretNotFound")["message"]
         assert cluster.condition("mailcluster", "small", namespace=namespace)["status"] == "True"
         assert announced_size() == 1 << 20
         cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "relay", "namespace": namespace},

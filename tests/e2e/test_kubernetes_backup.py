@@ -284,7 +284,7 @@ def test_a_policy_for_a_missing_cluster_counts_as_overdue_and_says_what_helps(se
     service.apply(policy(s3, "astray", prefix="astray", clusterRef={"name": "nowhere"}))
     told = mail.wait_for(lambda: (c := service.condition("backuppolicy", "astray", namespace=NAMESPACE)).get("reason")
                          == "ClusterNotFound" and c, within=30, what="ClusterNotFound")
-    assert "no MailCluster nowhere" in told["message"] and "make another" in told["message"], told
+    assert "no MailCluster nowhere" in told["message"] and "recreate this object" in told["message"], told
     assert backups(service, "astray") == []
     of_policy = f'{{namespace="{NAMESPACE}",policy="astray"}}'
     mail.wait_for(lambda: shows(service, f"quorumail_backup_due_timestamp_seconds{of_policy}"), what="what BackupOverdue looks at")

@@ -204,7 +204,7 @@ def test_a_certificate_is_asked_for_as_soon_as_cert_manager_is_there(issuer):
         "revisionHistoryLimit": 1}
     owner, = certificate["metadata"]["ownerReferences"]
     assert (owner["kind"], owner["name"]) == ("MailCluster", "issued")
-    waits_for(cluster, "Pending", "waits for cert-manager")
+    waits_for(cluster, "Pending", "is waiting for cert-manager")
     waits_for(cluster, "Pending", kind="Ready")
     issuer.say(("Ready", "False", "DoesNotExist", "Issuing certificate as Secret does not exist"),
                ("Issuing", "False", "Failed", "The certificate request has failed to complete and will be retried: no such zone"))
@@ -244,7 +244,7 @@ def test_a_renewed_certificate_is_served_while_connections_live_on(issuer):
     cluster.kubectl("-n", NAMESPACE, "delete", "maildomain", "policy", "none", "--timeout=60s")
     mail.wait_for(lambda: issuer.certificate()["spec"]["dnsNames"] == [HOST], within=60, every=0.5, what="a Certificate without that name")
     # What was said of the certificate before says nothing of this one.
-    waits_for(cluster, "Pending", "waits for cert-manager")
+    waits_for(cluster, "Pending", "is waiting for cert-manager")
     issuer.say(("Ready", "True", "Ready", "Certificate is up to date and has not expired"))
     waits_for(cluster, "Issued", "up to date")
     # Messages that the operator sends and reads are trusted to what the Secret says.
@@ -320,7 +320,7 @@ def test_certificates_change_between_issued_self_signed_and_given(issuer):
     issuer.sign([HOST])
     patch({"stringData": {"tls.crt": (issuer.directory / "tls.crt").read_text()}})
     # The operator looks every 15 seconds.
-    waits_for(cluster, "SecretInvalid", "mine", "tls.key is not the key", kind="Degraded", within=90)
+    waits_for(cluster, "SecretInvalid", "mine", "tls.key does not match", kind="Degraded", within=90)
     assert state(cluster, "Ready")["status"] == "True" and issuer.serves(given)
     # Certificates of the mailnodes among themselves are renewed all the same.
     cluster.kubectl("-n", NAMESPACE, "delete", "secret", "issued-internal-tls")

@@ -102,7 +102,7 @@ def test_an_operator_with_rights_in_one_namespace_runs_mail_lists_and_backups_th
 
 def test_it_asks_for_nothing_that_it_may_not_do_and_leaves_other_namespaces_alone(team, elsewhere):
     stray = team.condition("maildomain", "stray", namespace=TEAM)
-    assert stray["reason"] == "ClusterNotFound" and f"looks after namespace {TEAM} alone" in stray["message"], stray
+    assert stray["reason"] == "ClusterNotFound" and f"watches only namespace {TEAM}" in stray["message"], stray
     # The finalizers go as well.
     team.kubectl("-n", TEAM, "delete", "mailboxes,mailinglists,maildomains", "--all", "--timeout=60s")
     log = team.kubectl("-n", SYSTEM, "logs", f"deployment/{OPERATOR}")

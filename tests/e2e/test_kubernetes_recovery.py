@@ -405,7 +405,7 @@ def test_a_volume_moves_to_another_node_with_its_pod_once_the_first_is_said_to_b
         assert_pod_serves(elsewhere, name, before)
         # Every replica is there, and two of three are on one node.
         told = apart(elsewhere, "False")
-        words = [f"Kubernetes node {replaced['spec']['nodeName']} has most replicas", f"{name} leaves it by itself when {host} takes pods again"]
+        words = [f"Kubernetes node {replaced['spec']['nodeName']} holds a majority of the replicas", f"{name} moves automatically when {host} is schedulable again"]
         assert told["reason"] == "SharedNode" and all(word in told["message"] for word in words), told
         prometheus = watch()
         mail.wait_for(lambda: "ReplicasShareNode" in prometheus.firing(namespace=ELSEWHERE), what="the alert")

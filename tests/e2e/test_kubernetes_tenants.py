@@ -141,7 +141,7 @@ def test_of_a_mailcluster_without_a_mailnode_that_answers_all_else_is_told(share
 def test_a_namespace_that_is_not_allowed_is_told_what_it_is_told_of_a_cluster_that_does_not_exist(shared):
     messages = {told(shared, B, kind, name, "NotAllowed")["message"]
                 for kind, name in [("maildomain", "site"), ("mailbox", "info"), ("mailinglist", "all")]}
-    assert len(messages) == 1 and f"have {B} added to its spec.allowedNamespaces" in min(messages), messages
+    assert len(messages) == 1 and f"add {B} to its spec.allowedNamespaces" in min(messages), messages
     shared.apply(thing("MailDomain", B, "lost", {"clusterRef": {**REF, "name": "gone"}, "domain": "lost.example"}))
     missing = told(shared, B, "maildomain", "lost", "NotAllowed")["message"]
     assert missing == min(messages).replace("/shared ", "/gone "), missing
@@ -188,7 +188,7 @@ def test_what_one_namespace_has_another_cannot_claim(shared):
                                  mailbox(B, "alias", "alias@b.example", aliases=["made@a.example"]),
                                  thing("MailingList", B, "tap", {"clusterRef": REF, "address": "info@a.example"})]))
     message = told(shared, B, "maildomain", "grab", "Conflict")["message"]
-    assert "domain a.example is taken" in message and A not in message, message
+    assert "domain a.example is already in use" in message and A not in message, message
     for kind, name in [("mailbox", "spy"), ("mailbox", "alias"), ("mailinglist", "tap")]:
         message = told(shared, B, kind, name, "DomainNotFound")["message"]
         assert A not in message, message
@@ -227,7 +227,7 @@ def test_a_domain_that_changes_hands_does_not_bring_the_old_mail_along(shared):
     shared.wait("Ready", "maildomain/grab", namespace=B, within=90)
     shared.apply(mailbox(B, "info-a", "info@a.example") + "\n---\n" + mailbox(B, "new-a", "new@a.example"))
     shared.wait("Ready", "mailbox/new-a", namespace=B, within=60)
-    assert "address info@a.example is taken" in told(shared, B, "mailbox", "info-a", "Conflict")["message"]
+    assert "address info@a.example is already in use" in told(shared, B, "mailbox", "info-a", "Conflict")["message"]
     arrives(shared, "new@a.example", PASSWORDS[B])
 
 

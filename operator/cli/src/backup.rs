@@ -812,6 +812,6 @@ mod tests {
         assert!(error.contains("holds no resources"), "{error}");
         let unreadable = backup(&repository, Some(b"[]")).await;
         let error = found_in(&repository, &unreadable).await.unwrap_err().to_string();
-        assert!(error.contains("they are no list"), "{error}");
+        assert!(error.contains("not a Kubernetes List"), "{error}");
     }
 }

@@ -150,13 +150,13 @@ impl Members {
                 let who =
                     format!("MailDomain {}/{}", domain.namespace().unwrap_or_default(), domain.name_any());
                 if is_anothers(&domain.spec.domain) {
-                    self.left_out.push(format!("{who}: another namespace has {}", domain.spec.domain));
+                    self.left_out.push(format!("{who}: another namespace owns {}", domain.spec.domain));
                     return false;
                 }
                 if domain.spec.aliases.iter().any(is_anothers) {
                     let aliases = &mut Arc::make_mut(domain).spec.aliases;
                     for alias in aliases.extract_if(.., |alias| is_anothers(alias)) {
-                        self.left_out.push(format!("alias {alias} of {who}: another namespace has it"));
+                        self.left_out.push(format!("alias {alias} of {who}: another namespace owns it"));
                     }
                 }
                 true
@@ -260,7 +260,7 @@ pub fn part_of(secret: &Secret, wanted: &Wanted) -> (Value, Vec<String>) {
 
 /// A list with more bytes than it may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("they have more than {} MiB", limit >> 20)]
+#[error("the resources exceed {} MiB", limit >> 20)]
 pub struct TooLarge {
     limit: usize,
 }
@@ -367,7 +367,8 @@ impl StoredResources {
         };
         if self.objects.iter().any(|object| !is_own(object) && namespace_of(object) == Some(namespace)) {
             return Err(format!(
-                "namespace {namespace} has objects of its own in this backup, which use the MailCluster from there; name another one"
+                "namespace {namespace} has its own objects in this backup, which use the MailCluster from there; \
+                 choose another namespace"
             ));
         }
         for object in &mut self.objects {
@@ -406,9 +407,11 @@ fn await_restore(cluster: &mut Value) {
 /// # Errors
 /// What is wrong with it.
 pub fn read(json: &[u8]) -> Result<StoredResources, String> {
-    let list: Value = serde_json::from_slice(json).map_err(|error| format!("they are no JSON: {error}"))?;
-    let Value::Object(mut list) = list else { return Err("they are no list".to_owned()) };
-    let Some(Value::Array(items)) = list.remove("items") else { return Err("they are no list".to_owned()) };
+    let list: Value = serde_json::from_slice(json).map_err(|error| format!("not valid JSON: {error}"))?;
+    let Value::Object(mut list) = list else { return Err("not a Kubernetes List".to_owned()) };
+    let Some(Value::Array(items)) = list.remove("items") else {
+        return Err("not a Kubernetes List".to_owned());
+    };
     let mut objects: Vec<Value> = items.into_iter().map(clean).collect();
     objects.iter_mut().filter(|object| kind_of(object) == "MailCluster").for_each(await_restore);
     objects.sort_by_key(|object| KINDS.iter().position(|known| *known == kind_of(object)));

@@ -114,7 +114,7 @@ fn namespaces_that_may_use_the_cluster_have_what_is_theirs_in_it() {
     assert_eq!(names(members.objects().collect()), [&["MailCluster main"][..], &accounts].concat());
     assert_eq!(Vec::from_iter(members.tenants.keys()), ["team-a"]);
     assert_eq!(names(members.tenants["team-a"].objects().collect()), accounts);
-    assert_eq!(members.left_out, ["MailDomain team-a/grab: another namespace has mail.example"]);
+    assert_eq!(members.left_out, ["MailDomain team-a/grab: another namespace owns mail.example"]);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_domain_that_is_served_is_kept_without_the_aliases_that_are_anothers() {
     let aliases: Vec<_> = team.domains.iter().map(|domain| domain.spec.aliases.join(" ")).collect();
     assert_eq!(aliases, ["own.example"]);
     assert!(team.made_secrets("team-a").contains_key(&("team-a".to_owned(), "site-dkim".to_owned())));
-    let told = "alias Mail.org of MailDomain team-a/site: another namespace has it";
+    let told = "alias Mail.org of MailDomain team-a/site: another namespace owns it";
     assert_eq!(members.left_out, [told]);
 }
 
@@ -169,7 +169,7 @@ fn a_cluster_that_goes_to_another_namespace_takes_its_own_and_leaves_the_others(
     assert_eq!(moved.namespaces(), [("other", 5), ("team-a", 4)].into());
     let named = moved.objects.iter().filter_map(|object| object.pointer("/spec/clusterRef/namespace"));
     assert_eq!(named.collect::<Vec<_>>(), ["other"; 8]);
-    assert!(found.clone().move_to("team-a").unwrap_err().contains("team-a has objects of its own"));
+    assert!(found.clone().move_to("team-a").unwrap_err().contains("team-a has its own objects"));
     let mut tenant = found;
     tenant.only(&["team-a".to_owned()]);
     assert_eq!(tenant.namespaces(), [("team-a", 4)].into());

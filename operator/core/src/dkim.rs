@@ -57,10 +57,10 @@ impl fmt::Debug for StoredKey {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeysError {
     /// They were changed by somebody.
-    #[error("is not what the operator wrote there: {0}")]
+    #[error("is not in the format that the operator wrote: {0}")]
     Unreadable(String),
     /// No key could be made.
-    #[error("a key could not be made")]
+    #[error("failed to generate a key")]
     NotMade,
 }
 
@@ -112,7 +112,8 @@ impl StoredKey {
     }
 
     fn der(&self) -> Result<Vec<u8>, KeysError> {
-        let wrong = || KeysError::Unreadable(format!("the key of selector {:?} is no base64", self.selector));
+        let wrong =
+            || KeysError::Unreadable(format!("the key of selector {:?} is not valid base64", self.selector));
         STANDARD.decode(&self.private_key).map_err(|_| wrong())
     }
 
@@ -139,13 +140,13 @@ pub fn read(text: &[u8]) -> Result<Vec<StoredKey>, KeysError> {
     // What a parser says could quote the text.
     let unreadable = |why: &str| KeysError::Unreadable(why.to_owned());
     let keys: Vec<StoredKey> =
-        serde_json::from_slice(text).map_err(|_| unreadable("it is no list of keys"))?;
+        serde_json::from_slice(text).map_err(|_| unreadable("it is not a list of keys"))?;
     if keys.len() > MAX_READ {
         return Err(unreadable("it has too many keys"));
     }
     let selectors: BTreeSet<&str> = keys.iter().map(|key| key.selector.as_str()).collect();
     if selectors.len() != keys.len() {
-        return Err(unreadable("a selector is there twice"));
+        return Err(unreadable("it has a duplicate selector"));
     }
     keys.iter().try_for_each(|key| key.signing_key().map(drop))?;
     Ok(keys)

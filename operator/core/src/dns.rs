@@ -30,7 +30,8 @@ const MAX_FOUND: usize = 512;
 const MAX_NAMED: usize = 4;
 
 /// What to do where the MailCluster has no name that others find.
-pub const NO_HOSTNAME: &str = "others have no name to send mail to: set spec.hostname of the MailCluster, and the records that lead there are listed as well";
+pub const NO_HOSTNAME: &str = "there is no public host name to receive mail at: set spec.hostname of the MailCluster, \
+    and the records that point to it will be listed too";
 
 /// All records of the domain and its aliases. `hostname`: `spec.hostname` of the MailCluster; without it there are none that name a host,
 /// since the name of a Service is of no use to others. `keys`: those that are published.
@@ -228,7 +229,7 @@ pub fn judge_alias(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<Str
             (DnsState::Present, None)
         }
         Answer::Records(names) => (DnsState::Present, Some(shown(&names.join(" | ")))),
-        Answer::Nothing => (DnsState::Present, Some("addresses of its own".to_owned())),
+        Answer::Nothing => (DnsState::Present, Some("its own address records".to_owned())),
         Answer::Failed(why) => (DnsState::Unknown, Some(shown(why))),
     }
 }
@@ -354,9 +355,7 @@ pub fn host_of(records: &[DnsRecord]) -> Option<String> {
 
 /// What to do about a host that has no address.
 pub fn no_address(host: &str) -> String {
-    format!(
-        "{host} has no address: publish an A or AAAA record for it, with the address at which others reach the MailCluster"
-    )
+    format!("{host} has no address: publish an A or AAAA record for it with the MailCluster's public address")
 }
 
 /// Whether all records are as they should be, and lead somewhere. `address`: what was found of the addresses of their host, [`host_of`].
@@ -394,11 +393,11 @@ pub fn verified(records: &[DnsRecord], address: DnsState) -> Observed {
         None => "its records".to_owned(),
         Some(host) if address != DnsState::Present => format!("the address of {host}"),
         Some(_) => {
-            let text = format!("all {} records are seen", records.len());
+            let text = format!("all {} records are published", records.len());
             return Observed::yes(kind::DNS_VERIFIED, reason::RECORDS_PRESENT, text);
         }
     };
-    let text = format!("DNS was not asked yet or did not answer for {unanswered}");
+    let text = format!("no DNS response yet for {unanswered}");
     Observed::unknown(kind::DNS_VERIFIED, reason::DNS_UNKNOWN, text)
 }
 
@@ -434,13 +433,13 @@ pub fn dkim_ready(keys: &[StoredKey], records: &[DnsRecord]) -> Observed {
     let wrong: Vec<_> = of(DnsState::Missing).chain(of(DnsState::Mismatch)).collect();
     let unknown: Vec<_> = of(DnsState::Unknown).collect();
     if !wrong.is_empty() {
-        let text = format!("mail is signed, but others cannot check it: publish {}", named(&wrong));
+        let text = format!("mail is signed, but receivers cannot verify it: publish {}", named(&wrong));
         Observed::no(kind::DKIM_READY, reason::RECORDS_WRONG, text)
     } else if !unknown.is_empty() {
-        let text = format!("mail is signed; DNS did not tell of {}", named(&unknown));
+        let text = format!("mail is signed; no DNS response for {}", named(&unknown));
         Observed::unknown(kind::DKIM_READY, reason::DNS_UNKNOWN, text)
     } else {
-        let text = format!("mail is signed with {} keys, whose records are seen", signing.len());
+        let text = format!("mail is signed with {} keys, whose records are published", signing.len());
         Observed::yes(kind::DKIM_READY, reason::SIGNING, text)
     }
 }

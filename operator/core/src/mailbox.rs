@@ -123,11 +123,11 @@ fn near_quota(quota: Option<&Quota>, usage: Option<Usage>) -> Observed {
             kind::NEAR_QUOTA,
             reason::ABOVE_THRESHOLD,
             format!(
-                "more than 90 % of quota.{what} are used; raise it, or mail will be refused when it is full"
+                "more than 90 % of quota.{what} is used; raise it, or mail will be rejected when the mailbox is full"
             ),
         ),
         None => {
-            Observed::no(kind::NEAR_QUOTA, reason::BELOW_THRESHOLD, "less than 90 % of the quota are used")
+            Observed::no(kind::NEAR_QUOTA, reason::BELOW_THRESHOLD, "less than 90 % of the quota is used")
         }
     }
 }

@@ -35,10 +35,10 @@ pub enum AccountError {
     #[error(transparent)]
     Admin(#[from] AdminError),
     /// They did not take it.
-    #[error("a mailbox for the probe was not taken: {0}")]
+    #[error("the probe mailbox was rejected: {0}")]
     Refused(String),
     /// The domain has no address of this form.
-    #[error("{0} is no address")]
+    #[error("{0} is not a valid address")]
     Address(String),
     /// The hash of the password.
     #[error("failed to hash a password: {0}")]

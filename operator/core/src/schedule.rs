@@ -24,14 +24,15 @@ const LOOK_BACK: [Duration; 4] = [
 pub enum ScheduleError {
     /// The expression cannot be read.
     #[error(
-        "schedule {0:?} is no cron expression ({1}); write minute, hour, day of month, month, day of week, as in \"0 3 * * *\""
+        "schedule {0:?} is not a valid cron expression ({1}); use minute, hour, day of month, month, day of week, as \
+         in \"0 3 * * *\""
     )]
     Expression(String, String),
     /// It never happens, as `0 0 30 2 *`.
-    #[error("schedule {0:?} never happens; correct its days and months")]
+    #[error("schedule {0:?} never matches a date; correct its days and months")]
     Never(String),
     /// The time zone is not known.
-    #[error("time zone {0:?} is not known; write a name of the time zone database, as in Europe/Berlin")]
+    #[error("unknown time zone {0:?}; use an IANA time zone name, as in Europe/Berlin")]
     Zone(String),
 }
 
@@ -169,7 +170,7 @@ mod tests {
         assert!(parse("0 3 * *", "UTC").contains("cron expression"));
         assert!(parse("61 3 * * *", "UTC").contains("cron expression"));
         assert!(parse("0 0 3 * * *", "UTC").contains("cron expression"), "no seconds");
-        assert!(parse("0 0 30 2 *", "UTC").contains("never happens"));
+        assert!(parse("0 0 30 2 *", "UTC").contains("never matches a date"));
         assert!(parse("0 3 * * *", "Europe/Nowhere").contains("Europe/Berlin"));
     }
 }

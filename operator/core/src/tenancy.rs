@@ -79,7 +79,7 @@ pub fn admitted<C: std::ops::Deref<Target = MailCluster>>(
     let allowed = cluster.filter(|cluster| Tenancy::of(cluster).allows_namespace(namespace));
     allowed.ok_or_else(|| {
         let text = format!(
-            "there is no MailCluster {}/{} that allows namespace {namespace}: have {namespace} added to its \
+            "there is no MailCluster {}/{} that allows namespace {namespace}: add {namespace} to its \
              spec.allowedNamespaces, or correct clusterRef",
             named.namespace_for(namespace),
             named.name
@@ -91,8 +91,8 @@ pub fn admitted<C: std::ops::Deref<Target = MailCluster>>(
 /// What somebody is told who names a MailCluster of another namespace than `watched`, the only one that the operator looks after.
 pub fn out_of_sight(named: &ClusterRef, watched: &str) -> Observed {
     let text = format!(
-        "this operator looks after namespace {watched} alone, and MailCluster {}/{} is in another: correct clusterRef, or have an \
-         operator look after all namespaces",
+        "this operator watches only namespace {watched}, and MailCluster {}/{} is in another: correct clusterRef, or \
+         run an operator that watches all namespaces",
         named.namespace_for(watched),
         named.name
     );
@@ -101,7 +101,9 @@ pub fn out_of_sight(named: &ClusterRef, watched: &str) -> Observed {
 
 /// What somebody is told who asks for a name that another namespace has.
 pub fn taken(what: &str, name: &str) -> Observed {
-    let text = format!("{what} {name} is taken; choose another, or ask who runs the MailCluster");
+    let text = format!(
+        "{what} {name} is already in use; choose another, or contact the MailCluster's administrator"
+    );
     Observed::no(kind::READY, reason::CONFLICT, text)
 }
 

@@ -223,7 +223,10 @@ fn who_loses_a_claim_learns_nothing_of_the_other_and_who_wins_learns_of_it() {
     );
     let plan = world.plan("'*'");
     let Verdict::Blocked(observed) = &plan.verdicts["b/d"] else { panic!("{plan:?}") };
-    assert_eq!(observed.message, "domain x.org is taken; choose another, or ask who runs the MailCluster");
+    assert_eq!(
+        observed.message,
+        "domain x.org is already in use; choose another, or contact the MailCluster's administrator"
+    );
     assert_eq!(Vec::from_iter(&plan.contested), ["secret/hidden"]);
     let alone = World::default().domain("a/d", 1, "domain: x.org", "").domain("a/e", 2, "domain: x.org", "");
     assert!(alone.plan("a").contested.is_empty(), "within a namespace the one that loses says whose it is");
@@ -422,7 +425,7 @@ fn a_cluster_that_does_not_exist_and_one_that_does_not_allow_it_say_the_same() {
     let missing = told(None, "a").unwrap_err();
     assert_eq!(
         missing,
-        "there is no MailCluster mail/main that allows namespace a: have a added to its spec.allowedNamespaces, or correct clusterRef"
+        "there is no MailCluster mail/main that allows namespace a: add a to its spec.allowedNamespaces, or correct clusterRef"
     );
     assert_eq!(told(Some(""), "a").unwrap_err(), missing);
     assert_eq!(told(Some("b"), "a").unwrap_err(), missing);

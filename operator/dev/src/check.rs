@@ -138,7 +138,7 @@ pub fn cluster(spec: &MailClusterSpec) -> Vec<String> {
         && relay.host.parse::<IpAddr>().is_err()
         && !is_host_name(&relay.host.to_ascii_lowercase())
     {
-        let wanted = "must be a host name or an IP address; its port has a field of its own";
+        let wanted = "must be a host name or an IP address; set the port in spec.smtp.relay.port";
         problems.push(format!("spec.smtp.relay.host {:?} {wanted}", relay.host));
     }
     let tls = &spec.tls;

@@ -39,7 +39,7 @@ async fn main() -> anyhow::Result<()> {
     let settings = Settings::parse();
     quorumail_logging::start("info");
     if rustls::crypto::ring::default_provider().install_default().is_err() {
-        anyhow::bail!("a TLS provider is installed already");
+        anyhow::bail!("a TLS provider is already installed");
     }
     let metrics = Metrics::new().context("failed to register metrics")?;
     let probes = Probes { ready: Arc::new(AtomicBool::new(false)), metrics: metrics.clone() };
@@ -68,7 +68,9 @@ async fn main() -> anyhow::Result<()> {
     }
     tracing::info!(identity, namespace = settings.watch_namespace, "reconciling");
     if settings.no_zones {
-        tracing::info!("Kubernetes nodes are not read: replicas are spread over them, and not over zones");
+        tracing::info!(
+            "reading Kubernetes nodes is disabled: replicas are spread across nodes, not across zones"
+        );
     }
     metrics.leader.set(1);
     let elected = !settings.no_leader_election;
@@ -119,7 +121,7 @@ async fn work(
     // Runs have ended with it; their locks would keep the next ones away from the bucket for a quarter of an hour.
     tokio::task::yield_now().await;
     quorumail_backup::settle(SETTLE_TIMEOUT).await;
-    anyhow::ensure!(!is_lost, "the Lease was lost; another operator works now");
+    anyhow::ensure!(!is_lost, "lost the Lease; another operator is now the leader");
     let _ = stop.wait_for(|stop| *stop).await;
     if elected {
         election.release().await.context("failed to release the Lease")?;

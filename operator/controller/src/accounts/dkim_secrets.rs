@@ -91,11 +91,11 @@ impl Secrets {
         let keys = match made {
             Ok(Ok(keys)) => keys,
             Ok(Err(error)) => return Ok(Err(unusable(&key, &error.to_string()))),
-            Err(error) => return Ok(Err(unusable(&key, &format!("a key could not be made: {error}")))),
+            Err(error) => return Ok(Err(unusable(&key, &format!("failed to generate a key: {error}")))),
         };
         self.write_keys(domain, &key, version, &keys).await?;
         for one in keys.iter().filter(|one| one.created == now) {
-            tracing::info!(domain = domain.spec.domain, selector = one.selector, "a DKIM key was made");
+            tracing::info!(domain = domain.spec.domain, selector = one.selector, "generated a DKIM key");
         }
         Ok(Ok(keys))
     }
@@ -132,7 +132,7 @@ impl Secrets {
                 Ok(()) => {
                     tracing::info!(
                         domain = domain.spec.domain,
-                        "it signs with the DKIM keys of the backup again"
+                        "signing with the DKIM keys restored from the backup"
                     );
                     return Ok(());
                 }
@@ -204,7 +204,8 @@ fn keys_of(data: &Data, key: &Key) -> Result<Vec<StoredKey>, Observed> {
 
 fn unusable(key: &Key, why: &str) -> Observed {
     let text = format!(
-        "Secret {}: {why}; put a copy of it back, or delete it to have new keys made, whose records then have to be published",
+        "Secret {}: {why}; restore it from a copy, or delete it to generate new keys and then publish their DNS \
+         records",
         key.1
     );
     Observed::no(kind::DKIM_READY, reason::SECRET_INVALID, text)

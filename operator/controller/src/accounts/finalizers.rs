@@ -69,7 +69,7 @@ impl Marks {
         };
         let mut all = futures::stream::iter(all).map(add).buffer_unordered(CONCURRENCY);
         while let Some((object, added)) = all.next().await {
-            match or_told(added.map(Ok), kind::READY, "mark it with a finalizer") {
+            match or_told(added.map(Ok), kind::READY, "add a finalizer") {
                 Ok(Ok(())) => {
                     self.given.insert(object.uid());
                 }

@@ -272,7 +272,7 @@ async fn leave<K: crate::runtime::status::Ours>(context: &Context, object: &K) -
 /// What fails here is tried again when the object is looked at next.
 fn warn_on(result: Result<(), kube::Error>) {
     if let Err(error) = result {
-        tracing::warn!(%error, "failed to write an object that belongs to no MailCluster");
+        tracing::warn!(%error, "failed to update an object that belongs to no MailCluster");
     }
 }
 

@@ -72,7 +72,7 @@ impl Secrets {
         };
         let Some(read) = self.read(&(namespace, reference.name.clone())).await? else {
             let text = format!(
-                "Secret {} does not exist; make it with the password under key `{}`, or remove passwordSecretRef",
+                "Secret {} does not exist; create it with the password under key `{}`, or remove passwordSecretRef",
                 reference.name, reference.key
             );
             return Ok(Err(no(reason::SECRET_NOT_FOUND, text)));
@@ -96,7 +96,8 @@ impl Secrets {
         };
         if read.owner != mailbox.metadata.uid {
             let text = format!(
-                "Secret {} exists and was not made for this Mailbox; refer to it by passwordSecretRef, or delete it",
+                "Secret {} exists and was not created for this Mailbox; reference it in passwordSecretRef, or delete \
+                 it",
                 key.1
             );
             return Ok(Err(no(reason::SECRET_INVALID, text)));
@@ -210,7 +211,7 @@ pub(super) async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, 
     match api.delete(&name, &params).await {
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(true),
         Err(error) if refusal(&error).is_some() => {
-            tracing::warn!(%error, secret = name, "the API server refused the end of a Secret that nothing needs any more");
+            tracing::warn!(%error, secret = name, "the API server refused to delete an unused Secret");
             Ok(false)
         }
         done => done.map(|_| true),
@@ -245,7 +246,10 @@ fn value(read: &Read, name: &str, key: &str) -> Result<Credential, Observed> {
         return Err(no(reason::SECRET_NOT_FOUND, format!("Secret {name} has no key `{key}`; add it")));
     };
     Credential::from_secret(value).map_err(|error| {
-        no(reason::SECRET_INVALID, format!("key `{key}` of Secret {name} {error}; put a password there"))
+        no(
+            reason::SECRET_INVALID,
+            format!("key `{key}` of Secret {name} {error}; set it to a valid password"),
+        )
     })
 }
 

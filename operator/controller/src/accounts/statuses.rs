@@ -325,7 +325,7 @@ impl Statuses {
         match self.outcome_by(plan, uid, name, held) {
             // An account that still arrived would be left with nobody.
             Outcome::Release if self.unanswered.until(name).is_some() => {
-                let text = "waiting for what the mailnodes may still do of what they were asked before";
+                let text = "waiting for earlier requests that the mailnodes may still apply";
                 Outcome::Show(vec![Observed::no(kind::READY, reason::DELETING, text)])
             }
             outcome => outcome,
@@ -348,22 +348,22 @@ impl Statuses {
             },
             Some(Verdict::Blocked(observed)) => Outcome::Show(vec![observed.clone()]),
             Some(Verdict::Paused) => Outcome::Show(vec![
-                Observed::unknown(kind::READY, reason::BY_ANNOTATION, "not looked at while it is paused"),
+                Observed::unknown(kind::READY, reason::BY_ANNOTATION, "not reconciled while paused"),
                 Observed::yes(
                     kind::PAUSED,
                     reason::BY_ANNOTATION,
-                    "reconciliation is stopped by the annotation quorumail.io/paused; take it away to go on",
+                    "reconciliation is paused by the annotation quorumail.io/paused; remove it to resume",
                 ),
             ]),
             Some(Verdict::Partly(why)) => Outcome::Show(vec![refused.unwrap_or_else(|| why.clone())]),
             Some(Verdict::Wanted) => match refused {
                 Some(observed) => Outcome::Show(vec![observed]),
                 None => {
-                    let text = "the mailnodes confirmed it as asked";
+                    let text = "the mailnodes have applied the spec";
                     Outcome::Show(vec![Observed::yes(kind::READY, reason::SYNCED, text)])
                 }
             },
-            None => Outcome::Show(vec![Observed::no(kind::READY, reason::PENDING, "not looked at yet")]),
+            None => Outcome::Show(vec![Observed::no(kind::READY, reason::PENDING, "not reconciled yet")]),
         }
     }
 
@@ -438,7 +438,7 @@ impl Work {
         let what = self.what();
         match self.try_to(context).await {
             Err(error) if refusal(&error).is_some() => {
-                tracing::warn!(%error, what, "the API server refused a status, or the end of an object");
+                tracing::warn!(%error, what, "the API server refused a status update or a finalizer removal");
                 Ok(())
             }
             done => done,
@@ -521,7 +521,7 @@ fn is_waiting<K: Ours>(object: &K, told: Option<(Option<i64>, &[Condition])>, te
 /// Of a domain that another namespace claims as well.
 fn contested() -> Observed {
     let text =
-        "a MailDomain of another namespace claims this domain, or an alias of it, as well; this one has it";
+        "a MailDomain in another namespace also claims this domain or one of its aliases; this one keeps it";
     Observed::yes(kind::CONTESTED, reason::CONFLICT, text)
 }
 

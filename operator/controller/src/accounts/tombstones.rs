@@ -108,10 +108,11 @@ pub(super) async fn write_down(client: &Client, departed: Vec<(String, Departed)
     for (home, data) in by_home {
         match add(&Api::namespaced(client.clone(), &home), data).await {
             Err(error) if refusal(&error).is_some() && !lacks_webhook(&error) => {
-                tracing::warn!(%error, namespace = home, "accounts that were deleted without their MailCluster could not be written down: they are there again when it comes back");
+                tracing::warn!(%error, namespace = home, "failed to record accounts deleted while their \
+                    MailCluster was absent; they will reappear when it is recreated");
             }
             Err(error) => {
-                tracing::warn!(%error, namespace = home, "accounts that were deleted without their MailCluster are not written down yet");
+                tracing::warn!(%error, namespace = home, "accounts deleted while their MailCluster was absent are not recorded yet");
                 failed.insert(home);
             }
             Ok(0) => {}
@@ -119,7 +120,8 @@ pub(super) async fn write_down(client: &Client, departed: Vec<(String, Departed)
                 tracing::warn!(
                     count,
                     namespace = home,
-                    "there is no room to write down more accounts that were deleted without their MailCluster: they are there again when it comes back"
+                    "no space left to record more accounts deleted while their MailCluster was absent; they will \
+                     reappear when it is recreated"
                 );
             }
         }

@@ -71,7 +71,7 @@ pub enum SyncError {
     #[error("failed to hash a password: {0}")]
     Hash(String),
     /// Some changes did not reach a majority.
-    #[error("{0} changes were not taken yet")]
+    #[error("{0} changes are not committed yet")]
     Unfinished(usize),
 }
 
@@ -136,7 +136,7 @@ impl Worker {
                     continue;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, namespace = self.cluster.0, cluster = self.cluster.1, "accounts are not in step");
+                    tracing::warn!(%error, namespace = self.cluster.0, cluster = self.cluster.1, "accounts are out of sync");
                     self.listing = None;
                     failures = (failures + 1).min(16);
                     (Duration::from_millis(250) * (1 << failures.min(8))).min(MAX_BACKOFF)
@@ -226,7 +226,7 @@ impl Worker {
         self.carry_out(&round, &connection, steps, &later, listing).await?;
         if is_all && !departed.is_empty() {
             let forgotten = tombstones::forget(&self.context.client, &self.cluster.0, &departed).await;
-            forgotten.map_err(api("forget deleted accounts"))?;
+            forgotten.map_err(api("clear the records of deleted accounts"))?;
             if let Some(known) = &mut self.departed {
                 known.retain(|one| !departed.contains(one));
             }
@@ -254,7 +254,7 @@ impl Worker {
         let (home, name) = &self.cluster;
         let alone = self.context.stores.cluster_here(home, None).is_ok_and(|only| only.name_any() == *name);
         let read = tombstones::read(&self.context.client, &self.cluster, alone).await;
-        let read = read.map_err(api("read which accounts were deleted"))?;
+        let read = read.map_err(api("read the records of deleted accounts"))?;
         self.departed = Some(read.clone());
         Ok(read)
     }
@@ -279,7 +279,7 @@ impl Worker {
         let all: Vec<_> = members.mailboxes.iter().filter(alive).cloned().collect();
         let read = async |mailbox: Arc<Mailbox>| {
             let credential =
-                or_told(self.secrets.credential(&mailbox).await, kind::READY, "make or read its Secret")?;
+                or_told(self.secrets.credential(&mailbox).await, kind::READY, "create or read its Secret")?;
             Ok((mailbox.uid().unwrap_or_default(), credential))
         };
         let read = futures::stream::iter(all).map(read).buffer_unordered(CONCURRENCY);
@@ -296,7 +296,7 @@ impl Worker {
         let now = Timestamp::now();
         let read = async |domain: Arc<MailDomain>| {
             let keys = self.secrets.dkim_keys(&domain, now).await;
-            let keys = or_told(keys, kind::DKIM_READY, "make or read the Secret of its keys")?;
+            let keys = or_told(keys, kind::DKIM_READY, "create or read its DKIM Secret")?;
             Ok((domain.uid().unwrap_or_default(), keys))
         };
         let read = futures::stream::iter(all).map(read).buffer_unordered(CONCURRENCY);
@@ -463,7 +463,7 @@ impl Worker {
             _ => reason::PENDING,
         };
         let observed =
-            Observed::no(kind::READY, reason, format!("the mailnodes answered: {}", result.message));
+            Observed::no(kind::READY, reason, format!("the mailnodes returned: {}", result.message));
         self.statuses.refused.insert(name, (revision_of(step, connection), observed));
     }
 

@@ -162,7 +162,8 @@ pub fn kept_since(
 ) -> Result<Option<Timestamp>, Failure> {
     if let Some(name) = unreadable.first() {
         let text = format!(
-            "BackupPolicy {name} cannot be read by this operator, whose log says why, and may ask for an archive that leads on from these backups; correct or delete it, or update the operator"
+            "BackupPolicy {name} cannot be read by this operator (see its log) and may need these backups for \
+             its continuous archive; correct or delete it, or update the operator"
         );
         return Err(Failure::new(reason::FAILED, text));
     }
@@ -203,39 +204,46 @@ fn observe(
         return Observed { kind, status, reason: failure.reason, message: failure.message.clone() };
     }
     let Some(archiving) = &found.archiving else {
-        return Observed::unknown(kind, reason::NOT_YET, "the mailnodes have not been told yet");
+        return Observed::unknown(
+            kind,
+            reason::NOT_YET,
+            "archiving has not been configured on the mailnodes yet",
+        );
     };
     if !archiving.troubles.is_empty() {
         let what = problems(&archiving.troubles, archiving.troubles.len() as u64);
-        return Observed::no(kind, reason::FAILED, format!("the archive does not go on: {what}"));
+        return Observed::no(kind, reason::FAILED, format!("archiving has stopped: {what}"));
     }
     if let Some(failure) = &found.unseen {
-        let text = format!("what can be restored could not be looked up: {}", failure.message);
+        let text = format!("failed to determine the recovery window: {}", failure.message);
         return Observed::no(kind, failure.reason, text);
     }
     match lag {
         Some(lag) if found.through.is_some() && lag > limit(wanted.max_lag.duration()) => {
             let why = match gap {
                 Some(latest) => format!(
-                    "it leads only up to {latest}, since log was lost before it was shipped; the next backup closes the gap"
+                    "it is unbroken only up to {latest}, because log entries were lost before they were archived; the \
+                     next backup closes the gap"
                 ),
-                None => "the bucket takes less than what comes in, or does not answer".to_owned(),
+                None => {
+                    "uploads to the bucket are slower than incoming mail, or the bucket is not responding"
+                        .to_owned()
+                }
             };
             let text = format!(
-                "the archive is {} behind, and {} are allowed: {why}",
+                "the archive is {} behind, and the limit is {}: {why}",
                 in_steps(lag),
                 wanted.max_lag.as_str()
             );
             Observed::no(kind, reason::LAGGING, text)
         }
         Some(lag) if archiving.is_whole() => {
-            let text =
-                format!("all {} groups are archived; {} would be lost", archiving.groups, in_words(lag));
+            let text = format!("all {} groups are archived; the lag is {}", archiving.groups, in_words(lag));
             Observed::yes(kind, reason::ARCHIVING, text)
         }
         _ => {
             let text = format!(
-                "{} of {} mailnodes archive {} of {} groups so far",
+                "{} of {} mailnodes are archiving {} of {} groups so far",
                 archiving.running, archiving.nodes, archiving.shipped, archiving.groups
             );
             Observed::unknown(kind, reason::NOT_YET, text)

@@ -188,7 +188,8 @@ pub fn paused(
     // The mailnodes are told no more, so nothing is known of their archive.
     status.archive_lag = None;
     status.conditions.retain(|old| old.type_ != kind::ARCHIVING_HEALTHY);
-    let text = "no backups are made, deleted or rehearsed while the annotation quorumail.io/paused is there; take it away to go on";
+    let text = "backups, retention and rehearsals are paused by the annotation quorumail.io/paused; remove it to \
+        resume";
     let mut observed: Vec<_> = rehearsal.observed.clone().into_iter().collect();
     observed.push(Observed::yes(kind::PAUSED, reason::BY_ANNOTATION, text));
     let mut news = merge(&status.conditions, &observed, policy.metadata.generation, now);
@@ -358,7 +359,7 @@ fn ready(
         return problem;
     }
     if policy.spec.suspend {
-        let text = "no backups are made while spec.suspend is true; those that exist are kept";
+        let text = "scheduled backups are suspended by spec.suspend; existing backups are kept";
         return Observed::yes(kind::READY, reason::SUSPENDED, text);
     }
     match ended(seen.backups).first() {
@@ -366,22 +367,21 @@ fn ready(
             return Observed::no(kind::READY, reason::LAST_BACKUP_FAILED, failure(backup));
         }
         None if old.last_successful_time.is_none() => {
-            return Observed::no(kind::READY, reason::PENDING, "the first backup has not been made yet");
+            return Observed::no(kind::READY, reason::PENDING, "waiting for the first backup");
         }
         _ => {}
     }
     match &seen.retention.trouble {
         Some(error) => {
-            let text = format!("backups are made, and retention is not applied in full: {error}");
+            let text = format!("backups are running, but retention is not fully applied: {error}");
             Observed::no(kind::READY, reason::RETENTION_FAILED, text)
         }
-        None => Observed::yes(kind::READY, reason::SCHEDULED, "backups are made and deleted as asked"),
+        None => Observed::yes(kind::READY, reason::SCHEDULED, "backups are created and pruned as specified"),
     }
 }
 
 fn failure(backup: &MailBackup) -> String {
-    let error =
-        backup.status.as_ref().and_then(|status| status.error.as_deref()).unwrap_or("no reason is known");
+    let error = backup.status.as_ref().and_then(|status| status.error.as_deref()).unwrap_or("reason unknown");
     format!("MailBackup {} failed: {error}", backup.name_any())
 }
 
@@ -395,7 +395,7 @@ fn last_backup(backups: &[Arc<MailBackup>], old: &[Condition]) -> Observed {
                 Observed::yes(kind, reason::SUCCEEDED, told.message.clone())
             }
             Some(told) if told.status == "False" => Observed::no(kind, reason::FAILED, told.message.clone()),
-            _ => Observed::unknown(kind, reason::NOT_YET, "no backup has ended yet"),
+            _ => Observed::unknown(kind, reason::NOT_YET, "no backup has finished yet"),
         };
     };
     if phase(backup) == Phase::Failed {

@@ -273,18 +273,18 @@ fn observe(
     if let Some(due) = due
         && seen.now.duration_since(due).as_secs() >= OVERDUE
     {
-        let why = problem.map_or("its turn has not come", |problem| &problem.message);
-        let text = format!("a rehearsal has been due since {due} and could not be begun: {why}");
+        let why = problem.map_or("it is still queued", |problem| &problem.message);
+        let text = format!("a rehearsal has been due since {due} and could not be started: {why}");
         return Observed::no(kind, reason::OVERDUE, text);
     }
     let Some(record) = record else {
         let text = match problem.filter(|_| seen.last_backup.is_some()) {
-            Some(problem) => format!("nothing has been rehearsed yet: {}", problem.message),
-            None => "nothing has been rehearsed yet; the first rehearsal follows the first backup".to_owned(),
+            Some(problem) => format!("no rehearsal has run yet: {}", problem.message),
+            None => "no rehearsal has run yet; the first rehearsal follows the first backup".to_owned(),
         };
         return Observed::unknown(kind, reason::NOT_YET, text);
     };
-    let backup = record.backup.as_deref().unwrap_or("that is the newest");
+    let backup = record.backup.as_deref().unwrap_or("(newest)");
     match record.result {
         Phase::Succeeded => {
             let text = format!(
@@ -297,12 +297,8 @@ fn observe(
             Observed::yes(kind, reason::SUCCEEDED, text)
         }
         Phase::Failed => {
-            let error = record.error.as_deref().unwrap_or("no reason is known");
-            Observed::no(
-                kind,
-                reason::FAILED,
-                format!("the rehearsal of the backup {backup} failed: {error}"),
-            )
+            let error = record.error.as_deref().unwrap_or("reason unknown");
+            Observed::no(kind, reason::FAILED, format!("the rehearsal of backup {backup} failed: {error}"))
         }
         Phase::Pending | Phase::Running => match find(&old.conditions, kind) {
             // What the one before came to counts until this one has ended.
@@ -310,7 +306,7 @@ fn observe(
                 Observed::yes(kind, reason::SUCCEEDED, told.message.clone())
             }
             Some(told) if told.status == "False" => Observed::no(kind, reason::FAILED, told.message.clone()),
-            _ => Observed::unknown(kind, reason::NOT_YET, "the first rehearsal is under way"),
+            _ => Observed::unknown(kind, reason::NOT_YET, "the first rehearsal is in progress"),
         },
     }
 }

@@ -103,7 +103,7 @@ impl Rehearsal {
         });
         ours.max_by_key(|info| info.started).ok_or_else(|| {
             let text = format!(
-                "the bucket has no backup of BackupPolicy {} any more; make one, and see who deletes them",
+                "the bucket no longer has any backup of BackupPolicy {}; create one, and find out what deleted them",
                 self.policy.name_any()
             );
             Failure::new(reason::BACKUP_NOT_FOUND, text)
@@ -117,7 +117,7 @@ impl Rehearsal {
         let api: Api<MailCluster> = Api::namespaced(self.client.clone(), namespace);
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         api.create(&params, &cluster).await.map(drop).map_err(|error| {
-            let text = format!("failed to make the MailCluster to restore into: {error}");
+            let text = format!("failed to create the rehearsal MailCluster: {error}");
             Failure::new(reason::APPLY_FAILED, text)
         })
     }
@@ -126,7 +126,7 @@ impl Rehearsal {
     async fn ready(&self, namespace: &str) -> Result<Arc<MailCluster>, Failure> {
         let reference = ObjectRef::new(&self.name).within(namespace);
         let until = Instant::now() + READY_TIMEOUT;
-        let mut last = "the operator has not seen it yet".to_owned();
+        let mut last = "not reconciled yet".to_owned();
         let mut seen = false;
         while Instant::now() < until {
             match self.stores.clusters.get(&reference) {
@@ -140,8 +140,7 @@ impl Rehearsal {
                     }
                 }
                 None if seen => {
-                    let text =
-                        format!("MailCluster {} was deleted by somebody in the middle of it", self.name);
+                    let text = format!("MailCluster {} was deleted during the rehearsal", self.name);
                     return Err(Failure::new(reason::CLUSTER_NOT_FOUND, text));
                 }
                 None => {}
@@ -149,8 +148,8 @@ impl Rehearsal {
             tokio::time::sleep(LOOK).await;
         }
         let text = format!(
-            "the MailCluster to restore into was not Ready within {} s ({last}); see whether Kubernetes has room for a \
-             mailnode and its volume beside those that run",
+            "the rehearsal MailCluster was not Ready within {} s ({last}); check that Kubernetes has capacity for one \
+             more mailnode and its volume",
             READY_TIMEOUT.as_secs()
         );
         Err(Failure::new(reason::CLUSTER_NOT_READY, text))
@@ -187,17 +186,18 @@ impl Rehearsal {
             progress.compared = compared;
             progress.queued = done.queued + done.posts;
         }
-        let advice = "see what is damaged with `quorumail backup verify`, and make a new backup";
+        let advice = "find the damage with `quorumail backup verify`, and create a new backup";
         if done.problem_count > 0 {
             let what = problems(&done.problems, done.problem_count);
             return Err(Failure::new(
                 reason::INCOMPLETE,
-                format!("not everything came back: {what}; {advice}"),
+                format!("the restore is incomplete: {what}; {advice}"),
             ));
         }
         let expected = expected.load(Relaxed);
         if compared != expected {
-            let text = format!("{compared} messages came back, and the backup tells of {expected}; {advice}");
+            let text =
+                format!("{compared} messages were restored, but the backup lists {expected}; {advice}");
             return Err(Failure::new(reason::INCOMPLETE, text));
         }
         Ok(())
@@ -207,7 +207,7 @@ impl Rehearsal {
     async fn probe(&self, connection: &Connection, cluster: &MailCluster) -> Result<Duration, Failure> {
         let failed = |text: String| {
             let text = format!(
-                "what was restored does not serve mail: {text}; see the log of its mailnode at the next one"
+                "the restored cluster does not serve mail: {text}; check its mailnode's log during the next rehearsal"
             );
             Failure::new(reason::PROBE_FAILED, text)
         };
@@ -230,12 +230,12 @@ impl Rehearsal {
             smtp: self.incoming.then(|| service(port::SMTP)),
             imaps: service(port::IMAPS),
             roots: probe::roots(certificate.as_bytes()).map_err(|error| failed(error.to_string()))?,
-            address: address.parse().map_err(|_| failed(format!("{address} is no address")))?,
+            address: address.parse().map_err(|_| failed(format!("{address} is not a valid address")))?,
             password,
             within: PROBE_TIMEOUT,
         };
         let passed = probe::probe(&wanted).await.map_err(|error| failed(error.to_string()))?;
-        tracing::info!(?passed, cluster = self.name, "messages were sent and read in a rehearsal");
+        tracing::info!(?passed, cluster = self.name, "the rehearsal's probe messages were sent and read");
         Ok(passed.sent + passed.read)
     }
 }
@@ -275,7 +275,7 @@ async fn put_mailbox(
         let Some(refused) = results.into_iter().find(|result| result.code() != Code::Ok) else {
             return Ok(());
         };
-        last = format!("a mailbox for the probe was refused: {}", refused.message);
+        last = format!("the probe mailbox was rejected: {}", refused.message);
         if refused.code() != Code::Unavailable {
             break;
         }

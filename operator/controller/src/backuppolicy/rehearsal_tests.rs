@@ -180,7 +180,7 @@ fn one_whose_operator_was_lost_is_begun_again_so_often_and_then_fails() {
         let failed = decide(&policy, Turn::Away, None, after(now));
         let record = failed.record.clone().unwrap();
         assert_eq!((failed.begin, record.result, record.failures), (None, Phase::Failed, 1));
-        assert!(record.error.is_some_and(|error| error.contains("the operator was replaced")));
+        assert!(record.error.is_some_and(|error| error.contains("the run was interrupted by")));
     }
 }
 

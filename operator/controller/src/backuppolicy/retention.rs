@@ -101,7 +101,8 @@ fn applied(stock: &Stock, generation: Option<i64>) -> RetentionStatus {
     let held_back = (!stock.held_back.is_empty()).then(|| {
         let which = problems(&stock.held_back, stock.held_back.len() as u64);
         format!(
-            "no space is given back while a backup cannot be read, for it may need any of it; put its object below backups/ back from a copy, or delete it with `quorumail backup delete`: {which}"
+            "no space is reclaimed while a backup is unreadable, because it may reference any data; restore its \
+             object under backups/ from a copy, or delete it with `quorumail backup delete`: {which}"
         )
     });
     RetentionStatus {

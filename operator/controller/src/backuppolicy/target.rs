@@ -73,7 +73,7 @@ pub async fn open(
 
 /// What is told of a Secret that is not there.
 pub fn missing(name: &str) -> Failure {
-    Failure::new(reason::SECRET_NOT_FOUND, format!("Secret {name} does not exist; make it"))
+    Failure::new(reason::SECRET_NOT_FOUND, format!("Secret {name} does not exist; create it"))
 }
 
 fn config(
@@ -117,7 +117,7 @@ fn text(secret: &Secret, name: &str, key: &str) -> Result<String, Failure> {
     let text = std::str::from_utf8(value(secret, name, key)?).map_err(|_| {
         Failure::new(
             reason::SECRET_INVALID,
-            format!("key `{key}` of Secret {name} is no text; put the S3 credential there"),
+            format!("key `{key}` of Secret {name} is not valid text; set it to the S3 credential"),
         )
     })?;
     Ok(text.trim().to_owned())

@@ -100,7 +100,7 @@ pub fn rival<'a>(policy: &BackupPolicy, all: impl IntoIterator<Item = &'a Backup
             && age(other) < age(policy)
     })?;
     let text = format!(
-        "PersistentVolumeClaim {claim} is the one of BackupPolicy {}; name another in spec.target.volume.claimName",
+        "PersistentVolumeClaim {claim} belongs to BackupPolicy {}; name another in spec.target.volume.claimName",
         other.name_any()
     );
     Some(Failure::new(reason::CONFLICT, text))
@@ -423,11 +423,11 @@ pub fn not_ready(policy: &BackupPolicy, pods: &[Pod]) -> Option<Failure> {
         };
         scheduled.and_then(|scheduled| scheduled.message).or_else(waiting).filter(|why| !why.is_empty())
     });
-    let why = why.unwrap_or_else(|| "it is being started".to_owned());
+    let why = why.unwrap_or_else(|| "it is starting".to_owned());
     let name = name(policy);
     let text = format!(
-        "the pod that serves the volume with backups is not Ready: {why}. If that stays so, see \
-         `kubectl describe pod -l {}` and the logs of Deployment {name}, and PersistentVolumeClaim {}",
+        "the pod that serves the backup volume is not Ready: {why}. If this persists, check `kubectl describe pod -l \
+         {}`, the logs of Deployment {name}, and PersistentVolumeClaim {}",
         pod_selector(policy),
         claim_name(policy).unwrap_or_default()
     );

@@ -171,7 +171,7 @@ fn what_the_pod_waits_for_is_told_with_what_to_do() {
         told(&[pod("{containerStatuses: [{name: c, image: i, imageID: '', ready: false, restartCount: 3, \
                            state: {waiting: {reason: CrashLoopBackOff, message: back-off}}}]}")]);
     assert!(text.contains("CrashLoopBackOff: back-off"), "{text}");
-    assert!(told(&[]).contains("it is being started"));
+    assert!(told(&[]).contains("it is starting"));
 }
 
 #[tokio::test]

@@ -65,17 +65,17 @@ fn judge(answer: &Answer) -> Verdict {
     };
     let addresses: Vec<Ipv4Addr> = records.iter().filter_map(|record| record.parse().ok()).collect();
     if addresses.iter().any(|address| address.octets()[..3] == [127, 255, 255]) {
-        return Verdict::Unknown("the list does not answer this name server".to_owned());
+        return Verdict::Unknown("the list refuses queries from this DNS resolver".to_owned());
     }
     match addresses.iter().any(|address| address.octets()[0] == 127) {
         true => Verdict::Listed(String::new()),
-        false => Verdict::Unknown(format!("{} is no entry of a block list", records.join(", "))),
+        false => Verdict::Unknown(format!("{} is not a valid block list response", records.join(", "))),
     }
 }
 
 async fn ask(resolver: &TokioResolver, name: &str, kind: Kind) -> Answer {
     let answer = tokio::time::timeout(LOOKUP_TIMEOUT, names::look_up(resolver, name, kind)).await;
-    answer.unwrap_or_else(|_| Answer::Failed("no answer in time".to_owned()))
+    answer.unwrap_or_else(|_| Answer::Failed("timed out".to_owned()))
 }
 
 async fn look_up(resolver: &TokioResolver, address: IpAddr, list: &str) -> Verdict {
@@ -86,7 +86,7 @@ async fn look_up(resolver: &TokioResolver, address: IpAddr, list: &str) -> Verdi
     }
     match judge(&ask(resolver, &question(NEVER, list), Kind::Address).await) {
         Verdict::Clear => {}
-        _ => return Verdict::Unknown("the list lists 127.0.0.1 and cannot be believed".to_owned()),
+        _ => return Verdict::Unknown("the list includes 127.0.0.1 and is therefore unreliable".to_owned()),
     }
     let said = match ask(resolver, &name, Kind::Txt).await {
         Answer::Records(texts) => texts.join("; "),
@@ -105,9 +105,9 @@ async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> 
             Ok(found.iter().filter_map(|text| text.parse().ok()).take(MAX_ADDRESSES).collect())
         }
         Answer::Nothing => Err(format!(
-            "{host} has no address in DNS; name those that mail leaves from in spec.monitoring.blockLists.addresses"
+            "{host} has no address in DNS; list the outbound addresses in spec.monitoring.blockLists.addresses"
         )),
-        Answer::Failed(why) => Err(format!("the address of {host} cannot be looked up: {why}")),
+        Answer::Failed(why) => Err(format!("failed to resolve {host}: {why}")),
     }
 }
 

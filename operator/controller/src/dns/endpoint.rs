@@ -127,7 +127,11 @@ pub async fn leave_behind(client: &Client, domain: &MailDomain) -> Result<(), ku
         // The MailDomain must not wait for somebody to mend that.
         Err(kube::Error::Api(refused)) if refused.code < 500 => {
             let domain = &domain.spec.domain;
-            tracing::warn!(domain, error = refused.message, "records of a domain that is served on may go");
+            tracing::warn!(
+                domain,
+                error = refused.message,
+                "DNS records of a domain that is still served may be deleted"
+            );
             Ok(())
         }
         Err(error) => Err(error),

@@ -34,7 +34,7 @@ pub async fn problem(
     for address in addresses.iter().take(MAX_ADDRESSES) {
         let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else { continue };
         return match timeout(ANSWER_TIMEOUT, fetch(connector, host, stream)).await {
-            Err(_) => Some("it does not answer in time".to_owned()),
+            Err(_) => Some("the request timed out".to_owned()),
             Ok(Err(error)) => Some(words(&error)),
             Ok(Ok(answer)) => judge(&answer, policy),
         };
@@ -65,7 +65,7 @@ fn words(error: &std::io::Error) -> String {
     let problem = match problem {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "has expired",
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => "is not valid yet",
-        CertificateError::UnknownIssuer => "is of an authority that is not trusted",
+        CertificateError::UnknownIssuer => "is signed by an untrusted CA",
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             "is for another host"
         }
@@ -79,10 +79,13 @@ fn judge(answer: &str, policy: &str) -> Option<String> {
     let code = head.split(' ').nth(1).unwrap_or_default();
     if code != "200" {
         // RFC 8461 3.3: redirects are not followed.
-        return Some(format!("it answers {:?} instead of 200", code.chars().take(3).collect::<String>()));
+        return Some(format!(
+            "the server returns {:?} instead of 200",
+            code.chars().take(3).collect::<String>()
+        ));
     }
     let has = |wanted: &str| text.lines().any(|line| line.trim() == wanted);
-    (!policy.lines().all(has)).then(|| "it gives out another policy".to_owned())
+    (!policy.lines().all(has)).then(|| "the server returns a different policy".to_owned())
 }
 
 #[cfg(test)]
@@ -142,7 +145,7 @@ mod tests {
         assert_eq!(problem(&trusting, HOST, &[address], POLICY).await, None);
         let other = POLICY.replace("enforce", "testing");
         let told = problem(&trusting, HOST, &[address], &other).await.unwrap();
-        assert!(told.contains("another policy"), "{told}");
+        assert!(told.contains("a different policy"), "{told}");
         let (gone, knows) = server(HOST, "HTTP/1.0 404 Not Found\r\n\r\n".to_owned()).await;
         assert!(problem(&knows, HOST, &[gone], POLICY).await.unwrap().contains("404"));
     }
@@ -154,7 +157,7 @@ mod tests {
         let (elsewhere, knows) = server("mail.example.org", good.clone()).await;
         let (expired, knew) = server_until(2020, HOST, good).await;
         let looks = [
-            (&knows, unknown, "its certificate is of an authority that is not trusted"),
+            (&knows, unknown, "its certificate is signed by an untrusted CA"),
             (&knows, elsewhere, "its certificate is for another host"),
             (&knew, expired, "its certificate has expired"),
         ];

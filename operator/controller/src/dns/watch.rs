@@ -70,7 +70,7 @@ async fn publish(context: &Context, domain: &MailDomain) {
         Ok(true) => {}
         Ok(false) => *absent.lock() = Some(Instant::now() + LOOK_FOR_ENDPOINTS),
         Err(error) => {
-            tracing::warn!(%error, domain = domain.spec.domain, "the DNSEndpoint could not be applied");
+            tracing::warn!(%error, domain = domain.spec.domain, "failed to apply the DNSEndpoint");
         }
     }
 }
@@ -120,7 +120,8 @@ async fn policy_of(
         addresses.sort();
         if let Some(problem) = mta_sts::problem(https, host, &addresses, wanted).await {
             return Some(format!(
-                "the records are seen, but others do not get the policy at https://{host}/.well-known/mta-sts.txt: {problem}"
+                "the records are published, but the policy at https://{host}/.well-known/mta-sts.txt cannot be \
+                 retrieved: {problem}"
             ));
         }
     }
@@ -130,7 +131,7 @@ async fn policy_of(
 /// Asks for one name, for at most [`LOOKUP_TIMEOUT`].
 async fn ask(resolver: &TokioResolver, name: &str, kind: Kind) -> Answer {
     let answer = tokio::time::timeout(LOOKUP_TIMEOUT, names::look_up(resolver, name, kind)).await;
-    answer.unwrap_or_else(|_| Answer::Failed("no answer in time".to_owned()))
+    answer.unwrap_or_else(|_| Answer::Failed("timed out".to_owned()))
 }
 
 /// Whether the host that records lead to has an address. Where they lead to none, there is none.

@@ -98,7 +98,7 @@ async fn read_back(config: &RepositoryConfig, id: &str, made: &Figures) -> Resul
     let manifest = Repository::open(config.clone()).await?.manifest(&name(id)?).await?;
     let messages: u64 = manifest.groups.iter().map(|group| group.counts.messages).sum();
     if messages != made.messages || manifest.groups.len() != made.groups as usize {
-        let what = format!("it tells of {messages} messages, and {} were backed up", made.messages);
+        let what = format!("it lists {messages} messages, but {} were backed up", made.messages);
         return Err(RepositoryError::Damaged { object: format!("backups/{id}"), what });
     }
     Ok(())

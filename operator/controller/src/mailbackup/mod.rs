@@ -73,7 +73,7 @@ fn tell(status: &mut MailBackupStatus, told: &Own<'_>, now: Timestamp) -> Observ
             show(status, &far.figures);
             far.waits_for.as_ref().map_or_else(under_way, |holder| {
                 let text = format!(
-                    "waiting for {holder} in the bucket, which is taken to be dead after a quarter of an hour without a sign of it"
+                    "waiting for the bucket lock of {holder}, which expires after 15 minutes without renewal"
                 );
                 Observed::no(kind::READY, reason::WAITING, text)
             })
@@ -83,7 +83,7 @@ fn tell(status: &mut MailBackupStatus, told: &Own<'_>, now: Timestamp) -> Observ
             show(status, figures);
             status.id = Some((*id).to_owned());
             status.resources = Some((*resources).clone());
-            let text = format!("it is in the bucket and was read back{}", left_out(status));
+            let text = format!("the backup is in the bucket and was verified{}", left_out(status));
             Observed::yes(kind::READY, reason::SUCCEEDED, text)
         }
         Own::Pruned => Observed::no(
@@ -155,11 +155,7 @@ mod tests {
         assert_eq!(status.started.unwrap().0, Timestamp::from_second(2).unwrap(), "when it was first begun");
         assert_eq!(status.finished.unwrap().0, Timestamp::from_second(9).unwrap());
         let ready = find(&status.conditions, kind::READY).unwrap();
-        assert!(
-            ready.message.ends_with("of the resources it does not hold Secret people"),
-            "{}",
-            ready.message
-        );
+        assert!(ready.message.ends_with("resources not included: Secret people"), "{}", ready.message);
         let found = told(&mut backup, &StatusUpdate::Own(Own::Pruned), 20);
         assert_eq!(found, expect(Phase::Succeeded, "False", reason::PRUNED));
     }

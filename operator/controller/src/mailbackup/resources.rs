@@ -56,8 +56,8 @@ pub(crate) async fn gather(
 /// Of an answer that is not understood nothing is shown: it may hold what the Secret does.
 fn in_words(error: &kube::Error) -> String {
     match error {
-        kube::Error::Api(status) => format!("the API server refuses it: {}", status.message),
-        _ => "the API server could not be asked for it".to_owned(),
+        kube::Error::Api(status) => format!("the API server refused the request: {}", status.message),
+        _ => "the API server request failed".to_owned(),
     }
 }
 
@@ -90,7 +90,7 @@ where
     let mut kept = KeptResources::default();
     for object in members.objects() {
         if let Err(error) = list.add(&object) {
-            let text = format!("all of them: {error}. Keep the files that they were applied from elsewhere");
+            let text = format!("all resources: {error}. Keep a copy of their manifests elsewhere");
             let kept = KeptResources { left_out: Some(text), ..KeptResources::default() };
             return Gathered { json: None, kept };
         }
@@ -141,7 +141,7 @@ fn add_tenants<'m>(
             kept.objects += count;
         } else {
             list.shorten(mark);
-            left_out.add(format!("all of namespace {namespace}: it has too much for the room that there is"));
+            left_out.add(format!("all resources of namespace {namespace}: they exceed the remaining space"));
         }
         fits
     });
@@ -178,7 +178,7 @@ where
                 break;
             }
         };
-        let secret = format!("Secret {name}, which {} refers to", wanted.by);
+        let secret = format!("Secret {name}, referenced by {}", wanted.by);
         match answer {
             // It is somebody's own.
             Ok(Some(found)) if wanted.only_made && !is_ours(&found) => {}
@@ -192,11 +192,11 @@ where
                 }
                 if let Err(error) = list.add(&part) {
                     if wanted.only_made {
-                        left_out.add(format!("the last Secrets {whose}: with all else, {error}"));
+                        left_out.add(format!("the remaining Secrets {whose}: with them, {error}"));
                         break;
                     }
                     list.shorten(mark);
-                    left_out.add(format!("all Secrets {whose}: together with its other resources, {error}"));
+                    left_out.add(format!("all Secrets {whose}: with them, {error}"));
                     return 0;
                 }
                 added += 1;
@@ -315,7 +315,7 @@ mod tests {
         let bounds = Bounds { bytes: 10_000, ..BOUNDS };
         let gathered = gather_from(&members, false, bounds, async |_| panic!("nobody asked")).await;
         assert_eq!(gathered.kept.objects, 5);
-        assert!(gathered.kept.left_out.unwrap().starts_with("all of namespace a-hog: "));
+        assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace a-hog: "));
         let found = read_list(&gathered.json.unwrap()).unwrap();
         assert_eq!(found.namespaces(), [("mail", 3), ("team", 2)].into());
     }
@@ -329,7 +329,7 @@ mod tests {
         // Each of the two fits with the objects of the MailCluster, and both together do not.
         let gathered = gather_from(&members, true, Bounds { bytes: 10_000, ..BOUNDS }, answer).await;
         assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 3));
-        assert!(gathered.kept.left_out.unwrap().starts_with("all of namespace team: "));
+        assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace team: "));
     }
 
     #[tokio::test]
@@ -338,13 +338,13 @@ mod tests {
             "main-tls" => Ok(Some(secret(&name, &["tls.crt", "tls.key"], 10))),
             "people-0" => Ok(None),
             "people-1" => Ok(Some(secret(&name, &["other"], 10))),
-            "people-2" => Err("the API server refuses it: no".to_owned()),
+            "people-2" => Err("the API server refused the request: no".to_owned()),
             _ => Ok(Some(secret(&name, &["password", "other"], 10))),
         };
         let gathered = gather_from(&members(4), true, BOUNDS, answer).await;
-        let expected = "Secret people-0, which Mailbox m0 refers to: it does not exist; \
-             key `password` of Secret people-1, which Mailbox m1 refers to: it does not exist; \
-             Secret people-2, which Mailbox m2 refers to: the API server refuses it: no";
+        let expected = "Secret people-0, referenced by Mailbox m0: it does not exist; \
+             key `password` of Secret people-1, referenced by Mailbox m1: it does not exist; \
+             Secret people-2, referenced by Mailbox m2: the API server refused the request: no";
         assert_eq!((gathered.kept.objects, gathered.kept.secrets), (5, 2));
         assert_eq!(gathered.kept.left_out.as_deref(), Some(expected));
         let found = read_list(&gathered.json.unwrap()).unwrap();
@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(read_list(&gathered.json.unwrap()).unwrap().secrets(), 0);
         let gathered = gather_from(&members(20), true, bounds, answer).await;
         assert_eq!((gathered.kept.objects, gathered.json), (0, None));
-        assert!(gathered.kept.left_out.unwrap().starts_with("all of them: "));
+        assert!(gathered.kept.left_out.unwrap().starts_with("all resources: "));
     }
 
     #[tokio::test]

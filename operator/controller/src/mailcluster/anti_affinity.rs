@@ -113,14 +113,14 @@ pub fn condition(
         return None;
     }
     let Some(told) = told else {
-        return Some(Observed::unknown(KIND, reason::NOT_REACHABLE, "no mailnode could be asked"));
+        return Some(Observed::unknown(KIND, reason::NOT_REACHABLE, "no mailnode is reachable"));
     };
     if now.len() < told.nodes.len() {
         // A pod that is replaced may come back beside another, or apart.
         return None;
     }
     let Some(crowd) = crowd(told, now) else {
-        let text = "no Kubernetes node has most replicas of a partition";
+        let text = "no Kubernetes node holds a majority of any partition's replicas";
         return Some(Observed::yes(KIND, reason::SPREAD, text));
     };
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -132,11 +132,11 @@ pub fn condition(
     };
     let by_itself = guest.map(|(_, free)| {
         let free = Vec::from_iter(free).join(" or ");
-        format!("{pod} leaves it by itself when {free} takes pods again; ")
+        format!("{pod} moves automatically when {free} is schedulable again; ")
     });
     let text = format!(
-        "Kubernetes node {} has most replicas of {} groups, with pods {}, and its loss stops them; {}once another node has room: \
-         kubectl -n {namespace} delete pod {pod} (docs/how-to/node-loss.md)",
+        "Kubernetes node {} holds a majority of the replicas of {} groups, in pods {}, and losing it would stop them; \
+         {}once another node has capacity, run: kubectl -n {namespace} delete pod {pod} (docs/how-to/node-loss.md)",
         crowd.host,
         crowd.groups,
         pods.join(", "),

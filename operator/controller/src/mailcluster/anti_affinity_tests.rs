@@ -74,14 +74,14 @@ fn the_condition_names_the_node_and_the_pods_and_what_to_do() {
     let (status, reason, text) = observe(&["b", "b", "c"], &before, true);
     assert_eq!((status, reason), (Some(false), reason::SHARED_NODE));
     for words in [
-        "Kubernetes node b has most replicas of 2 groups, with pods mc-0, mc-1,",
-        "mc-0 leaves it by itself when a takes pods again",
+        "Kubernetes node b holds a majority of the replicas of 2 groups, in pods mc-0, mc-1,",
+        "mc-0 moves automatically when a is schedulable again",
         "kubectl -n ns delete pod mc-0",
     ] {
         assert!(text.contains(words), "{text}");
     }
     let (_, _, text) = observe(&["b", "b", "c"], &before, false);
-    assert!(!text.contains("by itself") && text.contains("delete pod mc-1"), "{text}");
+    assert!(!text.contains("automatically") && text.contains("delete pod mc-1"), "{text}");
     assert_eq!(observe(&["a", "a", "a"], &before, true).1, reason::SHARED_NODE, "there were others");
     assert_eq!(observe(&["a", "a", "a"], &Apart::default(), true).1, reason::ONE_NODE);
     assert_eq!(observe(&["a", "a", "b"], &Apart::default(), true).1, reason::SHARED_NODE);

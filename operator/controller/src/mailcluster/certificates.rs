@@ -56,15 +56,15 @@ pub fn unusable(secret: &Secret) -> Option<String> {
     let CertifiedPem { cert, key } = pair(Some(secret))?;
     let chain = CertificateDer::pem_slice_iter(cert.as_bytes()).collect::<Result<Vec<_>, _>>();
     let Some(chain) = chain.ok().filter(|chain| !chain.is_empty()) else {
-        return Some(format!("{CERT_KEY} holds no certificate in PEM"));
+        return Some(format!("{CERT_KEY} contains no PEM certificate"));
     };
     let Ok(key) = PrivateKeyDer::from_pem_slice(key.as_bytes()) else {
-        return Some(format!("{KEY_KEY} holds no private key in PEM"));
+        return Some(format!("{KEY_KEY} contains no PEM private key"));
     };
     match CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()) {
         Ok(_) => None,
         Err(rustls::Error::InconsistentKeys(_)) => {
-            Some(format!("{KEY_KEY} is not the key of the certificate in {CERT_KEY}"))
+            Some(format!("{KEY_KEY} does not match the certificate in {CERT_KEY}"))
         }
         Err(error) => Some(error.to_string()),
     }
@@ -180,10 +180,10 @@ mod tests {
         assert_eq!(why(&one.cert, &one.key), None);
         assert_eq!(why(&format!("{}{}", one.cert, other.cert), &one.key), None, "the leaf is the first");
         for (cert, key, words) in [
-            (other.cert.as_str(), one.key.as_str(), "tls.key is not the key of the certificate"),
-            ("nothing", one.key.as_str(), "tls.crt holds no certificate"),
-            (one.key.as_str(), one.key.as_str(), "tls.crt holds no certificate"),
-            (one.cert.as_str(), one.cert.as_str(), "tls.key holds no private key"),
+            (other.cert.as_str(), one.key.as_str(), "tls.key does not match the certificate"),
+            ("nothing", one.key.as_str(), "tls.crt contains no PEM certificate"),
+            (one.key.as_str(), one.key.as_str(), "tls.crt contains no PEM certificate"),
+            (one.cert.as_str(), one.cert.as_str(), "tls.key contains no PEM private key"),
         ] {
             let told = why(cert, key).unwrap();
             assert!(told.contains(words) && !told.contains("PRIVATE"), "{told}");

@@ -35,7 +35,7 @@ pub async fn silent(nodes: Option<&Api<Node>>, pods: &[Pod]) -> BTreeSet<String>
                     silent.insert(host.to_owned());
                 }
             }
-            Err(error) => tracing::debug!(%error, host, "a Kubernetes node cannot be read"),
+            Err(error) => tracing::debug!(%error, host, "failed to read a Kubernetes node"),
         }
     }
     silent
@@ -58,7 +58,7 @@ pub async fn take_pods(
         match nodes.get_opt(host).await {
             Ok(node) if node.as_ref().is_some_and(|node| takes_pods(node, tolerations)) => return true,
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, host, "a Kubernetes node cannot be read"),
+            Err(error) => tracing::debug!(%error, host, "failed to read a Kubernetes node"),
         }
     }
     false
@@ -110,8 +110,8 @@ pub fn lost(pod: &Pod, silent: &BTreeSet<String>, now: Timestamp) -> Option<Stri
     let told = status.reason.as_deref() == Some("NodeLost");
     (silent.contains(host) || marked || overdue || told).then(|| {
         format!(
-            "Kubernetes node {host} does not answer; if it is off for good, say so: \
-             kubectl taint nodes {host} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+            "Kubernetes node {host} is not responding; if it is permanently down, run: kubectl taint nodes {host} \
+             node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
         )
     })
 }
@@ -125,8 +125,8 @@ fn homeless(status: &PodStatus) -> Option<String> {
     let waits = TAINTS.iter().any(|taint| words.contains(taint)) || (volume && !template);
     waits.then(|| {
         format!(
-            "it waits for a Kubernetes node ({words}); if its volume is lost with one, \
-             delete its PersistentVolumeClaim and the pod"
+            "it is waiting for a Kubernetes node ({words}); if its volume was lost with a node, delete its \
+             PersistentVolumeClaim and the pod"
         )
     })
 }
@@ -161,7 +161,7 @@ mod tests {
     fn a_pod_alone_tells_that_its_node_is_lost() {
         let lost = |pod: &Pod| lost(pod, &BTreeSet::new(), at(0));
         let words = lost(&running("False", "True")).unwrap();
-        assert!(words.contains("node n2 does not answer"), "{words}");
+        assert!(words.contains("node n2 is not responding"), "{words}");
         assert!(
             words.contains("kubectl taint nodes n2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
         );

@@ -135,7 +135,7 @@ fn is_foreign(cluster: &MailCluster, secret: &Secret) -> bool {
 
 fn conflict(kind: &'static str, name: &str) -> Observed {
     let text = format!(
-        "Secret {name} is there already and is not the operator's: delete it, or have spec.tls.secretName name it"
+        "Secret {name} already exists and is not managed by the operator: delete it, or set spec.tls.secretName to it"
     );
     Observed::no(kind, reason::CONFLICT, text)
 }
@@ -160,7 +160,7 @@ pub fn observed(certificate: &DynamicObject) -> Observed {
     if let Some(ready) = ready.filter(|ready| ready["status"] == "True") {
         return Observed::yes(kind, reason::ISSUED, format!("Certificate {name}: {}", words(ready)));
     }
-    let more = format!("`kubectl describe certificate {name}` tells more");
+    let more = format!("see `kubectl describe certificate {name}`");
     if let Some(failed) = of("Issuing").filter(|issuing| issuing["reason"] == "Failed") {
         let text = format!("Certificate {name} could not be issued: {}; {more}", words(failed));
         return Observed::no(kind, reason::NOT_ISSUED, text);
@@ -168,10 +168,10 @@ pub fn observed(certificate: &DynamicObject) -> Observed {
     let text = match ready {
         // Why an issuer does not answer, or that it is not there, is told in the request alone.
         Some(ready) => format!(
-            "Certificate {name} is not ready yet: {}; `kubectl describe certificaterequest` tells more",
+            "Certificate {name} is not ready yet: {}; see `kubectl describe certificaterequest`",
             words(ready)
         ),
-        None => format!("Certificate {name} waits for cert-manager; {more}"),
+        None => format!("Certificate {name} is waiting for cert-manager; {more}"),
     };
     Observed::no(kind, reason::PENDING, text)
 }
@@ -184,7 +184,8 @@ fn with_room(observed: Observed, hosts: usize) -> Observed {
         0 => observed,
         _ => {
             let text = format!(
-                "{}; a certificate has room for {MAX_NAMES} names, and {left_out} hosts of the youngest domains are not in it",
+                "{}; a certificate is limited to {MAX_NAMES} names, and {left_out} hosts of the newest domains \
+                 are omitted",
                 observed.message
             );
             Observed { message: text, ..observed }
@@ -197,14 +198,14 @@ fn unavailable(error: &kube::Error) -> Option<Observed> {
     let kube::Error::Api(status) = error else { return None };
     let text = match status.code {
         404 => {
-            "spec.tls.issuerRef needs cert-manager, and there is no resource type certificates.cert-manager.io: install it, \
-             or use spec.tls.secretName or selfSigned"
+            "spec.tls.issuerRef needs cert-manager, but the CRD certificates.cert-manager.io is not installed: \
+             install it, or use spec.tls.secretName or selfSigned"
         }
         403 => {
-            "the operator may not use certificates.cert-manager.io, which spec.tls.issuerRef needs: upgrade the chart, \
-             or what gives the operator its rights"
+            "the operator is not permitted to use certificates.cert-manager.io, which spec.tls.issuerRef needs: \
+             upgrade the chart, or update the operator's RBAC rules"
         }
-        _ => return refused(error, kind::CERTIFICATE_READY, "have a certificate issued by cert-manager"),
+        _ => return refused(error, kind::CERTIFICATE_READY, "request a certificate from cert-manager"),
     };
     Some(Observed::no(kind::CERTIFICATE_READY, reason::NO_CERT_MANAGER, text))
 }
@@ -243,11 +244,9 @@ fn missing(stored: Option<&Secret>, condition: &Observed) -> Option<Observed> {
     let usable =
         stored.is_some_and(|secret| [CERT_KEY, KEY_KEY].iter().all(|key| text(secret, key).is_some()));
     (!usable).then(|| match condition.status {
-        Some(true) => Observed::no(
-            kind::READY,
-            reason::PENDING,
-            "the certificate is issued, and its Secret not seen yet",
-        ),
+        Some(true) => {
+            Observed::no(kind::READY, reason::PENDING, "the certificate is issued; waiting for its Secret")
+        }
         _ => Observed { kind: kind::READY, ..condition.clone() },
     })
 }
@@ -268,8 +267,8 @@ async fn ask(cluster: &MailCluster, context: &Context) -> Result<Observed, Error
         && !is_ours(cluster, &found.metadata)
     {
         let text = format!(
-            "Certificate {name} is there already and is not the operator's: delete it, or have spec.tls.secretName \
-                 name the Secret that it fills"
+            "Certificate {name} already exists and is not managed by the operator: delete it, or set \
+             spec.tls.secretName to its Secret"
         );
         return Ok(Observed::no(kind::CERTIFICATE_READY, reason::CONFLICT, text));
     }

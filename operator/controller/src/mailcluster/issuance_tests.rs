@@ -71,7 +71,7 @@ fn hosts_of_policies_are_named_once_dns_leads_here() {
     assert_eq!(sorted(settings), sorted(&expected.map(|domain| format!("autoconfig.{domain}"))));
 
     let mut elsewhere = MailDomain::clone(&domains[0]);
-    elsewhere.status.as_mut().unwrap().dns_records[2].found = Some("addresses of its own".to_owned());
+    elsewhere.status.as_mut().unwrap().dns_records[2].found = Some("its own address records".to_owned());
     let certificate = certificate(&cluster(ISSUED), &web_hosts(&[Arc::new(elsewhere)], &[])).unwrap();
     assert_eq!(certificate.data["spec"]["dnsNames"], json!(["mail.example.org", "mta-sts.younger.org"]));
 }
@@ -90,7 +90,7 @@ fn a_certificate_with_no_more_room_says_so() {
     assert_eq!((names.len(), names[0].as_str()), (MAX_NAMES, Some("mail.example.org")));
     let told = |hosts| with_room(observed(&object), hosts).message;
     assert!(told(100).contains("and 1 hosts"), "{}", told(100));
-    assert!(!told(99).contains("youngest"));
+    assert!(!told(99).contains("newest"));
 }
 
 #[test]
@@ -133,11 +133,11 @@ fn told(conditions: Value) -> Observed {
 fn the_condition_says_what_cert_manager_says() {
     let ready = |status: &str, generation: i64| json!({"type": "Ready", "status": status, "message": "some words", "observedGeneration": generation});
     let failed = json!({"type": "Issuing", "status": "False", "reason": "Failed", "message": "no such zone", "observedGeneration": 2});
-    let not_yet = "some words; `kubectl describe certificaterequest` tells more";
+    let not_yet = "some words; see `kubectl describe certificaterequest`";
     let cases = [
-        (json!([]), Some(false), reason::PENDING, "waits for cert-manager"),
+        (json!([]), Some(false), reason::PENDING, "is waiting for cert-manager"),
         (json!([ready("True", 2)]), Some(true), reason::ISSUED, "some words"),
-        (json!([ready("True", 1)]), Some(false), reason::PENDING, "waits for cert-manager"),
+        (json!([ready("True", 1)]), Some(false), reason::PENDING, "is waiting for cert-manager"),
         (json!([ready("False", 2)]), Some(false), reason::PENDING, not_yet),
         (json!([ready("False", 2), failed]), Some(false), reason::NOT_ISSUED, "no such zone"),
     ];

@@ -97,7 +97,7 @@ pub enum Error {
         source: Box<kube::Error>,
     },
     /// It is being deleted, and still there.
-    #[error("{0} is being deleted and is still there")]
+    #[error("{0} is still being deleted")]
     NotGone(String),
     /// A certificate could not be made.
     #[error(transparent)]
@@ -353,7 +353,7 @@ async fn references(
         let Some(secret) = secrets.get_opt(name).await.map_err(failed("read Secret", name))? else {
             return Ok((
                 None,
-                Some(no(format!("{field} names Secret {name}, which does not exist; make it"))),
+                Some(no(format!("{field} names Secret {name}, which does not exist; create it"))),
             ));
         };
         if let Some(key) = keys.iter().find(|key| secret_keys::text(&secret, key).is_none()) {
@@ -363,7 +363,7 @@ async fn references(
             && let Some(why) = certificates::unusable(&secret)
         {
             let text = format!(
-                "Secret {name} of {field} cannot be used: {why}; put a certificate and its own key there"
+                "Secret {name} of {field} cannot be used: {why}; store a certificate and its matching key in it"
             );
             return Ok((None, Some(Observed::no(kind::READY, reason::SECRET_INVALID, text))));
         }
@@ -537,7 +537,7 @@ async fn tell_nodes(
         return;
     }
     if let Err(error) = client.admin.reconfigure(objects::topology(cluster, shape, zones)).await {
-        tracing::warn!(%error, cluster = cluster.name_any(), "the mailnodes could not be told of a change of nodes");
+        tracing::warn!(%error, cluster = cluster.name_any(), "failed to notify the mailnodes of a membership change");
     }
 }
 

@@ -253,8 +253,8 @@ pub fn invalid_retry(cluster: &MailCluster) -> Option<Observed> {
     (waits[0].is_zero() || !waits.is_sorted()).then(|| {
         let [initial, max, give_up_after] = waits.map(in_words);
         let text = format!(
-            "spec.smtp.retry must be 0 < initial <= max <= giveUpAfter, and these are {initial}, {max} and {give_up_after} with \
-             what is not given; nothing is changed until it is corrected"
+            "spec.smtp.retry must be 0 < initial <= max <= giveUpAfter, but the values are {initial}, {max} and \
+             {give_up_after}, including defaults; changes are paused until it is corrected"
         );
         Observed::no(kind::READY, reason::INVALID_SPEC, text)
     })

@@ -307,5 +307,5 @@ fn waits_that_contradict_each_other_are_found_before_the_mailnodes_refuse_them()
     assert!(invalid("{max: 30s}") && invalid("{initial: 2h}") && invalid("{giveUpAfter: 30m}"));
     assert!(!invalid("{initial: 30s, max: 30s}") && !invalid("{max: 30m, giveUpAfter: 30m}"));
     let told = invalid_retry(&cluster("{smtp: {retry: {max: 30s}}}")).unwrap().message;
-    assert!(told.contains("these are 1m, 30s and 120h"), "{told}");
+    assert!(told.contains("the values are 1m, 30s and 120h"), "{told}");
 }

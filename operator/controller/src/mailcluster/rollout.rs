@@ -70,7 +70,7 @@ pub fn waits_for(pods: &[Pod], now: Timestamp) -> Option<Observed> {
     };
     let names: Vec<String> = pods.iter().filter(ends).map(|pod| pod.name_any()).collect();
     let text =
-        format!("pods of a MailCluster of this name that was deleted are ending: {}", names.join(", "));
+        format!("pods of a deleted MailCluster of the same name are still terminating: {}", names.join(", "));
     (!names.is_empty()).then(|| Observed::no(kind::READY, reason::PENDING, text))
 }
 
@@ -153,7 +153,7 @@ impl Rollout {
             preconditions: Some(Preconditions { uid, resource_version: None }),
             ..DeleteParams::default()
         };
-        tracing::info!(cluster = cluster.name_any(), "the StatefulSet is made anew around its pods");
+        tracing::info!(cluster = cluster.name_any(), "recreating the StatefulSet and keeping its pods");
         let deleted = sets(cluster, context).delete(&name, &params).await;
         deleted.map_err(failed("delete", format!("StatefulSet {name}")))?;
         self.wait_for_the_end(cluster, context).await?;
@@ -235,11 +235,13 @@ impl Rollout {
             Step::RollBack(message) => {
                 let revision = self.notes.stable.as_ref().map(|s| s.revision.clone()).unwrap_or_default();
                 if template_of(cluster, context, &revision).await?.is_none() {
-                    let text =
-                        format!("{message}; the template before is not kept any more: change the spec");
+                    let text = format!(
+                        "{message}; the previous pod template is no longer available for a rollback: change \
+                            the spec"
+                    );
                     return Ok(Step::Stuck(text));
                 }
-                tracing::warn!(cluster = cluster.name_any(), message, "an update is taken back");
+                tracing::warn!(cluster = cluster.name_any(), message, "rolling back an update");
                 let failed = Failed {
                     template: template_hash(wanted),
                     generation: cluster.metadata.generation.unwrap_or_default(),
@@ -267,10 +269,10 @@ impl Rollout {
                 let why = match taken {
                     Taken::Gone => return Ok(step),
                     Taken::NotNow => {
-                        "the PodDisruptionBudget lets no pod go: another one is being drained".to_owned()
+                        "the PodDisruptionBudget allows no eviction: another pod is being drained".to_owned()
                     }
                     Taken::Refused(why) => {
-                        format!("Kubernetes does not let pod {}-{ordinal} go: {why}", cluster.name_any())
+                        format!("Kubernetes refuses to evict pod {}-{ordinal}: {why}", cluster.name_any())
                     }
                 };
                 return Ok(update::paused(why));
@@ -311,7 +313,12 @@ impl Rollout {
             return Ok(None);
         }
         if let Some(why) = hand_over_leads(cluster, client, number).await {
-            tracing::debug!(cluster = cluster.name_any(), number, why, "a mailnode stays beside another");
+            tracing::debug!(
+                cluster = cluster.name_any(),
+                number,
+                why,
+                "leaving a mailnode co-located with another"
+            );
             return Ok(None);
         }
         // Nothing waits for it: whatever keeps the pod is told in the log, and people learn from the condition what to do.
@@ -324,7 +331,12 @@ impl Rollout {
         self.notes.apart.moved.insert(number);
         self.apply(cluster, context, wanted).await?;
         if let Taken::Refused(why) = taken {
-            tracing::warn!(cluster = cluster.name_any(), number, why, "a mailnode stays beside another");
+            tracing::warn!(
+                cluster = cluster.name_any(),
+                number,
+                why,
+                "leaving a mailnode co-located with another"
+            );
             return Ok(None);
         }
         Ok(Some(Step::Replace { ordinal: number, hand_over: true }))
@@ -427,12 +439,12 @@ fn stable(applied: &StatefulSet, seen: &ObservedRollout) -> Stable {
 /// Moves the leads of a mailnode away and waits until the new leaders have all their replicas; answers what keeps it.
 async fn hand_over_leads(cluster: &MailCluster, client: Option<&Connection>, ordinal: u64) -> Option<String> {
     let name = format!("{}-{ordinal}", cluster.name_any());
-    let Some(client) = client else { return Some("no mailnode can be asked".to_owned()) };
+    let Some(client) = client else { return Some("no mailnode is reachable".to_owned()) };
     let node = usize::try_from(ordinal).unwrap_or(usize::MAX);
     match client.admin.hand_over(node, HAND_OVER).await {
         Ok(0) => {}
         Ok(left) => return Some(format!("mailnode {name} still leads {left} groups")),
-        Err(error) => return Some(format!("mailnode {name} could not hand its leads over: {error}")),
+        Err(error) => return Some(format!("mailnode {name} failed to transfer leadership: {error}")),
     }
     let mut lacks = None;
     for _ in 0..CHECKS {
@@ -486,7 +498,7 @@ async fn would_go(
     let name = format!("{}-{ordinal}", cluster.name_any());
     let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else { return Ok(Taken::Gone) };
     let answer = evict(&pods_of(cluster, context), pod, true).await;
-    Taken::of(answer).map_err(failed("take away Pod", name))
+    Taken::of(answer).map_err(failed("remove Pod", name))
 }
 
 /// Takes a pod away: exactly the one that was looked at. One that serves is evicted, so that the PodDisruptionBudget counts it
@@ -501,7 +513,7 @@ async fn take_away(
     let name = format!("{}-{ordinal}", cluster.name_any());
     let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else { return Ok(Taken::Gone) };
     let api = pods_of(cluster, context);
-    tracing::info!(cluster = cluster.name_any(), pod = name, "a pod is replaced");
+    tracing::info!(cluster = cluster.name_any(), pod = name, "replacing a pod");
     let gone = if serves {
         evict(&api, pod, false).await
     } else {
@@ -509,7 +521,7 @@ async fn take_away(
         let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
         api.delete(&name, &params).await.map(drop)
     };
-    Taken::of(gone).map_err(failed("take away Pod", name))
+    Taken::of(gone).map_err(failed("remove Pod", name))
 }
 
 fn pods_of(cluster: &MailCluster, context: &Context) -> Api<Pod> {

@@ -119,7 +119,7 @@ pub fn status(cluster: &MailCluster, seen: &Observation, now: Timestamp) -> Mail
 /// The status of a cluster that is left alone: what was observed last, marked as paused.
 pub fn paused(cluster: &MailCluster, now: Timestamp) -> MailClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
-    let text = "reconciliation is stopped by the annotation quorumail.io/paused; take it away to go on";
+    let text = "reconciliation is paused by the annotation quorumail.io/paused; remove it to resume";
     let observed = Observed::yes(kind::PAUSED, reason::BY_ANNOTATION, text);
     let mut paused = merge(&status.conditions, &[observed], cluster.metadata.generation, now);
     status.conditions.retain(|c| c.type_ != kind::PAUSED);
@@ -209,14 +209,14 @@ fn ready(
             Some(Err(why)) => format!(": {why}"),
             _ => String::new(),
         };
-        return no(reason::NOT_REACHABLE, format!("no mailnode could be asked{why}{}", unready(seen)));
+        return no(reason::NOT_REACHABLE, format!("no mailnode is reachable{why}{}", unready(seen)));
     };
     if let Some(outage) = outage(cluster, told) {
         return outage;
     }
     let (answering, all) = answering(cluster, told);
     let text = format!(
-        "{answering} of {all} mailnodes answer and all {} partitions have a leader",
+        "{answering} of {all} mailnodes respond and all {} partitions have a leader",
         partitions.total
     );
     Observed::yes(kind::READY, reason::QUORUM, text)
@@ -236,14 +236,17 @@ pub fn outage(cluster: &MailCluster, told: &ClusterStatus) -> Option<Observed> {
     let no = |reason, text: String| Some(Observed::no(kind::READY, reason, text));
     let (answering, all) = answering(cluster, told);
     if answering * 2 <= all {
-        return no(reason::NO_QUORUM, format!("{answering} of {all} mailnodes answer; a majority is needed"));
+        return no(
+            reason::NO_QUORUM,
+            format!("{answering} of {all} mailnodes respond; a majority is needed"),
+        );
     }
     let PartitionsStatus { leaderless, total, .. } = partitions(cluster, told);
     let directory = groups(told).get(&DIRECTORY_GROUP).is_some_and(|group| group.leader.is_some());
     if directory && leaderless == 0 {
         return None;
     }
-    let directory = if directory { "" } else { "; the directory has none either" };
+    let directory = if directory { "" } else { "; the directory has no leader either" };
     no(reason::LEADERLESS, format!("{leaderless} of {total} partitions have no leader{directory}"))
 }
 
@@ -265,21 +268,21 @@ fn progressing(cluster: &MailCluster, seen: &Observation) -> Observed {
     let yes = |reason, text: String| Observed::yes(kind::PROGRESSING, reason, text);
     let Some(set) = &seen.nodes else {
         let text = match (&seen.held_up, &seen.problem) {
-            (Some(_), _) => "nothing is changed until what condition Degraded tells is mended",
-            (_, Some(_)) => "nothing is changed until what condition Ready tells is mended",
-            _ => "the StatefulSet has not been made yet",
+            (Some(_), _) => "changes are paused; see condition Degraded",
+            (_, Some(_)) => "changes are paused; see condition Ready",
+            _ => "the StatefulSet has not been created yet",
         };
         return yes(reason::ROLLING_OUT, text.to_owned());
     };
     let count = format!("{} of {wanted} pods are updated", updated(seen));
     match &seen.step {
         Some(Step::Replace { ordinal, .. }) => {
-            let text = format!("{count}; pod {}-{ordinal} is replaced", cluster.name_any());
+            let text = format!("{count}; replacing pod {}-{ordinal}", cluster.name_any());
             return yes(reason::ROLLING_OUT, text);
         }
         Some(Step::Wait { reason, message, .. }) => return yes(reason, format!("{count}; {message}")),
         Some(Step::RollBack(_)) => {
-            return yes(reason::ROLLING_OUT, "the pods go back to what they were before".to_owned());
+            return yes(reason::ROLLING_OUT, "rolling the pods back to the previous revision".to_owned());
         }
         Some(Step::Stuck(message)) => {
             return Observed::no(kind::PROGRESSING, reason::UPDATE_FAILED, format!("{count}; {message}"));
@@ -294,13 +297,13 @@ fn progressing(cluster: &MailCluster, seen: &Observation) -> Observed {
         return yes(reason::ROLLING_OUT, format!("{ready} of {wanted} pods are ready, {count}"));
     }
     if seen.failed_update.is_some() {
-        let text = "all pods are ready, as they were before the update that failed; see condition Degraded";
+        let text = "all pods are ready, on the revision before the failed update; see condition Degraded";
         return Observed::no(kind::PROGRESSING, reason::UPDATE_FAILED, text);
     }
     if let Some(text) = seen.volumes.growing(&cluster.spec.storage.size) {
         return yes(reason::VOLUMES_GROWING, text);
     }
-    Observed::no(kind::PROGRESSING, reason::SETTLED, "all pods are ready and as asked")
+    Observed::no(kind::PROGRESSING, reason::SETTLED, "all pods are ready and up to date")
 }
 
 /// What those who judge by kstatus are told of a cluster that serves mail and is not as asked. A mailnode that is away is no change that
@@ -342,7 +345,7 @@ fn moving(seen: &Observation) -> Option<String> {
     }
     let paused = if told.paused.is_empty() { String::new() } else { format!("; paused: {}", told.paused) };
     Some(format!(
-        "{} groups change their members for {} nodes, of {} that there are{paused}",
+        "{} groups are changing membership to run on {} nodes; {} nodes are running{paused}",
         told.moving, shape.staying, shape.running
     ))
 }
@@ -359,25 +362,20 @@ fn degraded(
     }
     if let Some(why) = &seen.failed_update {
         let text = format!(
-            "the update was taken back because {why}; the pods stay as they were before until the spec changes: correct it"
+            "the update was rolled back because {why}; the pods stay on the previous revision until you correct \
+             the spec"
         );
         return Observed::yes(kind::DEGRADED, reason::UPDATE_FAILED, text);
     }
     if let Some(Step::Stuck(why)) = &seen.step {
-        return Observed::yes(
-            kind::DEGRADED,
-            reason::UPDATE_FAILED,
-            format!("the update does not go on: {why}"),
-        );
+        return Observed::yes(kind::DEGRADED, reason::UPDATE_FAILED, format!("the update is stuck: {why}"));
     }
     if let Some(Step::Wait { message, overdue: true, .. }) = &seen.step {
-        let text = format!(
-            "the update has waited for longer than a new pod may take, and goes on waiting: {message}"
-        );
+        let text = format!("the update has exceeded its progress deadline and is still waiting: {message}");
         return Observed::yes(kind::DEGRADED, reason::UPDATE_PAUSED, text);
     }
     let Some(partitions) = partitions else {
-        return Observed::unknown(kind::DEGRADED, reason::NOT_REACHABLE, "no mailnode could be asked");
+        return Observed::unknown(kind::DEGRADED, reason::NOT_REACHABLE, "no mailnode is reachable");
     };
     let unready_nodes = nodes.iter().take(all).filter(|node| !node.ready).count();
     if unready_nodes > 0 {
@@ -385,8 +383,8 @@ fn degraded(
         let there = nodes.len();
         if there > all {
             text.push_str(&format!(
-                "; the {} others leave only once all replicas are on those that stay: get these ready, or set spec.nodes to \
-                 {there} again",
+                "; the {} surplus nodes are removed only once all replicas are on the remaining nodes: make those \
+                 ready, or set spec.nodes back to {there}",
                 there - all
             ));
         }
@@ -394,9 +392,9 @@ fn degraded(
     }
     let lacking = partitions.under_replicated + partitions.leaderless;
     if lacking > 0 {
-        let mut text = format!("{lacking} of {} partitions lack a replica that is in step", partitions.total);
+        let mut text = format!("{lacking} of {} partitions are missing an in-sync replica", partitions.total);
         if let Some(unguarded) = &seen.unguarded {
-            text.push_str(&format!("; drain no node until they have it: {}", unguarded.message));
+            text.push_str(&format!("; do not drain any node until they recover: {}", unguarded.message));
         }
         return Observed::yes(kind::DEGRADED, reason::UNDER_REPLICATED, text);
     }

@@ -91,10 +91,10 @@ fn a_lost_node_degrades_and_does_not_stop() {
 #[test]
 fn the_condition_says_what_to_do_about_a_kubernetes_node_that_is_lost() {
     let mut seen = told([true, true, false], (0..=2).map(|g| group(g, Some(0), 2)).collect());
-    seen.unready = [("mc-2".to_owned(), "Kubernetes node n2 does not answer".to_owned())].into();
+    seen.unready = [("mc-2".to_owned(), "Kubernetes node n2 is not responding".to_owned())].into();
     let status = status(&cluster("{partitions: 2}"), &seen, Timestamp::now());
     let text = &find(&status.conditions, kind::DEGRADED).unwrap().message;
-    assert_eq!(text, "1 of 3 mailnodes are not ready; pod mc-2: Kubernetes node n2 does not answer");
+    assert_eq!(text, "1 of 3 mailnodes are not ready; pod mc-2: Kubernetes node n2 is not responding");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_service_that_no_pod_runs_says_why() {
     let seen = Observation { told: Some(Err("refused".into())), unready, ..Observation::default() };
     let status = status(&cluster("{nodes: 1}"), &seen, Timestamp::now());
     let text = &find(&status.conditions, kind::READY).unwrap().message;
-    assert_eq!(text, "no mailnode could be asked: refused; pod mc-0: CrashLoopBackOff: its disk is full");
+    assert_eq!(text, "no mailnode is reachable: refused; pod mc-0: CrashLoopBackOff: its disk is full");
 }
 
 #[test]
@@ -246,9 +246,11 @@ fn a_cluster_that_shrinks_to_a_node_that_is_lost_says_what_to_do() {
     assert_eq!(find(&lost.conditions, kind::READY).unwrap().status, "True", "the others serve");
     let found = find(&lost.conditions, kind::DEGRADED).unwrap();
     assert_eq!((found.status.as_str(), found.reason.as_str()), ("True", reason::NODES_NOT_READY));
-    for words in
-        ["1 of 1 mailnodes are not ready", "the 2 others leave only once", "set spec.nodes to 3 again"]
-    {
+    for words in [
+        "1 of 1 mailnodes are not ready",
+        "the 2 surplus nodes are removed only once",
+        "set spec.nodes back to 3",
+    ] {
         assert!(found.message.contains(words), "{}", found.message);
     }
     // It is back, with an empty volume.

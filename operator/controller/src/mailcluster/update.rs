@@ -170,7 +170,7 @@ impl PodSeen {
         let unscheduled = conditions.iter().find(|c| c.type_ == "PodScheduled" && c.status == "False");
         let unscheduled = unscheduled.map(|c| {
             let words = c.message.clone().or_else(|| c.reason.clone()).unwrap_or_default();
-            format!("it cannot be placed: {words}")
+            format!("it cannot be scheduled: {words}")
         });
         // After a restart of its Kubernetes node it is made anew, and has not been ready for long.
         let set_up = conditions.iter().find(|c| c.type_ == "PodReadyToStartContainers");
@@ -220,7 +220,7 @@ fn waits(state: &ContainerState, long: bool) -> Option<String> {
     };
     Some(match &waiting.message {
         Some(message) => pulls(message).unwrap_or_else(|| format!("{reason}: {message}")),
-        None if long => format!("{reason}, and `kubectl describe pod` tells why"),
+        None if long => format!("{reason}; see `kubectl describe pod`"),
         None => reason,
     })
 }
@@ -231,9 +231,9 @@ fn ended(state: &ContainerState) -> Option<String> {
     let why = ended.reason.as_deref().unwrap_or("Error");
     Some(match last {
         Some(line) => {
-            format!("its process ended with {} ({why}), last words: {}", ended.exit_code, said(line))
+            format!("its process exited with {} ({why}), last log line: {}", ended.exit_code, said(line))
         }
-        None => format!("its process ended with {} ({why})", ended.exit_code),
+        None => format!("its process exited with {} ({why})", ended.exit_code),
     })
 }
 
@@ -305,12 +305,14 @@ impl Replication {
             return Some(format!("{} groups have no leader", self.leaderless));
         }
         if let Some(node) = self.silent.first() {
-            return Some(format!("mailnode {name}-{node} does not say that it is ready"));
+            return Some(format!("mailnode {name}-{node} does not report ready"));
         }
         if let Some((node, groups)) = self.lagging.iter().next() {
-            return Some(format!("{groups} groups wait for their replica on {name}-{node} to catch up"));
+            return Some(format!(
+                "{groups} groups are waiting for their replica on {name}-{node} to catch up"
+            ));
         }
-        (self.moving > 0).then(|| format!("{} groups change their members", self.moving))
+        (self.moving > 0).then(|| format!("{} groups are changing membership", self.moving))
     }
 
     /// Whether it would be whole but for this node.
@@ -429,7 +431,7 @@ pub fn timed(step: Step, notes: &mut Notes, deadline: Duration, now: Timestamp) 
 /// Decides.
 pub fn next(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Step {
     let Some(revision) = &seen.revision else {
-        return wait("Kubernetes has not taken the change up yet".to_owned());
+        return wait("Kubernetes has not observed the change yet".to_owned());
     };
     let outdated = seen.outdated(revision);
     if seen.idle(revision, notes) {
@@ -446,7 +448,7 @@ pub fn next(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Step {
     }
     let lacking = |message: String| if outdated.is_empty() { wait(message) } else { paused(message) };
     match &seen.replication {
-        Err(why) => lacking(format!("no mailnode could be asked: {why}")),
+        Err(why) => lacking(format!("no mailnode is reachable: {why}")),
         Ok(replication) => match (replication.lacks(&seen.name), outdated.first()) {
             (Some(lacks), _) => lacking(lacks),
             (None, Some(pod)) => Step::Replace { ordinal: pod.ordinal, hand_over: true },
@@ -472,7 +474,7 @@ fn unwell(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp)
         let (since, trouble) = match pod {
             // Whose node is lost is told below.
             Some(pod) if pod.lost.is_some() => continue,
-            Some(pod) if pod.terminating => (None, format!("pod {name} is ending")),
+            Some(pod) if pod.terminating => (None, format!("pod {name} is terminating")),
             Some(pod) if pod.revision != revision => continue,
             Some(pod) if pod.well() && passed(pod.since, now, STEADY) => continue,
             Some(pod) if pod.well() => {
@@ -481,12 +483,12 @@ fn unwell(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp)
             }
             Some(pod) => {
                 let since = replaced(ordinal).unwrap_or(pod.since);
-                (Some(since), format!("pod {name} is not well: {}", pod.trouble()))
+                (Some(since), format!("pod {name} is unhealthy: {}", pod.trouble()))
             }
             // A quota or a policy may be against it, which Kubernetes tells in events of the StatefulSet alone.
             None => {
-                let look = format!("`kubectl describe statefulset {}` tells what keeps it", seen.name);
-                (replaced(ordinal), format!("pod {name} is not there yet ({look})"))
+                let look = format!("see `kubectl describe statefulset {}` for the cause", seen.name);
+                (replaced(ordinal), format!("pod {name} does not exist yet ({look})"))
             }
         };
         // Without the pods of a lost node the others may lack a majority: only one whose process does not run is to blame.
@@ -518,7 +520,8 @@ fn given_up(seen: &ObservedRollout, notes: &Notes, revision: &str, trouble: &str
     let level = level.max(notes.level.unwrap_or_default());
     if level > stable.level && stable.level > 0 {
         return Step::Stuck(format!(
-            "{what}; the mailnodes write format level {level} already, which the version before does not know: update to a version that works"
+            "{what}; the mailnodes already write format level {level}, which the previous version cannot read: \
+             update to a working version"
         ));
     }
     Step::RollBack(what)

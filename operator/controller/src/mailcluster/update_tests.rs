@@ -76,9 +76,9 @@ fn nothing_is_taken_away_while_the_last_new_pod_is_not_well() {
     let two = || vec![pod(0, "old"), pod(1, "old")];
     let ending = PodSeen { terminating: true, ..pod(2, "old") };
     for (third, words) in [
-        (Some(unready(2, "new", NOW - 5)), "pod mc-2 is not well: it is not ready"),
-        (Some(ending), "pod mc-2 is ending"),
-        (None, "pod mc-2 is not there yet (`kubectl describe statefulset mc` tells what keeps it)"),
+        (Some(unready(2, "new", NOW - 5)), "pod mc-2 is unhealthy: it is not ready"),
+        (Some(ending), "pod mc-2 is terminating"),
+        (None, "pod mc-2 does not exist yet (see `kubectl describe statefulset mc` for the cause)"),
     ] {
         let pods = two().into_iter().chain(third).collect();
         assert_eq!(message(decide(&seen(pods))), (reason::ROLLING_OUT, words.to_owned()));
@@ -110,16 +110,16 @@ fn an_update_pauses_while_a_replica_is_lacking() {
     };
     let lacking = [
         (Ok(Replication { leaderless: 1, ..Replication::default() }), "1 groups have no leader"),
-        (Ok(Replication { moving: 2, ..Replication::default() }), "2 groups change their members"),
+        (Ok(Replication { moving: 2, ..Replication::default() }), "2 groups are changing membership"),
         (
             Ok(Replication { lagging: [(2, 4)].into(), ..Replication::default() }),
-            "4 groups wait for their replica on mc-2 to catch up",
+            "4 groups are waiting for their replica on mc-2 to catch up",
         ),
         (
             Ok(Replication { silent: vec![1], ..Replication::default() }),
-            "mailnode mc-1 does not say that it is ready",
+            "mailnode mc-1 does not report ready",
         ),
-        (Err("refused".to_owned()), "no mailnode could be asked: refused"),
+        (Err("refused".to_owned()), "no mailnode is reachable: refused"),
     ];
     for (replication, words) in lacking {
         assert_eq!(message(decide(&with(replication))), (reason::UPDATE_PAUSED, words.to_owned()));
@@ -130,14 +130,14 @@ fn an_update_pauses_while_a_replica_is_lacking() {
 fn an_update_is_taken_back_when_the_new_pod_does_not_get_well_in_time() {
     let pods = |since| vec![pod(0, "old"), pod(1, "old"), broken(2, "new", since)];
     assert_eq!(message(decide(&seen(pods(NOW - 599)))).0, reason::ROLLING_OUT);
-    let words = "pod mc-2 is not well: ErrImagePull: no such tag, for 600 s";
+    let words = "pod mc-2 is unhealthy: ErrImagePull: no such tag, for 600 s";
     assert_eq!(decide(&seen(pods(NOW - 600))), Step::RollBack(words.to_owned()));
 
     // A pod that cannot even be made is counted from when the one before was taken away.
     let missing = seen(vec![pod(0, "old"), pod(1, "old")]);
     let replacing = Some(Replacing { ordinal: 2, since: NOW - 600 });
     let step = next(&missing, &Notes { replacing, ..notes("old") }, at(NOW));
-    assert!(matches!(step, Step::RollBack(why) if why.contains("pod mc-2 is not there yet")));
+    assert!(matches!(step, Step::RollBack(why) if why.contains("pod mc-2 does not exist yet")));
 }
 
 #[test]
@@ -183,12 +183,12 @@ fn nothing_is_noted_while_no_update_is_under_way() {
 
 /// A pod on a Kubernetes node that does not answer.
 fn lost(ordinal: u64, revision: &str) -> PodSeen {
-    PodSeen { lost: Some("Kubernetes node n2 does not answer".into()), ..unready(ordinal, revision, 0) }
+    PodSeen { lost: Some("Kubernetes node n2 is not responding".into()), ..unready(ordinal, revision, 0) }
 }
 
 #[test]
 fn an_update_waits_for_a_kubernetes_node_that_is_lost_and_is_not_taken_back() {
-    let words = "pod mc-2: Kubernetes node n2 does not answer";
+    let words = "pod mc-2: Kubernetes node n2 is not responding";
     let replacing = Notes { replacing: Some(Replacing { ordinal: 2, since: 0 }), ..notes("old") };
     let ending = PodSeen { terminating: true, ..lost(2, "old") };
     for third in [lost(2, "new"), lost(2, "old"), ending] {
@@ -334,7 +334,7 @@ fn a_pod_tells_why_its_process_does_not_run() {
     let seen = of(text);
     assert_eq!((seen.ordinal, seen.ready, seen.revision.as_str()), (1, false, "r"));
     assert_eq!(seen.since, "2026-01-01T00:01:00Z".parse::<Timestamp>().unwrap());
-    let words = "its process ended with 1 (Error), last words: no such setting";
+    let words = "its process exited with 1 (Error), last log line: no such setting";
     assert_eq!(seen.trouble(), words);
     assert!(seen.broken.is_some(), "it will not run by itself");
     assert_eq!(seen.why().as_deref(), Some(words), "also while no update is under way");
@@ -359,7 +359,7 @@ fn what_a_pod_tells_stays_the_same_from_one_try_to_the_next() {
         );
         ended(&state(&format!("{{terminated: {{exitCode: 1, message: '{line}'}}}}")))
     };
-    let words = "its process ended with 1 (Error), last words: mailnode ends: no such setting";
+    let words = "its process exited with 1 (Error), last log line: mailnode ends: no such setting";
     assert_eq!([ends(1).as_deref(), ends(2).as_deref()], [Some(words); 2]);
 }
 

@@ -159,9 +159,9 @@ impl Before {
         let noted = used.find_map(|(_, noted)| noted.partitions.as_ref());
         let noted = noted.filter(|noted| **noted != cluster.spec.partitions.to_string())?;
         let text = format!(
-            "the volumes of an earlier MailCluster of this name have {noted} partitions, and spec.partitions is {}: delete this \
-             MailCluster and apply it with partitions: {noted}; if their mail is not needed any more, delete their \
-             PersistentVolumeClaims",
+            "the volumes of an earlier MailCluster of this name have {noted} partitions, but spec.partitions is {}: \
+             delete this MailCluster and apply it with partitions: {noted}; if their mail is no longer needed, delete \
+             their PersistentVolumeClaims",
             cluster.spec.partitions
         );
         Some(Observed::no(kind::READY, reason::INVALID_SPEC, text))
@@ -249,7 +249,7 @@ impl Volumes {
                     cluster = cluster.name_any(),
                     claim = name,
                     size = wanted.as_str(),
-                    "a volume is to grow"
+                    "expanding a volume"
                 );
                 match claims.patch(&name, &params, &Patch::Merge(request(&found, wanted))).await {
                     Ok(patched) => claim = Claim::of(number, &patched),
@@ -274,9 +274,9 @@ impl Volumes {
         let small: Vec<&Claim> = self.claims.iter().filter(|claim| claim.must_grow(wanted.bytes())).collect();
         let (first, why) = (small.first()?, self.refused.as_ref()?);
         let text = format!(
-            "{} of {} volumes are smaller than {wanted}, and Kubernetes does not let them grow ({why}): if the driver of \
-             StorageClass {} can, set allowVolumeExpansion: true there; otherwise replace the volumes one after the other, \
-             as docs/how-to/volumes.md says",
+            "{} of {} volumes are smaller than {wanted}, and Kubernetes refuses to expand them ({why}): if the driver \
+             of StorageClass {} supports expansion, set allowVolumeExpansion: true on it; otherwise replace the \
+             volumes one at a time (docs/how-to/volumes.md)",
             small.len(),
             self.claims.len(),
             first.class,
@@ -289,7 +289,7 @@ impl Volumes {
         let behind =
             |claim: &&Claim| claim.bound && claim.asks >= wanted.bytes() && claim.has < wanted.bytes();
         let count = self.claims.iter().filter(behind).count();
-        (count > 0).then(|| format!("{count} of {} volumes grow to {wanted}", self.claims.len()))
+        (count > 0).then(|| format!("{count} of {} volumes are expanding to {wanted}", self.claims.len()))
     }
 }
 
@@ -468,7 +468,10 @@ mod tests {
     #[test]
     fn volumes_grow_until_they_have_what_is_asked() {
         let told = |claims: &[Claim]| volumes(claims, None).growing(&size("20Gi"));
-        assert_eq!(told(&[claim(20, 20), claim(20, 10)]).as_deref(), Some("1 of 2 volumes grow to 20Gi"));
+        assert_eq!(
+            told(&[claim(20, 20), claim(20, 10)]).as_deref(),
+            Some("1 of 2 volumes are expanding to 20Gi")
+        );
         assert_eq!(told(&[claim(20, 20), claim(20, 25)]), None);
         assert_eq!(told(&[claim(10, 10)]), None, "it was not asked");
     }

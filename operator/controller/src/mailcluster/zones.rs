@@ -34,7 +34,7 @@ pub async fn of_hosts(nodes: Option<&Api<Node>>, pods: &[Pod]) -> BTreeMap<Strin
             }
             Ok(None) => {}
             // Without the right to it replicas are spread over nodes only.
-            Err(error) => tracing::debug!(%error, host, "the zone of a Kubernetes node cannot be read"),
+            Err(error) => tracing::debug!(%error, host, "failed to read the zone of a Kubernetes node"),
         }
     }
     zones

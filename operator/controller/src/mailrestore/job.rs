@@ -131,7 +131,7 @@ async fn keep_secrets(
     }
     let listing = match admin.list_directory().await {
         Ok(listing) => listing,
-        Err(error) => return vec![format!("DKIM keys and generated passwords were not looked at: {error}")],
+        Err(error) => return vec![format!("DKIM keys and generated passwords were not checked: {error}")],
     };
     let members = members(&job.context, &job.cluster);
     let secrets = Secrets::new(job.context.client.clone(), job.context.stores.clone());
@@ -140,7 +140,7 @@ async fn keep_secrets(
         Ok(back) => as_of..back,
         Err(error) => {
             let name = job.cluster.name_any();
-            problems.push(format!("generated passwords were not looked at: MailCluster {name}: {error}"));
+            problems.push(format!("generated passwords were not checked: MailCluster {name}: {error}"));
             return problems;
         }
     };
@@ -187,9 +187,7 @@ async fn keep_passwords(
     let put = async |(mailbox, record): (Arc<Mailbox>, Arc<MailboxRecord>)| {
         let put = secrets.adopt_password(&mailbox, &record.password_hash, lost).await;
         let (secret, address) = (credentials_name(&mailbox), &record.address);
-        put.err().map(|error| {
-            format!("Secret {secret}: the password of {address} could not be put there: {error}")
-        })
+        put.err().map(|error| format!("Secret {secret}: failed to store the password of {address}: {error}"))
     };
     let put = futures::stream::iter(wanted).map(put).buffer_unordered(accounts::CONCURRENCY);
     put.collect::<Vec<_>>().await.into_iter().flatten().collect()
@@ -214,8 +212,7 @@ async fn keep_signing(
         let keys: Vec<_> = keys.iter().map(directory::DkimKey::from).collect();
         if let Err(error) = secrets.adopt_dkim_keys(domain, &keys, &resolver).await {
             let secret = dkim_secret_name(domain);
-            problems
-                .push(format!("Secret {secret}: the DKIM keys of {name} could not be put there: {error}"));
+            problems.push(format!("Secret {secret}: failed to store the DKIM keys of {name}: {error}"));
         }
     }
     problems
@@ -254,7 +251,7 @@ fn request(restore: &MailRestore, id: Option<String>, cluster: Option<String>) -
 fn not_chosen(error: &RestoreError) -> Failure {
     let hint = match error {
         RestoreError::Ambiguous(_) => "; set source.cluster",
-        RestoreError::NoBackup(_) => "; source.cluster names another MailCluster whose backups are meant",
+        RestoreError::NoBackup(_) => "; use source.cluster to select the backups of another MailCluster",
         _ => "",
     };
     Failure::new(error.reason(), format!("{error}{hint}"))

@@ -101,15 +101,16 @@ fn tell(status: &mut MailRestoreStatus, told: &Own<'_>, now: Timestamp) -> Obser
 fn back(status: &MailRestoreStatus) -> String {
     let restored = status.restored.unwrap_or_default();
     let as_of = status.point_in_time.as_ref().map(|at| format!(" as of {}", at.0)).unwrap_or_default();
-    let mut text = format!("the mail is back{as_of}");
+    let mut text = format!("the mail was restored{as_of}");
     for (count, what) in [
         (
             restored.elsewhere,
-            "are in another folder of their mailbox by now and stay there: set target.folderPrefix to have them as they were",
+            "have since moved to another folder of their mailbox and stay there: set target.folderPrefix to restore \
+             them as they were",
         ),
         (
             restored.deleted_since,
-            "were deleted since and stay deleted: restore their domain or mailbox to have them again",
+            "have since been deleted and stay deleted: restore their domain or mailbox to recover them",
         ),
     ] {
         if count > 0 {
@@ -128,7 +129,7 @@ pub fn incomplete(outcome: &Outcome) -> Option<Failure> {
         return None;
     }
     let text = format!(
-        "not everything is back: {}. What is back stays; make another MailRestore once that is corrected",
+        "the restore is incomplete: {}. Restored mail is kept; create another MailRestore once that is corrected",
         problems(&outcome.problems, outcome.problem_count)
     );
     Some(Failure::new(reason::INCOMPLETE, text))
@@ -195,7 +196,7 @@ mod tests {
         outcome.restored.deleted_since = 3;
         let done = status(&restore, &StatusUpdate::Own(Own::Done(&outcome)), at(63));
         let told = &find(&done.conditions, kind::READY).unwrap().message;
-        assert!(told.contains("3 messages were deleted since and stay deleted"), "{told}");
+        assert!(told.contains("3 messages have since been deleted and stay deleted"), "{told}");
         assert!(told.contains("newer backups cannot be read: 20261126T174800Z-abc123: damaged"), "{told}");
         assert_eq!((done.phase, done.skipped.len()), (Phase::Succeeded, 1));
     }

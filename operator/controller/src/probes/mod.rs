@@ -60,7 +60,7 @@ const IMAPS: u16 = 993;
 impl Outcome {
     /// Of a probe of which nothing was heard in time.
     fn late() -> Self {
-        Self::NotRead(Vec::new(), format!("a probe had not ended after {} s", PROBE_TIMEOUT.as_secs()))
+        Self::NotRead(Vec::new(), format!("the probe timed out after {} s", PROBE_TIMEOUT.as_secs()))
     }
 }
 
@@ -110,7 +110,7 @@ pub async fn run(context: Arc<Context>) {
         tokio::select! {
             Some(ended) = prober.jobs.join_next() => match ended {
                 Ok(ended) => prober.end(&context, ended),
-                Err(error) => tracing::error!(%error, "a probe broke off"),
+                Err(error) => tracing::error!(%error, "a probe aborted"),
             },
             _ = looks.tick() => prober.begin(&context),
         }
@@ -262,7 +262,9 @@ async fn probe_once(
             Err(error) => return Outcome::NotSetUp(error.to_string()),
         }
     }
-    let Some(Held { account, .. }) = held else { return Outcome::Unknown("there is no mailbox".to_owned()) };
+    let Some(Held { account, .. }) = held else {
+        return Outcome::Unknown("the probe mailbox does not exist".to_owned());
+    };
     let service = |port| Service { name: hostname(cluster), host: service_host(cluster), port };
     let wanted = Probe {
         submission: service(SUBMISSION),

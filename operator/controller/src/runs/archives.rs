@@ -145,11 +145,12 @@ impl Supervisor {
         let other =
             self.archives.iter().any(|(other, archive)| other != uid && archive.cluster == key(&*cluster));
         if other {
-            let text = "another BackupPolicy archives the same MailCluster, which has one archive; take spec.continuous out of one";
+            let text = "another BackupPolicy archives the same MailCluster, which can have only one archive; remove \
+                spec.continuous from one of them";
             return Err(Failure::new(reason::CONFLICT, text));
         }
         if !has_backup {
-            return Err(Failure::new(reason::NOT_YET, "the archive begins after the first backup"));
+            return Err(Failure::new(reason::NOT_YET, "archiving starts after the first backup"));
         }
         Ok(cluster)
     }
@@ -249,23 +250,19 @@ async fn end(context: Arc<Context>, cluster: Arc<MailCluster>, ended: Option<Str
     let name = cluster.name_any();
     match tokio::time::timeout(REQUEST_TIMEOUT, end_unasked(&context, &cluster, ended.as_deref())).await {
         Ok(Ok(true)) => {
-            tracing::info!(cluster = name, "the archive is ended, for no BackupPolicy asks for it")
+            tracing::info!(cluster = name, "stopped archiving because no BackupPolicy requests it")
         }
         Ok(Ok(false)) => {}
         Ok(Err(error)) if ended.is_some() => {
-            tracing::warn!(
-                error = error.message,
-                cluster = name,
-                "the archive could not be ended at once; trying again"
-            );
+            tracing::warn!(error = error.message, cluster = name, "failed to stop archiving; retrying");
         }
         // It may have none, and be away for other reasons.
         Ok(Err(error)) => tracing::debug!(
             error = error.message,
             cluster = name,
-            "it is not known whether mailnodes archive"
+            "failed to determine whether the mailnodes are archiving"
         ),
-        Err(_) => tracing::debug!(cluster = name, "the mailnodes did not answer whether they archive"),
+        Err(_) => tracing::debug!(cluster = name, "the mailnodes did not report their archiving state"),
     }
 }
 
@@ -407,7 +404,7 @@ fn not_reached(error: AdminError) -> Failure {
 
 async fn in_time<T>(who: &str, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     tokio::time::timeout(REQUEST_TIMEOUT, work).await.unwrap_or_else(|_| {
-        let text = format!("{who} did not answer within {} s", REQUEST_TIMEOUT.as_secs());
+        let text = format!("{who} did not respond within {} s", REQUEST_TIMEOUT.as_secs());
         Err(Failure::new(reason::DEADLINE_EXCEEDED, text))
     })
 }

@@ -119,7 +119,7 @@ pub async fn run(context: Arc<Context>) {
         let pause = match passed {
             Ok(pause) => pause,
             Err(error) => {
-                tracing::warn!(%error, "failed to look after backups; trying again");
+                tracing::warn!(%error, "failed to reconcile backups; retrying");
                 TELL
             }
         };
@@ -200,7 +200,8 @@ impl Supervisor {
         let ended = ended.unwrap_or_else(|| {
             let failure = Failure::new(
                 quorumail_crds::condition::reason::FAILED,
-                "the run broke off because of an error in this program; its log has more. Make another, and report it",
+                "the run aborted because of an internal error; see the operator's log. Create another run, and report \
+                 the bug",
             );
             match run.told {
                 RunProgress::Backup(..) => Ended::Backup(Err(failure)),
@@ -226,7 +227,7 @@ impl Supervisor {
         self.running.retain(|(kind, uid), run| {
             let stays = there.contains(uid) && (*kind != Kind::Rehearsal || rehearsed.contains(uid));
             if !stays {
-                tracing::info!(run = run.name, "nobody wants it any more; ending it");
+                tracing::info!(run = run.name, "the run is no longer wanted; cancelling it");
                 run.abort.abort();
             }
             stays

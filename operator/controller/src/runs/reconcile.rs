@@ -64,7 +64,7 @@ fn or_again<K: Resource<DynamicType = ()>>(
     shown.unwrap_or_else(|error| {
         let (kind, name) = (K::kind(&()), object.meta().name.as_deref().unwrap_or_default());
         let namespace = object.meta().namespace.as_deref().unwrap_or_default();
-        tracing::warn!(%error, %kind, namespace, name, "an object of backups cannot be looked after; trying again");
+        tracing::warn!(%error, %kind, namespace, name, "failed to reconcile a backup resource; retrying");
         *failed = Some(error);
         TELL
     })
@@ -73,7 +73,7 @@ fn or_again<K: Resource<DynamicType = ()>>(
 fn ready(found: Result<Arc<MailCluster>, String>) -> Result<Arc<MailCluster>, Failure> {
     let cluster = found.map_err(|why| {
         let text = format!(
-            "{why}; make that MailCluster, or delete this and make another whose clusterRef names one that is there"
+            "{why}; create that MailCluster, or recreate this object with a clusterRef that names an existing one"
         );
         Failure::new(reason::CLUSTER_NOT_FOUND, text)
     })?;
@@ -277,7 +277,7 @@ impl Supervisor {
     ) -> Result<(Arc<BackupPolicy>, Arc<MailCluster>), Failure> {
         let Some(policy) = policy else {
             let text = format!(
-                "there is no BackupPolicy {} in this namespace; make it",
+                "there is no BackupPolicy {} in this namespace; create it",
                 backup.spec.policy_ref.name
             );
             return Err(Failure::new(reason::POLICY_NOT_FOUND, text));
@@ -303,7 +303,7 @@ impl Supervisor {
             return Err(Failure::new(reason::WAITING, text));
         }
         if self.under_way(kind).count() >= most {
-            let text = format!("waiting for one of {most} others to end");
+            let text = format!("waiting for one of {most} other runs to finish");
             return Err(Failure::new(reason::WAITING, text));
         }
         Ok(())
@@ -359,14 +359,14 @@ impl Supervisor {
         for (kind, objects) in unreadable {
             for (namespace, name) in objects {
                 let name = if namespace == home { name } else { format!("{namespace}/{name}") };
-                let why = "it cannot be read by this operator, whose log says why";
+                let why = "it cannot be read by this operator (see its log)";
                 left_out.push(format!("{kind} {name}: {why}"));
             }
         }
         let watched = &self.context.settings.watch_namespace;
         if !watched.is_empty() && cluster.spec.allowed_namespaces.iter().any(|allowed| *allowed != home) {
-            let why = format!("this operator watches namespace {watched} alone");
-            left_out.push(format!("what other namespaces have: {why}"));
+            let why = format!("this operator watches only namespace {watched}");
+            left_out.push(format!("the resources of other namespaces: {why}"));
         }
         Members::new(cluster.clone(), found, policies, left_out)
     }
@@ -494,11 +494,14 @@ impl Supervisor {
             let backup = backup
                 .ok_or_else(|| no_backup(format!("there is no MailBackup {name} in this namespace")))?;
             if !phase(backup).is_final() {
-                return Err(Failure::new(reason::WAITING, format!("waiting for MailBackup {name} to end")));
+                return Err(Failure::new(
+                    reason::WAITING,
+                    format!("waiting for MailBackup {name} to finish"),
+                ));
             }
             let id =
                 backup.status.as_ref().filter(|s| s.phase == Phase::Succeeded).and_then(|s| s.id.clone());
-            let text = format!("MailBackup {name} has failed; only one that has succeeded can be restored");
+            let text = format!("MailBackup {name} has failed; only a successful backup can be restored");
             (&backup.spec.policy_ref, Some(id.ok_or_else(|| no_backup(text))?))
         } else if let Some(policy) = &source.policy_ref {
             (policy, None)
@@ -512,7 +515,7 @@ impl Supervisor {
         let found = policies.iter().find(|p| p.namespace() == namespace && p.name_any() == policy.name);
         let policy = found.ok_or_else(|| {
             let text = format!(
-                "there is no BackupPolicy {} in this namespace; make it, or use source.s3",
+                "there is no BackupPolicy {} in this namespace; create it, or use source.s3",
                 policy.name
             );
             Failure::new(reason::POLICY_NOT_FOUND, text)
@@ -549,7 +552,7 @@ impl Supervisor {
                 let ended = tokio::time::timeout(left, job::bring_back(job, progress)).await;
                 Ended::Restore(ended.unwrap_or_else(|_| {
                     let text = format!(
-                        "it was not done within {} s; make another MailRestore, and it goes on",
+                        "the restore did not finish within {} s; create another MailRestore to resume it",
                         RESTORE_DEADLINE.as_secs()
                     );
                     Err(Failure::new(reason::DEADLINE_EXCEEDED, text))
@@ -644,7 +647,7 @@ impl Supervisor {
         let text = match &status.error {
             Some(error) => error.clone(),
             None => format!(
-                "{} messages, {} bytes, {} bytes sent; in the bucket as {}{}",
+                "{} messages, {} bytes, {} bytes uploaded; in the bucket as {}{}",
                 status.messages.unwrap_or_default(),
                 status.bytes.unwrap_or_default(),
                 status.uploaded_bytes.unwrap_or_default(),
@@ -669,7 +672,7 @@ impl Supervisor {
         let text = match &status.error {
             Some(error) => error.clone(),
             None => format!(
-                "{} messages, {} bytes brought back from {} in {}; {} were there already",
+                "{} messages, {} bytes restored from {} in {}; {} already existed",
                 restored.messages,
                 restored.bytes,
                 status.backup.as_deref().unwrap_or_default(),
@@ -695,7 +698,9 @@ impl Supervisor {
         match after {
             Phase::Pending => {}
             Phase::Running => {
-                events.publish(object, EventType::Normal, &format!("{what}Started"), "it is under way").await
+                events
+                    .publish(object, EventType::Normal, &format!("{what}Started"), "the run is in progress")
+                    .await
             }
             Phase::Succeeded => {
                 events.publish(object, EventType::Normal, &format!("{what}Succeeded"), text).await

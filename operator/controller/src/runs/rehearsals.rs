@@ -63,7 +63,7 @@ impl Supervisor {
         if self.under_way(Kind::Rehearsal).count() >= MAX_REHEARSALS {
             return Err(Failure::new(
                 reason::WAITING,
-                "waiting for the rehearsal of another BackupPolicy to end",
+                "waiting for the rehearsal of another BackupPolicy to finish",
             ));
         }
         self.no_retention_at(&bucket_of(policy)?)?;
@@ -96,7 +96,8 @@ impl Supervisor {
                     Ok(result) => result,
                     Err(_) => Err(Failure::new(
                         reason::DEADLINE_EXCEEDED,
-                        "it was not done within spec.rehearsal.deadline; raise it, or see what is slow",
+                        "the rehearsal did not finish within spec.rehearsal.deadline; raise it, or find out what is \
+                         slow",
                     )),
                 };
                 let figures = progress.lock().clone();
@@ -130,11 +131,11 @@ impl Supervisor {
             let exactly = Preconditions { uid: cluster.uid(), resource_version: None };
             let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
             match api.delete(&name, &params).await {
-                Ok(_) => tracing::info!(cluster = name, "what a rehearsal restored is taken away"),
+                Ok(_) => tracing::info!(cluster = name, "deleting the rehearsal cluster"),
                 // It is gone, and so may be another one of its name.
                 Err(kube::Error::Api(status)) if status.code == 404 || status.code == 409 => {}
                 Err(error) => {
-                    tracing::warn!(%error, cluster = name, "failed to take away what a rehearsal restored");
+                    tracing::warn!(%error, cluster = name, "failed to delete the rehearsal cluster");
                     failed = true;
                     continue;
                 }

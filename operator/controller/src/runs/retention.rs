@@ -173,7 +173,7 @@ impl Supervisor {
     pub(super) fn no_retention_at(&self, s3: &S3) -> Result<(), Failure> {
         let here = place(s3);
         match self.under_way(Kind::Retention).find(|run| run.place == here) {
-            Some(run) => Err(Failure::new(reason::WAITING, format!("waiting for {} to end", run.name))),
+            Some(run) => Err(Failure::new(reason::WAITING, format!("waiting for {} to finish", run.name))),
             None => Ok(()),
         }
     }
@@ -213,10 +213,10 @@ impl Retention {
     async fn run(self, stop: &Notify) -> Result<Stock, Failure> {
         let result = tokio::select! {
             result = tokio::time::timeout(DEADLINE, self.apply()) => result.unwrap_or_else(|_| {
-                let text = format!("it was not done within {} s, and goes on later", DEADLINE.as_secs());
+                let text = format!("retention did not finish within {} s and will resume later", DEADLINE.as_secs());
                 Err(Failure::new(reason::DEADLINE_EXCEEDED, text))
             }),
-            () = stop.notified() => Err(Failure::new(reason::WAITING, "it gave way to another run and goes on after it")),
+            () = stop.notified() => Err(Failure::new(reason::WAITING, "retention yielded to another run and will resume after it")),
         };
         // The next run must not find the lock of this one.
         quorumail_backup::settle(RELEASE_TIMEOUT).await;
@@ -233,7 +233,7 @@ impl Retention {
         let status = status.map_err(|error| Failure::new(reason::NOT_REACHABLE, error.to_string()))?;
         if status.cluster.is_empty() {
             let text =
-                "the mailnodes cannot tell which cluster they are: see that a majority of them is ready";
+                "the mailnodes cannot report their cluster ID: check that a majority of them are ready";
             return Err(Failure::new(reason::FAILED, text));
         }
         let applied = apply(&config, &status.cluster, &self.policy, self.archive.as_ref()).await;

@@ -40,12 +40,9 @@ fn failed(action: &str, what: &str, error: &kube::Error) -> Failure {
     // Of an answer that is not understood nothing is shown: it may hold what a Secret does.
     let why = match error {
         kube::Error::Api(status) => status.message.clone(),
-        _ => "the API server could not be asked".to_owned(),
+        _ => "the API server request failed".to_owned(),
     };
-    Failure::new(
-        reason::VOLUME_NOT_READY,
-        format!("failed to {action} {what} of the volume with backups: {why}"),
-    )
+    Failure::new(reason::VOLUME_NOT_READY, format!("failed to {action} {what} of the backup volume: {why}"))
 }
 
 impl Supervisor {
@@ -54,7 +51,7 @@ impl Supervisor {
         policy.spec.target.volume.as_ref()?;
         match self.volumes.get(&policy.uid().unwrap_or_default()) {
             Some(state) => state.problem.clone(),
-            None => Some(Failure::new(reason::VOLUME_NOT_READY, "the volume has not been looked at yet")),
+            None => Some(Failure::new(reason::VOLUME_NOT_READY, "the volume has not been checked yet")),
         }
     }
 
@@ -88,8 +85,10 @@ impl Supervisor {
                         }
                         Ok(Err(failure)) => State { applied: None, problem: Some(failure) },
                         Err(_) => {
-                            let text =
-                                format!("the API server did not answer within {} s", APPLY_TIMEOUT.as_secs());
+                            let text = format!(
+                                "the API server did not respond within {} s",
+                                APPLY_TIMEOUT.as_secs()
+                            );
                             let problem = Failure::new(reason::VOLUME_NOT_READY, text);
                             State { applied: None, problem: Some(problem) }
                         }
@@ -100,7 +99,7 @@ impl Supervisor {
                 tracing::debug!(
                     policy = policy.name_any(),
                     problem = problem.message,
-                    "a volume cannot be used"
+                    "a backup volume is unusable"
                 );
             }
             self.volumes.insert(uid, state);
@@ -138,12 +137,14 @@ impl Supervisor {
         let what = format!("PersistentVolumeClaim {name}");
         match claims.get_metadata_opt(name).await {
             Ok(Some(claim)) if claim.labels().contains_key(CLUSTER_LABEL) => {
-                let text = format!("{what} holds the mail of a MailCluster; name one that nothing else uses");
+                let text =
+                    format!("{what} holds the mail of a MailCluster; choose a claim that nothing else uses");
                 Err(Failure::new(reason::CONFLICT, text))
             }
             Ok(Some(_)) => Ok(()),
             Ok(None) => {
-                let text = format!("{what} does not exist; make it, or correct spec.target.volume.claimName");
+                let text =
+                    format!("{what} does not exist; create it, or correct spec.target.volume.claimName");
                 Err(Failure::new(reason::VOLUME_NOT_READY, text))
             }
             Err(error) => Err(failed("read", &what, &error)),
@@ -163,7 +164,7 @@ impl Supervisor {
                 let params =
                     PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
                 let made = secrets.create(&params, &secret).await;
-                made.map(drop).map_err(|error| failed("make", &what, &error))
+                made.map(drop).map_err(|error| failed("create", &what, &error))
             }
             Some(stored) if !volume::is_ours(policy, &stored.metadata, true) => Err(not_ours(&what)),
             Some(stored) if stored.data == secret.data => Ok(()),
@@ -197,9 +198,9 @@ impl Supervisor {
 
 fn not_ours(what: &str) -> Failure {
     let text = format!(
-        "{what} exists and does not belong to this BackupPolicy; delete it, or give the BackupPolicy another name. One that a \
-         BackupPolicy of the same name has left behind goes by itself; a PersistentVolumeClaim can be named in \
-         spec.target.volume.claimName"
+        "{what} exists and does not belong to this BackupPolicy; delete it, or rename the BackupPolicy. An object \
+         left by an earlier BackupPolicy of the same name is garbage-collected; an existing PersistentVolumeClaim can \
+         be named in spec.target.volume.claimName"
     );
     Failure::new(reason::CONFLICT, text)
 }

@@ -22,7 +22,7 @@ use super::stores::Stores;
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The Secrets are not there yet, or not as they should be.
-    #[error("Secret {0} with the operator's certificates has not been made yet")]
+    #[error("Secret {0} with the operator's certificates has not been created yet")]
     NoCertificates(String),
     /// They could not be read.
     #[error("failed to read Secret {0}: {1}")]

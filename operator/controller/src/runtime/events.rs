@@ -62,7 +62,7 @@ impl Events {
             secondary: None,
         };
         if let Err(error) = self.0.publish(&event, &object.object_ref(&())).await {
-            tracing::warn!(%error, reason, "failed to report an event");
+            tracing::warn!(%error, reason, "failed to publish an event");
         }
     }
 }

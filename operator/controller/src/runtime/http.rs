@@ -31,6 +31,6 @@ pub async fn serve(listener: tokio::net::TcpListener, probes: Probes) -> std::io
 async fn readyz(State(probes): State<Probes>) -> (StatusCode, &'static str) {
     match probes.ready.load(Ordering::Relaxed) {
         true => (StatusCode::OK, "ok"),
-        false => (StatusCode::SERVICE_UNAVAILABLE, "the API server has not been read yet"),
+        false => (StatusCode::SERVICE_UNAVAILABLE, "the initial sync with the API server is not complete"),
     }
 }

@@ -100,7 +100,7 @@ impl Election {
                 Ok(Ok(true)) => return,
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "failed to read or write the Lease"),
-                Err(_) => tracing::warn!("the Lease was not answered for in time"),
+                Err(_) => tracing::warn!("the Lease request timed out"),
             }
             tokio::time::sleep(RENEW_INTERVAL).await;
         }

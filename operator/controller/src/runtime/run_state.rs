@@ -73,16 +73,19 @@ pub fn step(course: &Course, here: bool, waits_for: Option<&Failure>, now: Times
         let seconds = course.deadline.as_secs();
         let text = match (course.phase, waits_for) {
             (Phase::Pending, Some(failure)) => return Step::Fail(failure.clone()),
-            (Phase::Pending, None) => format!("it could not be begun within {seconds} s; make another"),
+            (Phase::Pending, None) => {
+                format!("the run could not be started within {seconds} s; create another")
+            }
             _ => format!(
-                "the operator was replaced in the middle of it, and it is not done within {seconds} s; make another"
+                "the run was interrupted by an operator restart and did not finish within {seconds} s; create another"
             ),
         };
         return Step::Fail(Failure::new(reason::DEADLINE_EXCEEDED, text));
     }
     if course.attempts >= MAX_ATTEMPTS {
         let text = format!(
-            "the operator was replaced {} times in the middle of it; see why it restarts (kubectl describe its pods), then make another",
+            "the run was interrupted by {} operator restarts; find out why the operator restarts (kubectl describe \
+             its pods), then create another",
             course.attempts
         );
         return Step::Fail(Failure::new(reason::INTERRUPTED, text));
@@ -190,10 +193,9 @@ pub fn status<S: RunStatus, Own>(
             failure.observed()
         }
         StatusUpdate::Paused => {
-            let text =
-                "reconciliation is stopped by the annotation quorumail.io/paused; take it away to go on";
+            let text = "reconciliation is paused by the annotation quorumail.io/paused; remove it to resume";
             is_paused = Some(Observed::yes(kind::PAUSED, reason::BY_ANNOTATION, text));
-            Observed::no(kind::READY, reason::BY_ANNOTATION, "it is not begun while it is paused")
+            Observed::no(kind::READY, reason::BY_ANNOTATION, "the run does not start while paused")
         }
         StatusUpdate::Own(told) => own(&mut status, told, now),
     };
@@ -208,7 +210,7 @@ pub fn status<S: RunStatus, Own>(
 
 /// Of a run that is under way.
 pub fn under_way() -> Observed {
-    Observed::no(kind::READY, reason::RUNNING, "it is under way")
+    Observed::no(kind::READY, reason::RUNNING, "the run is in progress")
 }
 
 /// A length of time as people write it: `1h2m3s`, without what is zero.
@@ -222,7 +224,7 @@ pub fn in_words(length: Duration) -> String {
 /// What of the resources a backup does not hold, as the end of a sentence.
 pub fn left_out(status: &MailBackupStatus) -> String {
     let left_out = status.resources.as_ref().and_then(|resources| resources.left_out.as_ref());
-    left_out.map(|what| format!("; of the resources it does not hold {what}")).unwrap_or_default()
+    left_out.map(|what| format!("; resources not included: {what}")).unwrap_or_default()
 }
 
 /// Problems that are spelled out in an error; more are counted.

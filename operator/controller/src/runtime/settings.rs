@@ -5,52 +5,52 @@ use std::net::SocketAddr;
 /// The name under which the operator reports events.
 pub const CONTROLLER: &str = "quorumail.io/operator";
 
-/// Runs MailClusters, and keeps their accounts as MailDomain and Mailbox resources ask.
+/// The Quorumail operator: reconciles MailClusters and their domains, mailboxes, mailing lists and backups.
 #[derive(Debug, Clone, clap::Parser)]
 #[command(name = "operator", version)]
 pub struct Settings {
-    /// Namespace to watch; all when empty.
+    /// Namespace to watch; all namespaces if empty.
     #[arg(long, env = "WATCH_NAMESPACE", default_value = "")]
     pub watch_namespace: String,
 
-    /// Image of the mailnodes where a MailCluster names none.
+    /// Default mailnode image for MailClusters that set none.
     #[arg(long, env = "MAILNODE_IMAGE")]
     pub mailnode_image: String,
 
-    /// When images are pulled: Always, IfNotPresent or Never.
+    /// Image pull policy: Always, IfNotPresent or Never.
     #[arg(long, env = "IMAGE_PULL_POLICY", default_value = "IfNotPresent")]
     pub image_pull_policy: String,
 
-    /// Address for /livez, /readyz and /metrics.
+    /// Listen address for /livez, /readyz and /metrics.
     #[arg(long, env = "LISTEN", default_value = "0.0.0.0:8080")]
     pub listen: SocketAddr,
 
-    /// Namespace of the operator, where its Lease is.
+    /// Namespace of the operator and its Lease.
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     pub namespace: String,
 
-    /// Name of this operator among those that run for the Lease.
+    /// Identity of this replica in leader election.
     #[arg(long, env = "POD_NAME")]
     pub identity: Option<String>,
 
-    /// Name servers, IP:PORT, that are asked for the records of domains; those of the machine when there are none.
+    /// DNS servers (IP:PORT) for checking domain records; defaults to the system's resolvers.
     #[arg(long = "dns-server", env = "DNS_SERVERS", value_delimiter = ',')]
     pub dns_servers: Vec<SocketAddr>,
 
-    /// Sends no messages through domains to see whether they come back.
+    /// Disable the delivery probes.
     #[arg(long, env = "NO_PROBES", action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
     pub no_probes: bool,
 
-    /// Sends none by port 25, where a network lets only a gateway reach it; those by submission go on.
+    /// Disable probes on port 25, for networks where only a gateway may reach it; submission probes continue.
     #[arg(long, env = "NO_INCOMING_PROBES", action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
     pub no_incoming_probes: bool,
 
-    /// Reads no Kubernetes nodes, which needs a right that no namespace has: zones do not count, and a pod that was still starting is not
-    /// known to be on a lost node.
+    /// Do not read Kubernetes nodes, which needs a cluster-wide permission. Zones are then ignored, and the operator
+    /// cannot detect that a starting pod is on a lost node.
     #[arg(long, env = "NO_ZONES", action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
     pub no_zones: bool,
 
-    /// Runs without asking for the Lease; for development.
+    /// Run without leader election; for development.
     #[arg(long, env = "NO_LEADER_ELECTION")]
     pub no_leader_election: bool,
 }

@@ -226,21 +226,21 @@ impl Stores {
         let unreadable = self.unreadable.of::<MailCluster>(namespace);
         let meant = |name: &&String| named.is_none_or(|named| named == **name);
         if let Some(name) = unreadable.iter().find(meant) {
-            return Err(format!("MailCluster {name} cannot be read by this operator, whose log says why"));
+            return Err(format!("MailCluster {name} cannot be read by this operator (see its log)"));
         }
         if let Some(named) = named {
             let found = self.cluster(namespace, named);
             return found
-                .ok_or_else(|| format!("there is no MailCluster {named} in this namespace; make it"));
+                .ok_or_else(|| format!("there is no MailCluster {named} in this namespace; create it"));
         }
         let mut here =
             self.clusters.state_filter(|c| c.namespace().as_deref() == Some(namespace) && !is_rehearsal(c));
         match (here.pop(), here.len()) {
             (Some(only), 0) => Ok(only),
-            (None, _) => Err("there is no MailCluster in this namespace; make one".to_owned()),
+            (None, _) => Err("there is no MailCluster in this namespace; create one".to_owned()),
             (_, others) => Err(format!(
-                "there are {} MailClusters in this namespace, and it was made without clusterRef, which cannot be set later: delete \
-                 it, and make it anew with one",
+                "there are {} MailClusters in this namespace, and this object has no clusterRef, which cannot be set \
+                 later: delete it and recreate it with one",
                 others + 1
             )),
         }
@@ -269,7 +269,7 @@ impl Stores {
                 Ok(Some(event)) => filter.sift(event, &reader),
                 Ok(None) => return,
                 Err(error) => {
-                    tracing::warn!(%error, kind = %K::kind(&()), "watch failed; trying again");
+                    tracing::warn!(%error, kind = %K::kind(&()), "watch failed; retrying");
                     continue;
                 }
             };
@@ -305,7 +305,7 @@ impl Stores {
                 Ok(Some(event)) => event,
                 Ok(None) => return,
                 Err(error) => {
-                    tracing::warn!(%error, "watch of Secrets failed; trying again");
+                    tracing::warn!(%error, "watch of Secrets failed; retrying");
                     continue;
                 }
             };
@@ -413,7 +413,7 @@ mod tests {
         let why = name_of(&["a", "b"], None).unwrap_err();
         assert_eq!(why.reason, reason::CLUSTER_NOT_FOUND);
         // The API server refuses to let it be set.
-        assert!(why.message.contains("make it anew with one"), "{}", why.message);
+        assert!(why.message.contains("recreate it with one"), "{}", why.message);
     }
 
     #[test]

@@ -124,7 +124,7 @@ impl DecodeFilter {
                 kind,
                 namespace = name.0,
                 name = name.1,
-                "an object cannot be read and is passed over; correct it, or update the operator and its definitions"
+                "skipping an object that cannot be decoded; correct it, or update the operator and its CRDs"
             );
         }
         error

@@ -133,8 +133,8 @@ fn wanted(
     let bytes: usize = wanted.members.keys().map(String::len).sum();
     if wanted.members.len() > MAX_MEMBERS || bytes > MAX_MEMBER_BYTES {
         return Err(format!(
-            "it has {} members whose addresses take {bytes} bytes; {MAX_MEMBERS} with {MAX_MEMBER_BYTES} bytes are the most: make \
-             several lists, and one that they are members of",
+            "the list has {} members whose addresses total {bytes} bytes; the limit is {MAX_MEMBERS} members and \
+             {MAX_MEMBER_BYTES} bytes: split it into several lists that are members of one parent list",
             wanted.members.len()
         ));
     }

@@ -100,7 +100,7 @@ impl Plan {
             None => not_served(domain),
             Some(own) => {
                 let local = address.strip_suffix(domain).unwrap_or_default();
-                let text = format!("{domain} is an alias of domain {own}: ask for {local}{own} instead");
+                let text = format!("{domain} is an alias of domain {own}: use {local}{own} instead");
                 Observed::no(kind::READY, reason::INVALID_SPEC, text)
             }
         }
@@ -201,14 +201,14 @@ pub(super) fn is_leaving<K: kube::Resource>(object: &K) -> bool {
 
 pub(super) fn not_served(domain: &str) -> Observed {
     let message = format!(
-        "domain {domain} is not served by this MailCluster for this namespace; make a MailDomain for it here"
+        "domain {domain} is not served by this MailCluster for this namespace; create a MailDomain for it here"
     );
     Observed::no(kind::READY, reason::DOMAIN_NOT_FOUND, message)
 }
 
 pub(super) fn conflict(kind_name: &str, name: &str, holder: &Holder) -> Observed {
     let message = format!(
-        "{kind_name} {name} belongs to {}, which had it first; delete one of the two, or take the name out of one",
+        "{kind_name} {name} belongs to {}, which claimed it first; delete one of the two, or remove the name from one",
         holder.who
     );
     Observed::no(kind::READY, reason::CONFLICT, message)

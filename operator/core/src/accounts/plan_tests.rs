@@ -160,7 +160,7 @@ fn a_mailbox_does_without_aliases_until_their_domains_are_there() {
     assert_eq!(told(std::slice::from_ref(&both), &Listing::default()), Verdict::Wanted);
     let plan = run(&[both], &[mbx("b", 1, "b@y.org")], &Listing::default());
     let Verdict::Blocked(why) = &plan.verdicts["b"] else { panic!("nobody is told") };
-    assert!(why.message.ends_with("ask for b@x.org instead"), "{}", why.message);
+    assert!(why.message.ends_with("use b@x.org instead"), "{}", why.message);
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn lacks(reason: &'static str, message: String) -> Option<Observed> {
 fn both(one: Option<Observed>, other: Option<Observed>) -> Option<Observed> {
     match (one, other) {
         (Some(one), Some(other)) => {
-            let message = format!("{}. Besides, {}", one.message, other.message);
+            let message = format!("{}. In addition, {}", one.message, other.message);
             Some(Observed { message, ..one })
         }
         (one, other) => one.or(other),
@@ -58,8 +58,8 @@ fn catch_all(domain: &MailDomain, takers: &Takers<'_>) -> Option<Observed> {
         return None;
     }
     let text = format!(
-        "mail for unknown addresses of the domain is refused: catchAll {address} is no mailbox of this MailCluster; name the \
-         address of one"
+        "mail for unknown addresses of the domain is rejected: catchAll {address} is not a mailbox of this \
+         MailCluster; set it to an existing mailbox"
     );
     lacks(reason::CATCH_ALL_NOT_FOUND, text)
 }
@@ -69,8 +69,8 @@ fn forwarding(mailbox: &Mailbox, takers: &Takers<'_>) -> Option<Observed> {
     let to = mailbox.spec.forwarding.iter().flat_map(|forwarding| &forwarding.to);
     let nobody = to.map(|to| to.to_lowercase()).find(|to| takers.is_nobodys(to))?;
     let text = format!(
-        "mail is not forwarded to {nobody}, which is no mailbox or mailing list of this MailCluster; correct forwarding.to, or \
-         take the address out"
+        "mail is not forwarded to {nobody}, which is not a mailbox or mailing list of this MailCluster; correct or \
+         remove the address in forwarding.to"
     );
     lacks(reason::FORWARDING_NOT_FOUND, text)
 }
@@ -83,8 +83,8 @@ fn moderator(list: &MailingList, takers: &Takers<'_>) -> Option<Observed> {
     if !needs_moderators(wanted, !named.is_empty()) || named.iter().any(|who| takers.reads(who)) {
         return None;
     }
-    let text = "what would wait for a moderator is refused, since the list has none who can be reached: give a member with a \
-                mailbox the role Moderator or Owner";
+    let text = "posts that need moderation are rejected because the list has no reachable moderator: give a member \
+        with a mailbox the role Moderator or Owner";
     lacks(reason::MODERATOR_NOT_FOUND, text.to_owned())
 }
 
@@ -109,8 +109,8 @@ fn member(list: &MailingList, takers: &Takers<'_>) -> Option<Observed> {
         more => format!(" and {more} more"),
     };
     let text = format!(
-        "messages do not reach {first}{more}: this MailCluster has no such mailbox or mailing list; correct members, or take the \
-         address out"
+        "messages do not reach {first}{more}: this MailCluster has no such mailbox or mailing list; correct or remove \
+         the address in members"
     );
     lacks(reason::MEMBER_NOT_FOUND, text)
 }

@@ -52,11 +52,11 @@ impl BackupMetrics {
         let all = Self {
             last_success: gauge(
                 "quorumail_backup_last_success_timestamp_seconds",
-                "When the last backup that succeeded was finished, in Unix seconds.",
+                "Completion time of the last successful backup, in Unix seconds.",
             )?,
             last_schedule: gauge(
                 "quorumail_backup_last_schedule_timestamp_seconds",
-                "When the last backup was due that was begun, in Unix seconds.",
+                "Scheduled time of the last backup that was started, in Unix seconds.",
             )?,
             next: gauge(
                 "quorumail_backup_next_timestamp_seconds",
@@ -64,70 +64,63 @@ impl BackupMetrics {
             )?,
             duration: gauge(
                 "quorumail_backup_last_duration_seconds",
-                "How long the last backup that succeeded took.",
+                "Duration of the last successful backup.",
             )?,
-            bytes: int("quorumail_backup_last_bytes", "Size of the mail in the last backup that succeeded.")?,
+            bytes: int("quorumail_backup_last_bytes", "Size of the mail in the last successful backup.")?,
             uploaded: int(
                 "quorumail_backup_last_uploaded_bytes",
-                "Bytes that the last backup that succeeded had to send.",
+                "Bytes uploaded by the last successful backup.",
             )?,
-            stored: int("quorumail_backup_stored_bytes", "Bytes in the bucket that backups refer to.")?,
-            archived: int(
-                "quorumail_backup_archive_bytes",
-                "Bytes in the bucket that the continuous archive takes.",
-            )?,
+            stored: int("quorumail_backup_stored_bytes", "Bytes in the bucket that backups reference.")?,
+            archived: int("quorumail_backup_archive_bytes", "Size of the continuous archive in the bucket.")?,
             kept: int("quorumail_backup_kept", "Backups in the bucket.")?,
             runs: IntCounterVec::new(
-                Opts::new("quorumail_backup_runs_total", "Backups that ended, by result (ok, failed)."),
+                Opts::new("quorumail_backup_runs_total", "Completed backups, by result (ok, failed)."),
                 &["namespace", "policy", "result"],
             )?,
             running: Gauge::new(
                 "quorumail_backup_running",
-                "Backups, restores, rehearsals and retention that are under way.",
+                "Backups, restores, rehearsals and retention runs in progress.",
             )?,
             restores: IntCounterVec::new(
-                Opts::new("quorumail_restore_runs_total", "Restores that ended, by result (ok, failed)."),
+                Opts::new("quorumail_restore_runs_total", "Completed restores, by result (ok, failed)."),
                 &["result"],
             )?,
             restore_seconds: Histogram::with_opts(
-                HistogramOpts::new(
-                    "quorumail_restore_seconds",
-                    "Duration of restores that came to their end.",
-                )
-                .buckets(vec![1.0, 5.0, 30.0, 120.0, 600.0, 3_600.0, 14_400.0]),
+                HistogramOpts::new("quorumail_restore_seconds", "Duration of completed restores.")
+                    .buckets(vec![1.0, 5.0, 30.0, 120.0, 600.0, 3_600.0, 14_400.0]),
             )?,
-            restored_messages: IntCounter::new("quorumail_restore_messages_total", "Messages brought back.")?,
-            restored_bytes: IntCounter::new(
-                "quorumail_restore_bytes_total",
-                "Bytes of messages brought back.",
-            )?,
+            restored_messages: IntCounter::new("quorumail_restore_messages_total", "Messages restored.")?,
+            restored_bytes: IntCounter::new("quorumail_restore_bytes_total", "Bytes of messages restored.")?,
             rehearsed: gauge(
                 "quorumail_rehearsal_last_success_timestamp_seconds",
-                "When the last rehearsal that succeeded was finished, in Unix seconds.",
+                "Completion time of the last successful rehearsal, in Unix seconds.",
             )?,
             rehearsal_seconds: gauge(
                 "quorumail_rehearsal_last_duration_seconds",
-                "How long the last rehearsal that succeeded took from nothing to mail that is served: the measured time to recover.",
+                "Measured recovery time (RTO) of the last successful rehearsal, from an empty cluster to serving mail.",
             )?,
             rehearsal_succeeded: gauge(
                 "quorumail_rehearsal_succeeded",
-                "1 while the last rehearsal succeeded and none is overdue, else 0; absent before the first has ended.",
+                "1 if the last rehearsal succeeded and none is overdue, else 0; absent until the first one finishes.",
             )?,
             rehearsals: IntCounterVec::new(
-                Opts::new("quorumail_rehearsal_runs_total", "Rehearsals that ended, by result (ok, failed)."),
+                Opts::new("quorumail_rehearsal_runs_total", "Completed rehearsals, by result (ok, failed)."),
                 &["namespace", "policy", "result"],
             )?,
             archive_lag: gauge(
                 "quorumail_recovery_point_age_seconds",
-                "Age of what is surely in the bucket: so much mail would be lost now with the MailCluster. Only with an archive.",
+                "Age of the newest data confirmed to be in the bucket: the current recovery point (RPO). Only with \
+                 continuous archiving.",
             )?,
             max_lag: gauge(
                 "quorumail_recovery_point_wanted_age_seconds",
-                "What spec.continuous.maxLag of the policy asks for.",
+                "The policy's spec.continuous.maxLag.",
             )?,
             due: gauge(
                 "quorumail_backup_due_timestamp_seconds",
-                "When the last backup was due, begun or not, in Unix seconds; absent while the policy is suspended or paused.",
+                "When the last backup was due, whether or not it started, in Unix seconds; absent while the policy is \
+                 suspended or paused.",
             )?,
             retention: gauge(
                 "quorumail_backup_retention_timestamp_seconds",
@@ -136,7 +129,7 @@ impl BackupMetrics {
             info: IntGaugeVec::new(
                 Opts::new(
                     "quorumail_backup_policy_info",
-                    "1 for each policy, with the MailCluster that it is for.",
+                    "1 for each policy, labelled with its MailCluster.",
                 ),
                 &["namespace", "policy", "mailcluster"],
             )?,

@@ -23,7 +23,7 @@ pub struct Metrics {
     pub changes: IntCounterVec,
     /// 1 while this operator holds the Lease.
     pub leader: IntGauge,
-    /// Objects that cannot be read and are passed over, by kind.
+    /// Objects skipped because they cannot be decoded, by kind.
     pub unreadable: IntGaugeVec,
     /// Of backups and restores.
     pub backups: BackupMetrics,
@@ -62,7 +62,7 @@ impl Metrics {
         let unreadable = IntGaugeVec::new(
             Opts::new(
                 "quorumail_operator_unreadable_objects",
-                "Objects that cannot be read and are passed over, by kind.",
+                "Objects skipped because they cannot be decoded, by kind.",
             ),
             &["kind"],
         )?;

@@ -41,27 +41,27 @@ impl ProbeMetrics {
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let all = Self {
             results: IntCounterVec::new(
-                Opts::new("quorumail_probe_results_total", "Probes that ended, by result."),
+                Opts::new("quorumail_probe_results_total", "Completed probes, by result."),
                 &["namespace", "mailcluster", "domain", "result"],
             )?,
             failures: IntCounterVec::new(
                 Opts::new(
                     "quorumail_probe_failures_total",
-                    "Messages of probes that did not come back, by the way they were to come in.",
+                    "Probe messages that were not delivered, by inbound path.",
                 ),
                 &["namespace", "mailcluster", "domain", "way"],
             )?,
             last_success: GaugeVec::new(
                 Opts::new(
                     "quorumail_probe_last_success_timestamp_seconds",
-                    "When a probe last passed, in Unix seconds.",
+                    "Time of the last successful probe, in Unix seconds.",
                 ),
                 &["namespace", "mailcluster", "domain"],
             )?,
             seconds: HistogramVec::new(
                 HistogramOpts::new(
                     "quorumail_probe_seconds",
-                    "Time from the beginning of a probe that passed until its messages were read.",
+                    "Duration of successful probes, from the start until their messages were read.",
                 )
                 .buckets(SECONDS.to_vec()),
                 &["namespace", "mailcluster"],

@@ -21,12 +21,12 @@ impl ResourceMetrics {
         let all = Self {
             records: gauge(
                 "quorumail_domain_dns_records",
-                "DNS records that a domain needs, by what they are for and by what was found.",
+                "DNS records that a domain requires, by purpose and lookup result.",
                 &["namespace", "mailcluster", "domain", "purpose", "state"],
             )?,
             near_quota: gauge(
                 "quorumail_mailboxes_near_quota",
-                "Mailboxes that use more than nine tenths of their quota.",
+                "Mailboxes that use more than 90 % of their quota.",
                 &["namespace", "mailcluster"],
             )?,
             ready: gauge(
@@ -36,22 +36,22 @@ impl ResourceMetrics {
             )?,
             apart: gauge(
                 "quorumail_mailcluster_replicas_apart",
-                "1 while no Kubernetes node has most replicas of a partition.",
+                "1 while no Kubernetes node holds a majority of any partition's replicas.",
                 &["namespace", "mailcluster"],
             )?,
             nodes: gauge(
                 "quorumail_mailcluster_nodes",
-                "Mailnodes that there are to be, and those that serve mail.",
+                "Number of mailnodes, by state (wanted, ready).",
                 &["namespace", "mailcluster", "state"],
             )?,
             listings: gauge(
                 "quorumail_block_list_addresses",
-                "Addresses that mail leaves from, by block list and by what it says of them.",
+                "Outbound IP addresses, by block list and listing state.",
                 &["namespace", "mailcluster", "list", "state"],
             )?,
             waiting: gauge(
                 "quorumail_operator_change_waiting_seconds",
-                "For how long the change of a resource has waited that has waited longest, by kind.",
+                "Age of the oldest resource change that is not reconciled yet, by kind.",
                 &["kind"],
             )?,
         };

@@ -61,13 +61,15 @@ impl BlockListLookup {
             .map(|((list, _), _)| list)
             .collect();
         if unknown.is_empty() {
-            let text =
-                format!("none of {} block lists has an address of this MailCluster", self.asked.lists.len());
+            let text = format!(
+                "none of {} block lists includes an address of this MailCluster",
+                self.asked.lists.len()
+            );
             return Observed::no(kind::BLOCK_LISTED, reason::NOT_LISTED, text);
         }
         // Why they do not answer may differ from time to time, and would be a write each time.
         let names = unknown.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let text = format!("no answer that can be believed from {names}");
+        let text = format!("no reliable answer from {names}");
         Observed::unknown(kind::BLOCK_LISTED, reason::NOT_LOOKED_UP, text)
     }
 }

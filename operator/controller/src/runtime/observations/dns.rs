@@ -42,7 +42,7 @@ impl Lookups {
     pub fn new(servers: &[SocketAddr]) -> Self {
         // Not cached: a record that was just made is to be seen.
         let resolver = names::resolver(servers, false)
-            .inspect_err(|error| tracing::warn!(%error, "records of domains cannot be looked up"))
+            .inspect_err(|error| tracing::warn!(%error, "cannot look up DNS records of domains"))
             .ok();
         Self { resolver, https: connector(), seen: Mutex::default(), no_endpoints_until: Mutex::default() }
     }

@@ -70,7 +70,7 @@ impl Probing {
     pub fn observed(&self, uid: &str, old: &[Condition], incoming: bool) -> Observed {
         let kind = kind::PROBED;
         let failed = |words: &str| {
-            let text = format!("{words}; `quorumail probe` tries again at once");
+            let text = format!("{words}; run `quorumail probe` to retry now");
             Observed::no(kind, reason::PROBE_FAILED, text)
         };
         match (self.0.lock().get(uid), find(old, kind)) {
@@ -80,7 +80,7 @@ impl Probing {
             (_, Some(old)) if old.status == "False" => {
                 Observed::no(kind, reason::PROBE_FAILED, old.message.clone())
             }
-            _ => Observed::unknown(kind, reason::NOT_YET, "no message was sent and read back yet"),
+            _ => Observed::unknown(kind, reason::NOT_YET, "no probe has completed yet"),
         }
     }
 
@@ -118,9 +118,9 @@ impl Probing {
 
 pub(crate) fn passed(incoming: bool) -> Observed {
     let text = if incoming {
-        "every minute a message by submission and one by port 25 are sent and read back"
+        "probe messages by submission and by port 25 are sent and read back every minute"
     } else {
-        "every minute a message by submission is sent and read back; port 25 is not probed"
+        "a probe message by submission is sent and read back every minute; port 25 is not probed"
     };
     Observed::yes(kind::PROBED, reason::SUCCEEDED, text)
 }
