@@ -81,7 +81,7 @@ def lose(cluster, number, recipients):
         # That something is not well is told by its exit status.
         told = kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, "status", env=cluster.env, timeout=60, check=False)
         took = time.monotonic() - begun
-        assert "does not answer" in told, told
+        assert "is unreachable" in told, told
         print(f"  {node} with {victim}: gap {longest:.0f} ms, {failed} refused; `quorumail status` took {took:.2f} s", file=sys.stderr, flush=True)
     finally:
         cluster.start_node(node)

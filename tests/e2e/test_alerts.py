@@ -103,7 +103,7 @@ def test_a_probe_tells_whether_mail_goes_its_way(tmp_path):
             done = quorumail(*here, "probe", "-o", "json", check=False)
             [row] = json.loads(done.stdout)
             assert (done.returncode, row["passed"], row["failed"]) == (1, False, ["incoming"]), row
-            assert row["error"].startswith("mail from outside (port 25): ") and "Too many connections" in row["error"], row
+            assert row["error"].startswith("incoming mail (port 25): ") and "Too many connections" in row["error"], row
         mail.wait_for(lambda: quorumail(*here, "probe", check=False).returncode == 0, what="a probe that passes again")
 
 
@@ -129,7 +129,7 @@ def test_who_waits_for_a_report_sees_how_far_it_is_and_a_program_does_not():
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
-        words = b"answers of Prometheus"
+        words = b"Prometheus queries"
         with Terminal() as terminal:
             process = report(terminal)
             assert words in terminal.shown(words)
@@ -165,13 +165,13 @@ def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
         mail.wait_for(lambda: operator.passed > 10, what="probes")
         assert not uptime & prometheus.firing()
         text = report()
-        assert "PartitionLeaderless" not in text and "not known:** no alert fires" not in text, text
-        for expected in ("- [x] all mailnodes serve: 3 of 3", "- [x] local queue empty: 0 recipients wait",
-                         "- [x] messages come back in all domains: 1 of 1", "- [x] uptime of 99.9 %: 100.00 %",
-                         "- [ ] **not known:** restores are rehearsed", "No BackupPolicy is known"):
+        assert "PartitionLeaderless" not in text and "unknown:** no alerts firing" not in text, text
+        for expected in ("- [x] all mailnodes ready: 3 of 3", "- [x] local queue empty: 0 recipients queued",
+                         "- [x] probes pass in all domains: 1 of 1", "- [x] uptime of 99.9 %: 100.00 %",
+                         "- [ ] **unknown:** restores are rehearsed", "no data on any BackupPolicy"):
             assert expected in text, text
         # Nodes that start find each other by and by, and say so; Prometheus counts what came since it looks.
-        assert "no warnings in the log: " in text and "**not known:** no warnings" not in text, text
+        assert "no warnings in the log: " in text and "**unknown:** no warnings" not in text, text
         counted = {one["metric"]["level"] for one in prometheus.query("quorumail_log_records_total")}
         assert counted == {"warn", "error"}, counted
 
@@ -192,19 +192,19 @@ def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
         # It had begun to fire at that second or the one before.
         mail.wait_for(lambda: "UptimeBudgetBurn" in report(), what="the incident")
         shown = status(here, *patient)
-        assert shown.returncode == 1 and "the alert UptimeBudgetBurn fires" in shown.stdout, shown
+        assert shown.returncode == 1 and "alert UptimeBudgetBurn is firing" in shown.stdout, shown
         assert "(runbook UptimeBudgetBurn)" in shown.stdout and re.search(r"last day: uptime \d\d\.\d+ %", shown.stdout), shown.stdout
         # All else is told without Prometheus. Whether it is well is not known then.
         with socket.create_server(("127.0.0.1", 0)) as silent:
-            for url, why in [("http://127.0.0.1:1", "cannot be asked"), (f"http://127.0.0.1:{silent.getsockname()[1]}", "did not answer within 900ms")]:
+            for url, why in [("http://127.0.0.1:1", "failed to query Prometheus"), (f"http://127.0.0.1:{silent.getsockname()[1]}", "did not respond within 900ms")]:
                 alone = status(url)
-                [unknown] = [line for line in alone.stdout.splitlines() if "which alerts fire is not known" in line]
+                [unknown] = [line for line in alone.stdout.splitlines() if "alert state is unknown" in line]
                 assert why in unknown and alone.returncode == 1, alone
                 assert "partitions" in alone.stdout and "last day" not in alone.stdout, alone
         operator.fails = False
         # One that is gone tells nothing, and those that are there are not all.
         operator.nodes = {"ready": 3, "wanted": 4}
-        mail.wait_for(lambda: "**not well:** all mailnodes serve: 3 of 4" in report(), what="the mailnode that is missing")
+        mail.wait_for(lambda: "**failed:** all mailnodes ready: 3 of 4" in report(), what="the mailnode that is missing")
         page = report("--html")
         assert page.startswith("<!doctype html>") and "<svg" in page and "UptimeBudgetBurn" in page, page
         assert "http:" not in page and "<script" not in page

@@ -779,7 +779,7 @@ def test_what_cannot_come_back_is_named_with_what_to_do_and_the_rest_is_there(th
     with Dev(tmp_path / "other", {"people.yaml": small}, nodes=1) as dev:
         done = restored(place, dev, *command)
         missing, *over = done["problems"]
-        assert "no mailbox or mailing list bob@example.org, carol@example.org" in missing and "make what is missing" in missing, done
+        assert "no mailbox or mailing list bob@example.org, carol@example.org" in missing and "create the missing ones" in missing, done
         assert over and all("quota" in text and "raise the quota of the mailbox and run the restore again" in text for text in over), done
         assert (done["messages"], count(contents(dev, "alice"))) == (20, 20), done
         dev.write("people.yaml", people(["alice"]))
@@ -835,7 +835,7 @@ def test_a_lost_cluster_comes_back_with_the_mail_that_came_after_its_last_backup
         place.backup(fresh)
         command = ["restore", "--all", "--until", "latest", "--verify"]
         which = place.run(*command, dev=fresh, fails=True)
-        assert uid in which and "say --of" in which, which
+        assert uid in which and "use --of" in which, which
         back = place.run(*command, "--of", uid, dev=fresh)
         assert (back["problems"], back["messages"], back["verified"], back["accounts"]) == ([], 7, 7, 1), back
         assert contents(fresh, "alice")["Archived"] == before["Archived"]

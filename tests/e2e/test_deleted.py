@@ -133,7 +133,7 @@ def test_wrong_requests_say_what_to_do(three):
         (["undelete", "nobody@example.org", "--all"], "no mailbox nobody@example.org"),
         (["undelete", ALICE, "--all", "--folder", "INBOX"], "cannot be used with"),
         (["deleted", ALICE, "--since", "yesterday"], "2h"),
-        (["deleted", "--folder", "INBOX"], "give an address"),
+        (["deleted", "--folder", "INBOX"], "specify the address"),
         (["undelete", BOB, "--all", "--below", "a//b"], "empty level"),
     ]:
         done = quorumail(three, "mailbox", *words)
@@ -152,10 +152,10 @@ def test_a_deleted_mailbox_is_listed_and_comes_back_with_its_resource(three):
     assert [found["address"] for found in listed] == ["carol@example.org"] and listed[0]["purgeAt"]
     for words in [["undelete", "carol@example.org", "--id", "1"], ["deleted", "carol@example.org"]]:
         done = quorumail(three, "mailbox", *words)
-        assert done.returncode == 1 and "`quorumail mailbox undelete carol@example.org` brings back all of it" in done.stderr, done.stderr
+        assert done.returncode == 1 and "`quorumail mailbox undelete carol@example.org` restores all of it" in done.stderr, done.stderr
     # Files are the truth here: the one that is missing is printed.
     done = quorumail(three, "mailbox", "undelete", "carol@example.org")
-    assert done.returncode == 0 and "comes back" in done.stderr, done.stderr
+    assert done.returncode == 0 and "to restore the mailbox" in done.stderr, done.stderr
     three.write("carol.yaml", done.stdout)
     mail.wait_for(lambda: deleted(three) == [], what="the mailbox that came back")
     made = json.loads((three.directory / "data" / "credentials.json").read_text())["carol@example.org"]
@@ -229,7 +229,7 @@ def test_a_mailbox_is_exported_into_files_that_others_read(three, tmp_path):
 
     asked(three, "mailbox", "export", BOB, "--to-mbox", str(tmp_path / "one.mbox"), "--folder", "Entwürfe.alt")
     done = quorumail(three, "mailbox", "export", BOB, "--to-mbox", str(tmp_path / "one.mbox"), "--folder", "Empty")
-    assert done.returncode != 0 and "holds other mail" in done.stderr, done.stderr
+    assert done.returncode != 0 and "contains other mail" in done.stderr, done.stderr
     assert len(mailbox.mbox(tmp_path / "one.mbox", create=False)) == 5
     done = quorumail(three, "mailbox", "export", BOB, "--to-mbox", str(tmp_path / "x"), "--folder", "Nowhere")
     assert done.returncode != 0 and "Nowhere" in done.stderr, done.stderr

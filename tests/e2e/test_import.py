@@ -269,15 +269,15 @@ def test_wrong_requests_say_what_to_do(three, tmp_path, certificate):
         assert expected in told, (words, told)
     with Dovecot(tmp_path / "old", NAMES, THERE, certificate=certificate) as old:
         told = refused(three, ALICE, *source(old), stdin="wrong\n")
-        assert "AUTHENTICATE PLAIN was refused" in told and "wrong" not in told.replace("wrong answer", ""), told
+        assert "AUTHENTICATE PLAIN was refused" in told and "wrong" not in told, told
         told = refused(three, ALICE, "--from-imap", f"127.0.0.1:{old.imaps}", "--password-file", "-", stdin=THERE)
         assert "certificate" in told, told
         told = refused(three, ALICE, *source(old, "--folder", "Nowhere"), stdin=THERE)
-        assert "there are: INBOX" in told, told
+        assert "available folders: INBOX" in told, told
         told = refused(three, ALICE, *target(old), stdin="wrong\n", way="export")
         assert "AUTHENTICATE PLAIN was refused" in told, told
         told = refused(three, ALICE, *target(old, "--folder", "Nowhere"), stdin=THERE, way="export")
-        assert "no folder \"Nowhere\"" in told, told
+        assert "folder \"Nowhere\" does not exist" in told, told
         told = refused(three, "nobody@example.org", *source(old, "--user", ALICE), stdin=THERE)
         assert "nobody@example.org" in told, told
         token = tmp_path / "token"
@@ -415,7 +415,7 @@ def test_what_the_other_server_refuses_is_named_and_the_rest_is_exported(tmp_pat
         assert told.returncode == 1 and done["messages"] == 12, told
         assert done["problems"][0].startswith('folder INBOX, UID 2 "number 1": NO [OVERQUOTA]'), done["problems"][0]
         # 10 of 200 were taken, and nobody wants to wait for as many refusals as there are messages.
-        assert done["problems"][-1] == "folder Many: the rest was not tried" and done["problemCount"] == 192, done
+        assert done["problems"][-1] == "folder Many: the remaining messages were skipped" and done["problemCount"] == 192, done
         dev.write("people.yaml", everybody)
         mail.wait_for(lambda: exported(dev, ALICE, *words, stdin=PASSWORD), within=60, what="a larger quota")
 

@@ -90,7 +90,7 @@ def test_helm_test_tells_whether_the_operator_works_and_what_it_leaves_behind_ca
     try:
         with pytest.raises(RuntimeError) as refused:
             helm_test()
-        assert "no operator renewed it within 15 s" in str(refused.value), refused.value
+        assert "not renewed by an operator within 15 s" in str(refused.value), refused.value
         # As after `helm uninstall` with a Mailbox that is still there.
         cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": LEFT}}))
         cluster.apply(json.dumps({"apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "spec": {"address": "left@example.org"},
@@ -689,7 +689,7 @@ def test_the_command_line_takes_the_leads_of_a_mailnode(service):
     partition = service.get("-n", NAMESPACE, "mailbox", "alice")["status"]["partition"]
     pod = leader_pod(service, partition)
     number = int(pod.rsplit("-", 1)[1])
-    assert f"mailnode {number} leads nothing now" in quorumail("node", "drain", str(number))
+    assert f"mailnode {number} is drained" in quorumail("node", "drain", str(number))
     groups = json.loads(quorumail("status", "-o", "json"))["groups"]
     assert groups and number not in {group["leader"] for group in groups}, groups
     mail.send(smtp(service), mail.message("x@elsewhere.example", "alice@example.org", "to a new leader"))

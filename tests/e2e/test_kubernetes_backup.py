@@ -596,7 +596,7 @@ def test_a_volume_keeps_backups_through_the_loss_of_its_pod_and_of_its_policy_an
         assert first["status"]["phase"] == "Succeeded" and first["status"]["messages"] >= 20, first
         assert service.condition("backuppolicy", "on-volume", namespace=NAMESPACE)["status"] == "True"
         told = typed("### Commands for a volume")
-        assert first["status"]["id"] in told and "all is well" in told, told
+        assert first["status"]["id"] in told and "no damage found" in told, told
         [old] = typed("## Change the key", block=1).split()
         typed("## Change the key", block=2)
 

@@ -201,7 +201,7 @@ def test_what_is_not_for_the_list_is_refused_or_waits(three):
     assert "rejected by a moderator" in told and "buy this" in told, told
     assert found(three, "alice", "Subject", "Your message to announce@example.org was not distributed") == []
     again = command(three, "refuse", "announce@example.org", held["forged"]["id"], check=False)
-    assert again.returncode == 1 and b"1 of 1 were not there" in again.stderr
+    assert again.returncode == 1 and b"1 of 1 not found" in again.stderr
 
 
 def test_what_waits_does_not_stand_for_the_same_message_when_it_may_pass(three):

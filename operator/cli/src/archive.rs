@@ -17,13 +17,13 @@ use crate::{
 /// The continuous archive.
 #[derive(Debug, Subcommand)]
 pub(super) enum ArchiveCommand {
-    /// Has the mailnodes ship what they lead, until they end or are told otherwise.
+    /// Start continuous archiving on the mailnodes, until they exit or are told to stop.
     Start(StartArgs),
-    /// Has them ship no longer; what was shipped stays.
+    /// Stop archiving; data already archived is kept.
     Stop,
-    /// Shows how far the mailnodes are.
+    /// Show archiving progress.
     Status,
-    /// Shows which instants can be restored from a repository.
+    /// Show the points in time that can be restored from a repository.
     Window {
         #[command(flatten)]
         from: FromArgs,
@@ -34,10 +34,10 @@ pub(super) enum ArchiveCommand {
 pub(super) struct StartArgs {
     #[command(flatten)]
     to: ToArgs,
-    /// Seconds within which what was acknowledged is shipped.
+    /// Maximum delay, in seconds, before acknowledged data is archived.
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(2..=86_400))]
     max_lag: u32,
-    /// Seconds after which they end by themselves unless they are told again [default: never].
+    /// Stop archiving after this many seconds unless the command is repeated [default: never].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(10..))]
     keep: Option<u32>,
 }
@@ -98,11 +98,11 @@ async fn tell(target: &Target, format: Format, wish: Wish<'_>) -> Result<(), Fai
     let shown = Shown::from(told);
     output::print(format, &shown, |shown| {
         if shown.running == 0 {
-            return "no mailnode ships to an archive\n".to_owned();
+            return "no mailnode is archiving\n".to_owned();
         }
-        let through = shown.through.map_or_else(|| "not known yet".to_owned(), |at| at.to_string());
+        let through = shown.through.map_or_else(|| "unknown".to_owned(), |at| at.to_string());
         format!(
-            "{} of {} mailnodes ship {} of {} groups\ncomplete up to: {through}\nwaiting for: {:.1} s\n",
+            "{} of {} mailnodes are archiving {} of {} groups\ncomplete up to: {through}\nlag: {:.1} s\n",
             shown.running, shown.nodes, shown.shipped_groups, shown.groups, shown.lag_seconds
         )
     })?;

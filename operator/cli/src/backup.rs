@@ -34,25 +34,25 @@ use crate::{
 /// Backups, and the repositories that hold them.
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
-    /// Backs the mail service up, now.
+    /// Back up the mail service now.
     Now(NowArgs),
-    /// Shows the backups of a repository, newest first.
+    /// List the backups in a repository, newest first.
     List {
         #[command(flatten)]
         from: FromArgs,
     },
-    /// Shows one backup, group by group, or the Kubernetes resources in it.
+    /// Show a backup by Raft group, or the Kubernetes resources in it.
     Show(ShowArgs),
-    /// Reads a repository and finds what is damaged or missing in it.
+    /// Check a repository for damaged or missing data.
     Verify(VerifyArgs),
-    /// Removes backups that are not to be kept, and what only they needed.
+    /// Remove backups outside the retention rules, and data that only they reference.
     Prune(PruneArgs),
-    /// Removes the backups that are named, and what only they needed.
+    /// Delete the named backups, and data that only they reference.
     Delete(DeleteArgs),
-    /// Ships what happens between backups, so that any instant can be restored.
+    /// Manage continuous archiving, for point-in-time recovery between backups.
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Makes the key of a repository, and changes it.
+    /// Generate and rotate repository encryption keys.
     #[command(subcommand)]
     Key(KeyCommand),
 }
@@ -61,13 +61,13 @@ pub(super) enum BackupCommand {
 pub(super) struct NowArgs {
     #[command(flatten)]
     to: ToArgs,
-    /// Name under which the cluster is shown in lists.
+    /// Cluster name to show in backup listings.
     #[arg(long, default_value = "")]
     name: String,
-    /// Seconds after which the run is given up.
+    /// Abort the backup after this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 21_600, value_parser = clap::value_parser!(u64).range(1..=604_800))]
     deadline: u64,
-    /// Groups that are backed up at a time; a mailnode makes two at most.
+    /// Number of groups to back up concurrently; each mailnode handles at most two.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=64))]
     at_once: u16,
 }
@@ -76,14 +76,14 @@ pub(super) struct NowArgs {
 pub(super) struct ShowArgs {
     /// Name of the backup.
     id: BackupId,
-    /// Prints the Kubernetes resources in it, for `kubectl create -f -`: as YAML, or with -o json as a List. With --namespace
-    /// the MailCluster goes there instead of where it was, and with it all that was in its namespace.
+    /// Print the backup's Kubernetes resources for `kubectl create -f -`: as YAML, or as a List with -o json. With
+    /// --namespace, the MailCluster and everything from its original namespace move to that namespace.
     #[arg(long)]
     resources: bool,
-    /// Those alone that were in this namespace; may be repeated.
+    /// Print only the resources from this namespace; may be repeated.
     #[arg(long, value_name = "NAMESPACE", requires = "resources")]
     only: Vec<String>,
-    /// Secrets too, as they are: whoever sees them knows the passwords.
+    /// Include Secrets, unredacted: the output reveals the passwords.
     #[arg(long, requires = "resources")]
     with_secrets: bool,
     #[command(flatten)]
@@ -92,12 +92,12 @@ pub(super) struct ShowArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
-    /// Name of a backup [default: all of them].
+    /// Name of a backup [default: all backups].
     id: Option<BackupId>,
-    /// How much is read.
+    /// How much data to read.
     #[arg(long, value_enum, default_value_t = HowDeep::Full)]
     depth: HowDeep,
-    /// Of 100 pieces of mail, so many are read with --depth sample.
+    /// Percentage of mail data to read with --depth sample.
     #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=100))]
     percent: u8,
     #[command(flatten)]
@@ -106,42 +106,42 @@ pub(super) struct VerifyArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum HowDeep {
-    /// Manifests, lists and state: that everything is there.
+    /// Check manifests, lists and state, and that every object exists.
     Structure,
-    /// The same, and a share of the mail.
+    /// Also read a sample of the mail.
     Sample,
-    /// Everything.
+    /// Read everything.
     Full,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct PruneArgs {
-    /// Keeps so many of the newest backups.
+    /// Number of most recent backups to keep.
     #[arg(long, value_name = "N", default_value_t = 0)]
     keep_last: u32,
-    /// Keeps the last one of so many days.
+    /// Number of days for which to keep the last backup of the day.
     #[arg(long, value_name = "N", default_value_t = 0)]
     keep_daily: u32,
-    /// Keeps the last one of so many weeks.
+    /// Number of weeks for which to keep the last backup of the week.
     #[arg(long, value_name = "N", default_value_t = 0)]
     keep_weekly: u32,
-    /// Keeps the last one of so many months.
+    /// Number of months for which to keep the last backup of the month.
     #[arg(long, value_name = "N", default_value_t = 0)]
     keep_monthly: u32,
-    /// Keeps the last one of so many years.
+    /// Number of years for which to keep the last backup of the year.
     #[arg(long, value_name = "N", default_value_t = 0)]
     keep_yearly: u32,
-    /// Keeps of the archive what it takes to restore any instant of the last so long, as in 30d, and the backups that this takes
-    /// [default: all that leads on from a backup].
+    /// Keep the archive and the backups needed to restore any point in time within this period, e.g. 30d [default: all
+    /// archive data that continues from a backup].
     #[arg(long, value_name = "TIME")]
     keep_archive: Option<Span>,
-    /// Where days begin.
+    /// Time zone for day boundaries.
     #[arg(long, value_name = "NAME", default_value = "UTC")]
     time_zone: String,
-    /// Cluster whose backups are meant, by name or uid; needed where there are several.
+    /// Name or UID of the backed-up cluster; required if the repository has several.
     #[arg(long, value_name = "CLUSTER")]
     of: Option<String>,
-    /// Shows what would go, and removes nothing.
+    /// Show what would be removed, without removing anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -150,13 +150,13 @@ pub(super) struct PruneArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// Names of the backups; also of such as cannot be read.
+    /// Names of the backups, which may be unreadable ones.
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
-    /// Also backups without which the archive leads no more to some of the instants that can be restored.
+    /// Delete even if some points in time in the archive could no longer be restored.
     #[arg(long)]
     force: bool,
-    /// Shows what would go, and removes nothing.
+    /// Show what would be removed, without removing anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -165,26 +165,26 @@ pub(super) struct DeleteArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// Makes a key: into a file, or onto standard output.
+    /// Generate a key and write it to a file or standard output.
     New {
-        /// File to write, which must not exist.
+        /// File to write; must not exist.
         file: Option<PathBuf>,
     },
-    /// Shows the keys that open a repository.
+    /// List the keys of a repository.
     List {
         #[command(flatten)]
         from: FromArgs,
     },
-    /// Lets another key open a repository as well.
+    /// Add a key to a repository.
     Add {
-        /// File with the other key [default: a new one, which is printed].
+        /// File with the key to add [default: generate a key and print it].
         file: Option<PathBuf>,
         #[command(flatten)]
         from: FromArgs,
     },
-    /// Lets a key open a repository no longer.
+    /// Remove a key from a repository.
     Remove {
-        /// Its id, as `list` shows it.
+        /// Key ID, as shown by `list`.
         id: String,
         #[command(flatten)]
         from: FromArgs,
@@ -268,7 +268,7 @@ async fn now(target: &Target, format: Format, args: &NowArgs) -> Result<(), Fail
     let show = |now: TakeProgress| {
         let uploaded = output::bytes(now.uploaded_bytes);
         let message = match now.waits_for {
-            Some(holder) => format!("waits for {holder} in the repository"),
+            Some(holder) => format!("waiting for the repository lock held by {holder}"),
             None => format!("{}/{} groups, {uploaded} uploaded", now.groups_done, now.groups),
         };
         bar.set(now.bytes, now.total_bytes, message);
@@ -360,7 +360,7 @@ async fn list(format: Format, from: &FromArgs) -> Result<(), Failure> {
             ]
         });
         let mut text = output::table(
-            ["BACKUP", "CLUSTER", "BY", "MAILBOXES", "MESSAGES", "SIZE", "UPLOADED", "TOOK"],
+            ["BACKUP", "CLUSTER", "TRIGGER", "MAILBOXES", "MESSAGES", "SIZE", "UPLOADED", "DURATION"],
             rows,
         );
         for (cluster, windows) in &windows {
@@ -411,7 +411,7 @@ async fn show(format: Format, args: &ShowArgs) -> Result<(), Failure> {
     let manifest = Repository::open(args.from.config()?).await?.manifest(&args.id).await?;
     output::print(format, &shown(&manifest), |shown| {
         let backup = &shown.backup;
-        let name = if backup.cluster.is_empty() { "no name" } else { &backup.cluster };
+        let name = if backup.cluster.is_empty() { "unnamed" } else { &backup.cluster };
         let mut text = format!(
             "backup {} of cluster {} ({name}), {}, by Quorumail {}\n{} mailboxes, {} messages, {}; {} uploaded\n\n",
             backup.id,
@@ -447,7 +447,7 @@ async fn show_resources(target: &Target, format: Format, args: &ShowArgs) -> Res
         if found.objects.is_empty() {
             let namespaces = args.only.join(", ");
             return Err(Failure::Failed(format!(
-                "backup {} holds nothing of namespace {namespaces}",
+                "backup {} contains no resources from namespace {namespaces}",
                 args.id
             )));
         }
@@ -457,10 +457,12 @@ async fn show_resources(target: &Target, format: Format, args: &ShowArgs) -> Res
     }
     match (found.secrets(), args.with_secrets) {
         (0, true) => {
-            eprintln!("there are no Secrets in it: spec.includeSecrets of its BackupPolicy asks for them")
+            eprintln!(
+                "the backup contains no Secrets: set spec.includeSecrets in its BackupPolicy to include them"
+            )
         }
         (0, false) | (_, true) => {}
-        (count, false) => eprintln!("{count} Secrets in it are not shown; --with-secrets shows them"),
+        (count, false) => eprintln!("{count} Secrets omitted; use --with-secrets to include them"),
     }
     if !args.with_secrets {
         found.without_secrets();
@@ -479,8 +481,8 @@ fn places(found: &StoredResources) -> Option<String> {
     let places: Vec<_> = namespaces.iter().map(|(name, count)| format!("{name} ({count})")).collect();
     (places.len() > 1).then(|| {
         format!(
-            "they go into namespaces {}. What goes into one that does not exist waits for it: make it, and have its objects printed \
-             with --only and its name",
+            "the resources belong to namespaces {}. If a namespace does not exist yet, create it, then \
+             print its objects with --only NAMESPACE",
             places.join(", ")
         )
     })
@@ -488,8 +490,9 @@ fn places(found: &StoredResources) -> Option<String> {
 
 async fn found_in(repository: &Repository, id: &BackupId) -> Result<StoredResources, Failure> {
     let resources = repository.resources(&repository.manifest(id).await?).await?.ok_or_else(|| {
-        let text =
-            format!("backup {id} holds no resources: only those do that a BackupPolicy made in Kubernetes");
+        let text = format!(
+            "backup {id} contains no resources: only backups taken by a BackupPolicy in Kubernetes do"
+        );
         Failure::Failed(text)
     })?;
     backup_resources::read(&resources).map_err(|why| {
@@ -552,8 +555,8 @@ async fn verify(format: Format, args: &VerifyArgs) -> Result<(), Failure> {
     match verified.damage.len() {
         0 => Ok(()),
         count => Err(Failure::Failed(format!(
-            "{count} objects are damaged; what does not need them can be restored, and the next backup of the \
-             cluster that has the mail stores it anew"
+            "{count} objects are damaged; data that does not depend on them can be restored, and the next \
+             backup of the cluster that has the mail uploads it again"
         ))),
     }
 }
@@ -586,7 +589,7 @@ fn verify_text(verified: &Verified) -> String {
         verified.packs,
         output::bytes(verified.bytes),
         verified.seconds,
-        if verified.damage.is_empty() { "all is well" } else { "there is damage" },
+        if verified.damage.is_empty() { "no damage found" } else { "damage found" },
     );
     for damage in &verified.damage {
         text += &format!("{}: {}\n", damage.object, damage.what);
@@ -648,14 +651,15 @@ impl PruneOutcome {
             text += &format!("remove  {id}\n");
         }
         text += &format!(
-            "{} packs with {} and {} archive runs {}",
+            "{} packs ({}) and {} archive runs {}",
             self.packs,
             output::bytes(self.bytes),
             self.archive_runs,
-            if self.dry_run { "would go" } else { "are gone" },
+            if self.dry_run { "would be removed" } else { "removed" },
         );
         if self.waiting > 0 {
-            text += &format!("\n{} more are younger than a day: a later prune removes them", self.waiting);
+            text +=
+                &format!("\n{} more are less than a day old: a later prune will remove them", self.waiting);
         }
         text
     }
@@ -664,7 +668,7 @@ impl PruneOutcome {
         output::print(format, self, Self::text)?;
         match self.held_back.as_slice() {
             [] => Ok(()),
-            some => Err(Failure::Failed(format!("packs and archive were left alone: {}", some.join("; ")))),
+            some => Err(Failure::Failed(format!("packs and archive were not pruned: {}", some.join("; ")))),
         }
     }
 }
@@ -679,20 +683,18 @@ async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
         archive: None,
     };
     if retention == Retention::default() && args.keep_archive.is_none() {
-        return Err(Failure::Usage("say what to keep: --keep-last, --keep-daily and so on".to_owned()));
+        return Err(Failure::Usage("specify what to keep: --keep-last, --keep-daily and so on".to_owned()));
     }
     let zone = TimeZone::get(&args.time_zone)
         .map_err(|error| Failure::Usage(format!("{}: {error}", args.time_zone)))?;
     let repository = Repository::open(args.from.config()?).await?;
     let listing = repository.list().await?;
     let backups = of_one_founding(&listing.backups, args.of.as_deref())
-        .map_err(|error| Failure::Usage(format!("{error}; say --of")))?;
+        .map_err(|error| Failure::Usage(format!("{error}; use --of")))?;
     let wanted: BTreeSet<String> = backups.iter().map(|info| info.id.to_string()).collect();
     // Before the first backup there is what failed ones left behind.
     if wanted.is_empty() && !listing.backups.is_empty() {
-        return Err(Failure::Failed(
-            "there is no such backup; `quorumail backup list` shows them".to_owned(),
-        ));
+        return Err(Failure::Failed("no such backup; see `quorumail backup list`".to_owned()));
     }
     if let (Some(keep), Some(newest)) = (&args.keep_archive, backups.first()) {
         let since = jiff::Timestamp::now().checked_sub(keep.duration()).unwrap_or(jiff::Timestamp::MIN);
@@ -709,8 +711,7 @@ async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
 
 fn looked_through(repository: &Repository) -> (u64, u64, String) {
     let (packs, total) = repository.looked_through();
-    let message =
-        if (packs, total) == (0, 0) { "reads the backups" } else { "looks for what no backup needs" };
+    let message = if (packs, total) == (0, 0) { "reading backups" } else { "finding unreferenced data" };
     (packs, total, message.to_owned())
 }
 
@@ -720,7 +721,7 @@ async fn delete(format: Format, args: &DeleteArgs) -> Result<(), Failure> {
     let deleted = follow(format, delete, async || looked_through(&repository)).await;
     let deleted = deleted.map_err(|error| match error {
         RepositoryError::NeededByArchive { .. } => {
-            Failure::Failed(format!("{error}; --force deletes it all the same"))
+            Failure::Failed(format!("{error}; use --force to delete it anyway"))
         }
         other => other.into(),
     })?;
@@ -739,7 +740,7 @@ async fn key(format: Format, command: &KeyCommand) -> Result<(), Failure> {
         KeyCommand::Add { file, from } => add_key(from, file.as_deref()).await,
         KeyCommand::Remove { id, from } => {
             Repository::open(from.config()?).await?.remove_key(id).await?;
-            output::line(&format!("key {id} opens the repository no longer"))
+            output::line(&format!("key {id} removed from the repository"))
         }
     }
 }
@@ -748,11 +749,11 @@ async fn key(format: Format, command: &KeyCommand) -> Result<(), Failure> {
 async fn add_key(from: &FromArgs, file: Option<&Path>) -> Result<(), Failure> {
     let key = file.map_or_else(|| Ok(random_key()), read_key)?;
     let id = Repository::open(from.config()?).await?.add_key(&key).await?;
-    let told = format!("key {id} opens the repository as well");
+    let told = format!("key {id} added to the repository");
     if file.is_some() {
         return output::line(&told);
     }
-    eprintln!("{told}; keep it apart from the backups");
+    eprintln!("{told}; store it separately from the backups");
     output::line(&key.to_text())
 }
 
@@ -805,11 +806,11 @@ mod tests {
         list.add(&in_namespace("team-a", "Mailbox")).unwrap();
         let shared = backup(&repository, Some(&list.finish())).await;
         let told = places(&found_in(&repository, &shared).await.unwrap()).unwrap();
-        assert!(told.starts_with("they go into namespaces mail (1), team-a (1). "), "{told}");
+        assert!(told.starts_with("the resources belong to namespaces mail (1), team-a (1). "), "{told}");
 
         let without = backup(&repository, None).await;
         let error = found_in(&repository, &without).await.unwrap_err().to_string();
-        assert!(error.contains("holds no resources"), "{error}");
+        assert!(error.contains("contains no resources"), "{error}");
         let unreadable = backup(&repository, Some(b"[]")).await;
         let error = found_in(&repository, &unreadable).await.unwrap_err().to_string();
         assert!(error.contains("not a Kubernetes List"), "{error}");

@@ -26,7 +26,7 @@ const MAX_NAMED: usize = 5;
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// The namespace that the operator looks after, where it is one only (chart value operator.watchNamespace) [default: all].
+    /// Namespace that the operator watches, if only one (chart value operator.watchNamespace) [default: all].
     #[arg(long, value_name = "NAMESPACE")]
     watches: Option<String>,
 }
@@ -49,7 +49,7 @@ impl Finding {
 
 pub(super) async fn run(target: &Target, format: Format, args: &CheckArgs) -> Result<(), Failure> {
     if target.dev.is_some() || target.tls_dir.is_some() {
-        let text = "an installation is checked in Kubernetes: leave --dev and --admin out";
+        let text = "check requires Kubernetes: omit --dev and --admin";
         return Err(Failure::Usage(text.to_owned()));
     }
     let (client, namespace) = target.api_server().await?;
@@ -91,12 +91,12 @@ async fn served(client: &Client, wanted: &CustomResourceDefinition) -> Result<St
     for version in &wanted.spec.versions {
         let version = format!("{}/{}", wanted.spec.group, version.name);
         let found = client.list_api_group_resources(&version).await;
-        let found = found.map_err(|error| format!("{version} is not served ({error}); have it installed"))?;
+        let found = found.map_err(|error| format!("{version} is not served ({error}); install the CRDs"))?;
         if !found.resources.iter().any(|resource| resource.name == wanted.spec.names.plural) {
-            return Err(format!("{version} has no such type; have the definitions upgraded"));
+            return Err(format!("{version} has no such type; upgrade the CRDs"));
         }
     }
-    Ok("served; it may not be read here, so whether it has every field is not known".to_owned())
+    Ok("served; fields not checked (no permission to read the CRD)".to_owned())
 }
 
 /// Whether a definition is there, served, and knows every field that this build does.
@@ -104,12 +104,12 @@ fn judge(
     wanted: &CustomResourceDefinition,
     found: Option<&CustomResourceDefinition>,
 ) -> Result<String, String> {
-    let found = found.ok_or("it is not there; install the chart, or apply manifests/quorumail.yaml")?;
+    let found = found.ok_or("not found; install the chart, or apply manifests/quorumail.yaml")?;
     let conditions = found.status.as_ref().and_then(|status| status.conditions.as_ref());
     let established =
         conditions.into_iter().flatten().any(|c| c.type_ == "Established" && c.status == "True");
     if !established {
-        return Err("the API server does not serve it yet (condition Established)".to_owned());
+        return Err("not yet served by the API server (condition Established)".to_owned());
     }
     let mut missing = Vec::new();
     for version in &wanted.spec.versions {
@@ -125,7 +125,7 @@ fn judge(
     }
     let more = if missing.len() > MAX_NAMED { ", …" } else { "" };
     missing.truncate(MAX_NAMED);
-    Err(format!("it is older than this version and lacks {}{more}; upgrade the chart", missing.join(", ")))
+    Err(format!("older than this version, missing {}{more}; upgrade the chart", missing.join(", ")))
 }
 
 fn schema_of(version: &CustomResourceDefinitionVersion) -> Option<&JSONSchemaProps> {
@@ -169,7 +169,7 @@ async fn renewed(client: &Client, namespace: &str, name: &str) -> Finding {
         }
         let seconds = LEASE_DURATION.as_secs();
         Err(format!(
-            "no operator renewed it within {seconds} s; see kubectl -n {namespace} get pods and their logs"
+            "not renewed by an operator within {seconds} s; see kubectl -n {namespace} get pods and their logs"
         ))
     };
     Finding::new(format!("Lease {namespace}/{name}"), watched.await)
@@ -177,10 +177,10 @@ async fn renewed(client: &Client, namespace: &str, name: &str) -> Finding {
 
 fn table(findings: &[Finding]) -> String {
     let cells = findings.iter().map(|finding| {
-        let state = if finding.ok { "ok" } else { "WRONG" };
+        let state = if finding.ok { "ok" } else { "FAILED" };
         [state.to_owned(), finding.what.clone(), finding.found.clone()]
     });
-    output::table(["CHECK", "OF", "FOUND"], cells)
+    output::table(["RESULT", "CHECK", "DETAILS"], cells)
 }
 
 #[cfg(test)]
@@ -198,7 +198,7 @@ mod tests {
     fn a_definition_must_be_there_served_and_as_new_as_this_build() {
         for wanted in quorumail_crds::definitions() {
             judge(&wanted, Some(&established(wanted.clone()))).unwrap();
-            assert!(judge(&wanted, None).unwrap_err().contains("not there"));
+            assert!(judge(&wanted, None).unwrap_err().contains("not found"));
             assert!(judge(&wanted, Some(&wanted)).unwrap_err().contains("Established"));
         }
     }
@@ -213,7 +213,7 @@ mod tests {
         nodes.as_object_mut().unwrap().remove("zone");
         let old: CustomResourceDefinition = serde_json::from_value(old).unwrap();
         let why = judge(&wanted, Some(&old)).unwrap_err();
-        assert!(why.contains("lacks spec.allowedNamespaces, status.nodes[].zone; upgrade"), "{why}");
+        assert!(why.contains("missing spec.allowedNamespaces, status.nodes[].zone; upgrade"), "{why}");
     }
 
     #[test]
@@ -224,6 +224,6 @@ mod tests {
         ];
         let text = table(&findings);
         assert!(text.lines().nth(1).unwrap().starts_with("ok"), "{text}");
-        assert!(text.lines().nth(2).unwrap().starts_with("WRONG"), "{text}");
+        assert!(text.lines().nth(2).unwrap().starts_with("FAILED"), "{text}");
     }
 }

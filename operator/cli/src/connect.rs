@@ -33,22 +33,22 @@ const MAX_FORWARDED: usize = 16;
 /// Which mail service is meant.
 #[derive(Debug, Clone, Args)]
 pub struct Target {
-    /// The mail service that `quorumail dev --data DIR` runs.
+    /// Connect to the mail service run by `quorumail dev --data DIR`.
     #[arg(long, global = true, value_name = "DIR", conflicts_with_all = ["admin", "namespace", "cluster", "context"])]
     pub dev: Option<PathBuf>,
-    /// Admin service of a mailnode; may be given for each, in the order of their numbers.
+    /// Admin address of a mailnode; repeat for each node, in node order.
     #[arg(long, global = true, value_name = "HOST:PORT", requires = "tls_dir", conflicts_with_all = ["namespace", "cluster", "context"])]
     pub admin: Vec<String>,
     /// Directory with ca.crt, tls.crt and tls.key for --admin.
     #[arg(long, global = true, value_name = "DIR", requires = "admin")]
     pub tls_dir: Option<PathBuf>,
-    /// Namespace of the MailCluster [default: that of the kubectl context].
+    /// Namespace of the MailCluster [default: from the kubectl context].
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
-    /// Name of the MailCluster; may be left out where the namespace has one.
+    /// Name of the MailCluster; optional if the namespace has only one.
     #[arg(long, global = true)]
     pub cluster: Option<String>,
-    /// Context of the kubectl configuration.
+    /// The kubeconfig context to use.
     #[arg(long, global = true)]
     pub context: Option<String>,
 }
@@ -82,8 +82,8 @@ impl Target {
             Ok(config) => config,
             Err(error) if self.context.is_some() => return Err(Failure::Failed(error.to_string())),
             Err(error) => Config::incluster().map_err(|_| {
-                let hint = "say --dev DIR for a `quorumail dev`, or set KUBECONFIG";
-                Failure::Failed(format!("no Kubernetes is configured ({error}); {hint}"))
+                let hint = "use --dev DIR for a `quorumail dev`, or set KUBECONFIG";
+                Failure::Failed(format!("no Kubernetes configuration found ({error}); {hint}"))
             })?,
         };
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
@@ -113,9 +113,9 @@ pub(super) async fn clusters(client: &Client, namespace: &str) -> Result<Vec<Str
 async fn only_cluster(client: &Client, namespace: &str) -> Result<String, Failure> {
     match clusters(client, namespace).await?.as_slice() {
         [one] => Ok(one.clone()),
-        [] => Err(Failure::Usage(format!("namespace {namespace} has no MailCluster; say --namespace"))),
+        [] => Err(Failure::Usage(format!("namespace {namespace} has no MailCluster; use --namespace"))),
         many => Err(Failure::Usage(format!(
-            "namespace {namespace} has several MailClusters; say --cluster with one of {}",
+            "namespace {namespace} has several MailClusters; use --cluster with one of {}",
             many.join(", ")
         ))),
     }
@@ -170,7 +170,7 @@ impl Kubernetes {
             let address = forward(api.clone(), pod.name_any(), wanted).await?;
             let at =
                 address.rsplit_once(':').and_then(|(host, at)| Some((host.to_owned(), at.parse().ok()?)));
-            *place = at.ok_or_else(|| Failure::Failed(format!("{address} is no address")))?;
+            *place = at.ok_or_else(|| Failure::Failed(format!("{address} is not a valid address")))?;
         }
         Ok(found)
     }
@@ -202,7 +202,8 @@ fn ordinal(cluster: &str, pod: &Pod) -> Option<u64> {
 
 /// Listens on a port of the loopback interface, and passes each connection through the API server to the pod.
 async fn forward(pods: Api<Pod>, pod: String, wanted: u16) -> Result<String, Failure> {
-    let failed = |error: std::io::Error| Failure::Failed(format!("failed to listen for forwarding: {error}"));
+    let failed =
+        |error: std::io::Error| Failure::Failed(format!("failed to listen for port forwarding: {error}"));
     let listener = TcpListener::bind("127.0.0.1:0").await.map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?.to_string();
     let bound = std::sync::Arc::new(tokio::sync::Semaphore::new(MAX_FORWARDED));
@@ -226,9 +227,8 @@ async fn forward(pods: Api<Pod>, pod: String, wanted: u16) -> Result<String, Fai
 
 fn connect_to_dev(dir: &Path) -> Result<AdminClient, Failure> {
     let cluster = state::cluster(dir).map_err(|error| Failure::Failed(error.to_string()))?;
-    let cluster = cluster.ok_or_else(|| {
-        Failure::Usage(format!("{} is not the directory of a quorumail dev", dir.display()))
-    })?;
+    let cluster = cluster
+        .ok_or_else(|| Failure::Usage(format!("{} is not a quorumail dev data directory", dir.display())))?;
     from_files(&cluster.admin, &state::pki_dir(dir, "operator"))
 }
 

@@ -24,11 +24,11 @@ const AT_ONCE: usize = 500;
 
 #[derive(Debug, Args)]
 pub(super) struct DeletedArgs {
-    /// Address of the mailbox; without it deleted mailboxes and mailing lists are shown.
+    /// Address of the mailbox; omit it to list deleted mailboxes and mailing lists.
     address: Option<String>,
     #[command(flatten)]
     which: Which,
-    /// Number of messages at most; those deleted last are shown.
+    /// Maximum number of messages, most recently deleted first.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     limit: u32,
 }
@@ -39,13 +39,13 @@ pub(super) struct UndeleteArgs {
     address: String,
     #[command(flatten)]
     which: Which,
-    /// Everything that is kept.
+    /// Restore all retained messages.
     #[arg(long, conflicts_with_all = ["ids", "folder", "since", "until"])]
     all: bool,
-    /// Of a mailbox that was deleted: prints its resource and applies nothing, for those who keep theirs in files.
+    /// For a deleted mailbox: print its resource instead of applying it, e.g. for GitOps.
     #[arg(long, conflicts_with_all = ["ids", "folder", "since", "until", "below"])]
     print: bool,
-    /// Folder below which the messages go, in folders with the names of those that they were in.
+    /// Restore under this folder, into subfolders named after the original folders.
     #[arg(long, value_name = "FOLDER")]
     below: Option<String>,
 }
@@ -53,16 +53,16 @@ pub(super) struct UndeleteArgs {
 /// Which messages are meant: those that all of it is true of.
 #[derive(Debug, Args)]
 struct Which {
-    /// The message with this number; may be given again.
+    /// Select the message with this ID; may be repeated.
     #[arg(long = "id", value_name = "NUMBER")]
     ids: Vec<u64>,
-    /// Messages that were in this folder or below it.
+    /// Select messages deleted from this folder or its subfolders.
     #[arg(long)]
     folder: Option<String>,
-    /// Deleted at this instant or later: 2026-11-25T17:48:00Z, or 2h for two hours ago.
+    /// Select messages deleted at or after this time: 2026-11-25T17:48:00Z, or 2h for two hours ago.
     #[arg(long, value_name = "TIME")]
     since: Option<When>,
-    /// Deleted before this instant.
+    /// Select messages deleted before this time.
     #[arg(long, value_name = "TIME")]
     until: Option<When>,
 }
@@ -82,8 +82,7 @@ impl FromStr for When {
             return Ok(Self::At(at));
         }
         text.parse().map(Self::Ago).map_err(|_| {
-            "expected an instant such as 2026-11-25T17:48:00Z, or how long ago, such as 90s, 2h or 3d"
-                .to_owned()
+            "expected a timestamp such as 2026-11-25T17:48:00Z, or an age such as 90s, 2h or 3d".to_owned()
         })
     }
 }
@@ -154,7 +153,9 @@ pub(super) async fn list(target: &Target, format: Format, args: &DeletedArgs) ->
     let now = Timestamp::now();
     let Some(address) = &args.address else {
         if !args.which.is_anything() {
-            return Err(Failure::Usage("say whose deleted messages are meant: give an address".to_owned()));
+            return Err(Failure::Usage(
+                "specify the address of the mailbox whose deleted messages to list".to_owned(),
+            ));
         }
         let mailboxes = client.list_deleted_mailboxes().await?.into_iter().map(|mailbox| DeletedMailbox {
             kind: if mailbox.list { "MailingList" } else { "Mailbox" },
@@ -189,11 +190,11 @@ pub(super) async fn undelete(target: &Target, format: Format, args: &UndeleteArg
         return undelete::bring_back(target, format, &deleted, args.print).await;
     }
     if args.print {
-        let text = format!("mailbox {} is there: --print is for one that was deleted", args.address);
+        let text = format!("mailbox {} exists: --print applies only to a deleted mailbox", args.address);
         return Err(Failure::Usage(text));
     }
     if args.which.is_anything() && !args.all {
-        let text = "say which messages: --id, --folder, --since, --until, or --all";
+        let text = "specify which messages: --id, --folder, --since, --until, or --all";
         return Err(Failure::Usage(text.to_owned()));
     }
     let now = Timestamp::now();
@@ -205,8 +206,7 @@ pub(super) async fn undelete(target: &Target, format: Format, args: &UndeleteArg
     })
     .await?;
     if let Some(missing) = args.which.ids.iter().find(|id| !wanted.iter().any(|(number, _)| number == *id)) {
-        let text =
-            format!("message {missing} is not among what can be brought back; `mailbox deleted` shows it");
+        let text = format!("message {missing} is not among the recoverable messages; see `mailbox deleted`");
         return Err(Failure::Failed(text));
     }
     let (bar, total) = (Bar::new(), wanted.iter().map(|(_, bytes)| bytes).sum());
@@ -219,16 +219,14 @@ pub(super) async fn undelete(target: &Target, format: Format, args: &UndeleteArg
         undeleted += client.undelete(request).await.inspect_err(|_| {
             bar.clear();
             if undeleted > 0 {
-                eprintln!("{undeleted} messages came back before it failed");
+                eprintln!("{undeleted} messages were restored before the failure");
             }
         })?;
         done += batch.iter().map(|(_, bytes)| bytes).sum::<u64>();
     }
     bar.clear();
     let told = Undeleted { address: args.address.clone(), undeleted };
-    output::print(format, &told, |told| {
-        format!("{} messages came back to {}\n", told.undeleted, told.address)
-    })
+    output::print(format, &told, |told| format!("{} messages restored to {}\n", told.undeleted, told.address))
 }
 
 /// How much is kept of a mailbox, whatever was asked for.
@@ -289,7 +287,8 @@ async fn not_there(client: &AdminClient, address: &str, message: String) -> Fail
     let Ok(Some(mailbox)) = client.deleted_mailbox(address).await else { return Failure::Failed(message) };
     let until = output::instant(mailbox.purge_at).map(|at| format!(" until {at}")).unwrap_or_default();
     Failure::Failed(format!(
-        "mailbox {0} was deleted, and its mail is kept{until}: `quorumail mailbox undelete {0}` brings back all of it",
+        "mailbox {0} was deleted, and its mail is retained{until}: `quorumail mailbox undelete {0}` \
+         restores all of it",
         mailbox.address
     ))
 }
@@ -312,7 +311,7 @@ impl From<admin::DeletedMessage> for Deleted {
 
 fn table(found: &[Deleted], kept: DeletedUsage, now: Timestamp) -> String {
     if kept.messages == 0 {
-        return "no deleted messages are kept\n".to_owned();
+        return "no recoverable messages\n".to_owned();
     }
     let rows = found.iter().map(|message| {
         let ago = |at: Timestamp| format!("{} ago", output::span(now.duration_since(at).as_secs()));
@@ -327,12 +326,17 @@ fn table(found: &[Deleted], kept: DeletedUsage, now: Timestamp) -> String {
         ]
     });
     let text = output::table(["ID", "DELETED", "FOLDER", "SIZE", "DATE", "FROM", "SUBJECT"], rows);
-    format!("{text}\n{} of {} that are kept ({})\n", found.len(), kept.messages, output::bytes(kept.bytes))
+    format!(
+        "{text}\n{} of {} recoverable messages ({})\n",
+        found.len(),
+        kept.messages,
+        output::bytes(kept.bytes)
+    )
 }
 
 fn mailboxes_table(mailboxes: &[DeletedMailbox], now: Timestamp) -> String {
     if mailboxes.is_empty() {
-        return "no deleted mailboxes or mailing lists are kept\n".to_owned();
+        return "no recoverable mailboxes or mailing lists\n".to_owned();
     }
     let rows = mailboxes.iter().map(|mailbox| {
         let left = mailbox.purge_at.map(|at| output::span(at.duration_since(now).as_secs().max(0)));
@@ -400,10 +404,10 @@ mod tests {
         (found.size, found.subject) = (2048, "hello".to_owned());
         let kept = DeletedUsage { messages: 12, bytes: 3072 };
         let text = table(&[Deleted::from(found)], kept, now);
-        for part in ["10s ago", "2.0 KiB", "hello", "1 of 12 that are kept (3.0 KiB)"] {
+        for part in ["10s ago", "2.0 KiB", "hello", "1 of 12 recoverable messages (3.0 KiB)"] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
-        assert!(table(&[], DeletedUsage::default(), now).contains("no deleted messages"));
+        assert!(table(&[], DeletedUsage::default(), now).contains("no recoverable messages"));
         let purge_at = Timestamp::from_second(13_600).ok();
         let mailbox =
             DeletedMailbox { kind: "Mailbox", address: "a@x.org".to_owned(), partition: 3, purge_at };

@@ -26,18 +26,18 @@ const NAMED: usize = 3;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
-    /// Shows the DNS records that domains need, and what was found of each.
+    /// Show the required DNS records and the state of each.
     Dns(DnsArgs),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct DnsArgs {
-    /// Domain; without one, all.
+    /// Domain [default: all domains].
     domain: Option<String>,
-    /// Prints lines for a zone file instead, ready to paste.
+    /// Print the records in zone file format, ready to paste.
     #[arg(long)]
     zone: bool,
-    /// Leaves out records that are there as they should be.
+    /// Omit records that are correct.
     #[arg(long)]
     wrong: bool,
 }
@@ -90,7 +90,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &DomainCommand
 /// The MailDomains of the MailCluster that is meant, or of a namespace that has none.
 async fn from_kubernetes(target: &Target) -> Result<Vec<DomainRecords>, Failure> {
     if !target.admin.is_empty() {
-        let text = "DNS records stand in MailDomains: say --dev, or where the MailCluster is";
+        let text = "DNS records come from MailDomains: use --dev, or select a MailCluster";
         return Err(Failure::Usage(text.to_owned()));
     }
     let realm = target.realm().await?;

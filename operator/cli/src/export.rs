@@ -22,13 +22,13 @@ pub(super) struct ExportArgs {
     to: To,
     #[command(flatten)]
     login: LoginArgs,
-    /// Only this folder; may be given again.
+    /// Export only this folder; may be repeated.
     #[arg(long = "folder", value_name = "FOLDER")]
     folders: Vec<String>,
-    /// Puts everything below this folder of the other server.
+    /// Export under this folder on the remote server.
     #[arg(long, value_name = "FOLDER", conflicts_with = "files")]
     under: Option<String>,
-    /// Shows where the folders would go at the other server, and changes nothing.
+    /// Show how folders would be mapped on the remote server, without changing anything.
     #[arg(long, conflicts_with = "files")]
     dry_run: bool,
 }
@@ -36,13 +36,13 @@ pub(super) struct ExportArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct To {
-    /// Writes a Maildir, named by the address, into this directory. What is there already is left alone.
+    /// Write a Maildir, named after the address, into this directory. Existing messages are left unchanged.
     #[arg(long, value_name = "DIR", group = "files")]
     to_maildir: Option<PathBuf>,
-    /// Writes an mbox file for each folder, below this directory; with one --folder alone, this file.
+    /// Write one mbox file per folder into this directory; with a single --folder, write this file.
     #[arg(long, value_name = "PATH", group = "files")]
     to_mbox: Option<PathBuf>,
-    /// Adds everything to a mailbox of another server, by IMAP. What is there already is left alone.
+    /// Append to a mailbox on a remote IMAP server. Existing messages are left unchanged.
     #[arg(long, value_name = "HOST[:PORT]")]
     to_imap: Option<String>,
 }
@@ -74,7 +74,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &ExportArgs) -> R
                 Box::new(server)
             }
             (None, None, None) => {
-                return Err(Failure::Usage("say --to-maildir, --to-mbox or --to-imap".to_owned()));
+                return Err(Failure::Usage("specify --to-maildir, --to-mbox or --to-imap".to_owned()));
             }
         };
     let admin = target.connect().await?;
@@ -82,5 +82,5 @@ pub(super) async fn run(target: &Target, format: Format, args: &ExportArgs) -> R
     let show = |done, total| bar.set(done, total, address.clone());
     let exported = export::export(&admin, address, folders, destination.as_mut(), &show).await;
     bar.clear();
-    print_moved(format, &exported?, bar.elapsed(), "were there already")
+    print_moved(format, &exported?, bar.elapsed(), "already present")
 }

@@ -158,8 +158,8 @@ pub(super) fn of_alerts<'a>(firing: impl Iterator<Item = &'a Incident>, seen: &[
                 _ => return None,
             };
             let text = match one.about.as_str() {
-                "" => format!("the alert {} fires", one.alert),
-                about => format!("the alert {} fires: {about}", one.alert),
+                "" => format!("alert {} is firing", one.alert),
+                about => format!("alert {} is firing: {about}", one.alert),
             };
             Some(Problem { severity, text, runbook: runbook(&one.alert) })
         })
@@ -183,14 +183,14 @@ pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
     };
     let lacking = status.groups.iter().filter(lacks).count();
     if lacking > 0 {
-        let text = format!("{lacking} of {} partitions lack a replica", status.groups.len());
+        let text = format!("{lacking} of {} partitions are under-replicated", status.groups.len());
         found.push(problem(Severity::Warning, "PartitionUnderReplicated", text));
     }
     for report in &status.nodes {
         let node = report.node;
         match &report.status {
             None => {
-                let text = format!("node {node} does not answer");
+                let text = format!("node {node} is unreachable");
                 found.push(problem(Severity::Warning, "MailnodeNotReady", text));
             }
             Some(status) if !status.ready => {
@@ -209,12 +209,13 @@ pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
         match (queue.class, queue.recipients) {
             ("local", 1..) if old => {
                 let age = output::span(age.map_or(0, |age| age.as_secs()));
-                let text = format!("mail for {} recipients here waits for up to {age}", queue.recipients);
+                let text =
+                    format!("mail for {} local recipients has been queued for up to {age}", queue.recipients);
                 found.push(problem(Severity::Critical, "QueueStuck", text));
             }
             ("remote", count) if count > REMOTE_STUCK.0 && goes_nowhere(status, now) => {
                 let text = format!(
-                    "{count} recipients elsewhere wait for mail, and none got any for {}",
+                    "mail for {count} remote recipients is queued, and none has been delivered for {}",
                     output::span(REMOTE_STUCK.1.as_secs())
                 );
                 found.push(problem(Severity::Critical, "QueueStuck", text));
@@ -222,12 +223,13 @@ pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
             ("remote", 1..) if age.is_some_and(|age| age > REMOTE_WAITS) => {
                 let age = output::span(age.map_or(0, |age| age.as_secs()));
                 let text = format!(
-                    "mail for recipients elsewhere waits for up to {age}: some receiver does not take it"
+                    "mail for remote recipients has been queued for up to {age}: a receiving server is \
+                     not accepting it"
                 );
                 found.push(problem(Severity::Warning, "QueueStuck", text));
             }
             ("bad", count @ 1..) => {
-                let text = format!("{count} in the bad queue: reports that nobody got");
+                let text = format!("{count} in the bad queue: undeliverable bounces");
                 found.push(problem(Severity::Warning, "BadQueueNotEmpty", text));
             }
             _ => {}
@@ -250,19 +252,19 @@ fn of_node(node: u64, health: &NodeHealth, now: Timestamp, found: &mut Vec<Probl
     let free = health.disk_free_bytes as f64 / (health.disk_size_bytes.max(1)) as f64;
     let free_text = output::bytes(health.disk_free_bytes);
     if health.disk_room < 2 {
-        let takes = if health.disk_room == 1 { "takes no new mail" } else { "is read only" };
-        let text = format!("the disk of node {node} is full, it {takes} ({free_text} free)");
+        let takes = if health.disk_room == 1 { "accepts no new mail" } else { "is read-only" };
+        let text = format!("the disk of node {node} is full: the node {takes} ({free_text} free)");
         found.push(problem(Severity::Critical, "DiskFilling", text));
     } else if health.disk_size_bytes > 0 && free < LITTLE_ROOM {
-        let text = format!("the disk of node {node} fills up: {free_text} free, {:.0} %", free * 100.0);
+        let text = format!("the disk of node {node} is filling up: {free_text} free, {:.0} %", free * 100.0);
         found.push(problem(Severity::Warning, "DiskFilling", text));
     }
     if health.slow_disk {
-        let text = format!("the disk of node {node} is far slower than those of the others");
+        let text = format!("the disk of node {node} is much slower than those of the other nodes");
         found.push(problem(Severity::Warning, "DiskSlow", text));
     }
     if health.unreadable_replicas + health.unrepaired > 0 {
-        let text = format!("the disk of node {node} has rotten places that are not repaired");
+        let text = format!("the disk of node {node} has unrepaired corrupt records");
         found.push(problem(Severity::Warning, "ReplicaUnreadable", text));
     }
     for certificate in &health.certificates {
@@ -283,22 +285,18 @@ fn of_node(node: u64, health: &NodeHealth, now: Timestamp, found: &mut Vec<Probl
 
 /// An object that is there and cannot be read: nobody knows whether it is well.
 pub(super) fn of_unreadable(object: &str) -> Problem {
-    let text = format!("cannot be read, and is passed over: {object}");
+    let text = format!("skipped unreadable object: {object}");
     Problem { severity: Severity::Warning, text, runbook: None }
 }
 
 /// Mailnodes of which none could be asked.
 pub(super) fn of_silence(why: &str) -> Problem {
-    problem(
-        Severity::Critical,
-        "MailClusterNotReady",
-        format!("mail is not served, as far as can be seen from here: {why}"),
-    )
+    problem(Severity::Critical, "MailClusterNotReady", format!("the mail service appears to be down: {why}"))
 }
 
 /// A Prometheus that was asked and does not tell which alerts fire.
 pub(super) fn of_unknown_alerts(why: &str) -> Problem {
-    let text = format!("which alerts fire is not known: {why}");
+    let text = format!("alert state is unknown: {why}");
     Problem { severity: Severity::Warning, text, runbook: None }
 }
 
@@ -306,7 +304,7 @@ pub(super) fn of_unknown_alerts(why: &str) -> Problem {
 pub(super) fn of_operator(seen: Timestamp, now: Timestamp) -> Option<Problem> {
     let away = now.duration_since(seen);
     let text = format!(
-        "no operator has been at work for {}: changes, backups and probes wait, and what is told of them is as old",
+        "no operator has been active for {}: changes, backups and probes are paused, and their status is stale",
         output::span(away.as_secs())
     );
     (away > NO_OPERATOR).then(|| problem(Severity::Warning, "OperatorDown", text))
@@ -322,7 +320,7 @@ pub(super) fn of_records(wrong: &[(String, Vec<&'static str>)]) -> Option<Proble
         more => format!(" and {more} more"),
     };
     let text = format!(
-        "records that others tell forgeries by are missing or wrong: MailDomain {}{more}; see `quorumail domain dns`",
+        "SPF and DMARC records are missing or wrong: MailDomain {}{more}; see `quorumail domain dns`",
         shown.join(", ")
     );
     (!wrong.is_empty()).then(|| problem(Severity::Warning, "DomainAuthBroken", text))
@@ -390,10 +388,10 @@ pub(super) fn of_resources(resources: &[Resource]) -> Vec<Problem> {
         let more = names.len().saturating_sub(NAMED);
         let names = if more > 0 { format!("{shown} and {more} more") } else { shown };
         let (what, runbook) = match type_.as_str() {
-            kind::PROBED => ("probes fail", Some("ProbeFailing")),
-            kind::DKIM_READY => ("signatures", Some("DomainAuthBroken")),
-            kind::CERTIFICATE_READY => ("certificate", Some("CertificateExpiring")),
-            kind::REPLICAS_APART => ("replicas", Some("ReplicasShareNode")),
+            kind::PROBED => ("probes failing", Some("ProbeFailing")),
+            kind::DKIM_READY => ("DKIM not ready", Some("DomainAuthBroken")),
+            kind::CERTIFICATE_READY => ("certificate not ready", Some("CertificateExpiring")),
+            kind::REPLICAS_APART => ("replicas not spread", Some("ReplicasShareNode")),
             _ if kind == "MailCluster" => ("not ready", Some("MailClusterNotReady")),
             _ => ("not ready", None),
         };
@@ -496,17 +494,17 @@ mod tests {
         let text = told.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>().join("\n");
         for expected in [
             "1 of 2 partitions have no leader",
-            "1 of 2 partitions lack a replica",
-            "mail for 2 recipients here waits for up to 60m",
-            "the disk of node 0 is full, it takes no new mail (5 B free)",
+            "1 of 2 partitions are under-replicated",
+            "mail for 2 local recipients has been queued for up to 60m",
+            "the disk of node 0 is full: the node accepts no new mail (5 B free)",
             "the public certificate of node 1 has expired",
             "the public certificate of node 0 expires in 24h",
-            "1 in the bad queue: reports that nobody got",
+            "1 in the bad queue: undeliverable bounces",
             "node 1 is not ready: the log is being read",
-            "node 2 does not answer",
-            "the disk of node 0 is far slower than those of the others",
-            "the disk of node 0 has rotten places that are not repaired",
-            "the disk of node 1 fills up: 5 B free, 5 %",
+            "node 2 is unreachable",
+            "the disk of node 0 is much slower than those of the other nodes",
+            "the disk of node 0 has unrepaired corrupt records",
+            "the disk of node 1 is filling up: 5 B free, 5 %",
         ] {
             assert!(text.contains(expected), "{expected} is not in\n{text}");
         }
@@ -524,12 +522,12 @@ mod tests {
             texts(&ClusterStatus { nodes, ..ClusterStatus::default() })
         };
         let (old, lately) = (998_000_000, 999_000_000);
-        let stuck = "51 recipients elsewhere wait for mail, and none got any for 30m";
+        let stuck = "mail for 51 remote recipients is queued, and none has been delivered for 30m";
         assert_eq!(told(51, old, [old, old]), [(Severity::Critical, stuck.to_owned())]);
         assert_eq!(told(51, old, [old, lately]), [], "the other node had some taken");
         assert_eq!(told(51, old, [old, 0]), [], "the other node does not tell");
         assert_eq!(told(50, old, [old, old]), [], "a few may have one receiver");
-        let days = "mail for recipients elsewhere waits for up to 11d: some receiver does not take it";
+        let days = "mail for remote recipients has been queued for up to 11d: a receiving server is not accepting it";
         assert_eq!(told(1, 1_000, [lately, lately]), [(Severity::Warning, days.to_owned())]);
     }
 
@@ -551,7 +549,7 @@ mod tests {
         let seen = |minutes| of_operator(now() - SignedDuration::from_mins(minutes), now());
         assert_eq!((seen(0), seen(10), seen(-5)), (None, None, None));
         let told = seen(3 * 24 * 60).unwrap();
-        assert!(told.text.starts_with("no operator has been at work for 3d: "), "{}", told.text);
+        assert!(told.text.starts_with("no operator has been active for 3d: "), "{}", told.text);
         assert_eq!((told.severity, told.runbook), (Severity::Warning, Some("OperatorDown")));
     }
 
@@ -590,11 +588,11 @@ mod tests {
             texts,
             [
                 ("MailCluster down not ready: most mailnodes do not answer", Some("MailClusterNotReady")),
-                ("MailDomain h probes fail: it was not taken", Some("ProbeFailing")),
+                ("MailDomain h probes failing: it was not taken", Some("ProbeFailing")),
                 ("BackupPolicy nightly: it failed", Some("RehearsalFailed")),
-                ("MailCluster mail certificate: no such zone", Some("CertificateExpiring")),
+                ("MailCluster mail certificate not ready: no such zone", Some("CertificateExpiring")),
                 ("MailCluster mail is degraded: the update does not go on", None),
-                ("MailCluster mail replicas: n1 has most", Some("ReplicasShareNode")),
+                ("MailCluster mail replicas not spread: n1 has most", Some("ReplicasShareNode")),
                 ("Mailbox a, b, c and 2 more not ready: make the MailDomain", None),
             ]
         );

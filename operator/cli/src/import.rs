@@ -23,13 +23,13 @@ pub(super) struct ImportArgs {
     from: From,
     #[command(flatten)]
     login: LoginArgs,
-    /// Only this folder, by its name where the mail comes from; may be given again.
+    /// Import only this folder, by its name in the source; may be repeated.
     #[arg(long = "folder", value_name = "FOLDER")]
     folders: Vec<String>,
-    /// Puts everything below this folder.
+    /// Import under this folder.
     #[arg(long, value_name = "FOLDER")]
     under: Option<String>,
-    /// Shows the folders that would be imported, and changes nothing.
+    /// Show the folders that would be imported, without changing anything.
     #[arg(long)]
     dry_run: bool,
 }
@@ -37,13 +37,13 @@ pub(super) struct ImportArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct From {
-    /// A Maildir with its folders.
+    /// Import a Maildir and its folders.
     #[arg(long, value_name = "DIR", group = "files")]
     from_maildir: Option<PathBuf>,
-    /// An mbox file, or a directory with one for each folder.
+    /// Import an mbox file, or a directory with one mbox file per folder.
     #[arg(long, value_name = "PATH", group = "files")]
     from_mbox: Option<PathBuf>,
-    /// A mailbox of another server, which is read by IMAP and not changed.
+    /// Import a mailbox from a remote IMAP server, leaving it unchanged.
     #[arg(long, value_name = "HOST[:PORT]")]
     from_imap: Option<String>,
 }
@@ -74,7 +74,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &ImportArgs) -> R
     };
     let imported = import::import(&admin, source.as_mut(), &request, &show).await;
     bar.clear();
-    print_moved(format, &imported?, bar.elapsed(), "were imported before")
+    print_moved(format, &imported?, bar.elapsed(), "already imported")
 }
 
 impl ImportArgs {
@@ -84,7 +84,7 @@ impl ImportArgs {
             (_, Some(path), _) => Box::new(Mbox::new(path.clone())),
             (.., Some(place)) => Box::new(Server::new(self.login.account(place, &self.address)?)),
             (None, None, None) => {
-                return Err(Failure::Usage("say --from-maildir, --from-mbox or --from-imap".to_owned()));
+                return Err(Failure::Usage("specify --from-maildir, --from-mbox or --from-imap".to_owned()));
             }
         })
     }

@@ -72,13 +72,13 @@ impl From<DevError> for Failure {
     }
 }
 
-/// Looks after a Quorumail mail service.
+/// Manage a Quorumail mail service.
 #[derive(Debug, Parser)]
 #[command(name = "quorumail", version, arg_required_else_help = true)]
 pub struct Cli {
     #[command(flatten)]
     target: Target,
-    /// How to print what was found.
+    /// Output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table)]
     output: Format,
     #[command(subcommand)]
@@ -87,39 +87,39 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Tells whether it is well: mailnodes, partitions, queues, disks, certificates, backups. Exit status 1 when something is not.
+    /// Show cluster health: mailnodes, partitions, queues, disks, certificates, backups. Exits with 1 if unhealthy.
     Status(status::StatusArgs),
-    /// Sends a message in each domain and reads it back. Exit status 1 when one fails.
+    /// Send a test message in each domain and read it back. Exits with 1 if any fails.
     Probe(probe::ProbeArgs),
-    /// Reports on a week or a month, from what Prometheus has kept: uptime, deliverability, queues, backups, growth, incidents.
+    /// Generate a weekly or monthly report from Prometheus: uptime, deliverability, queues, backups, growth, incidents.
     Report(report::ReportArgs),
-    /// Looks into the queues and acts on what waits there.
+    /// Inspect and manage the mail queues.
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Looks at mailboxes and changes them.
+    /// Inspect and manage mailboxes.
     #[command(subcommand)]
     Mailbox(mailbox::MailboxCommand),
-    /// Looks at mailing lists, decides on what waits, and serves members again.
+    /// Inspect mailing lists, moderate held posts, reinstate members.
     #[command(subcommand)]
     List(list::ListCommand),
-    /// Looks at domains.
+    /// Inspect domains.
     #[command(subcommand)]
     Domain(domain::DomainCommand),
-    /// Makes backups, shows and checks them, and removes old ones.
+    /// Create, list, verify and prune backups.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Brings mail back from a backup.
+    /// Restore mail from a backup.
     Restore(Box<restore::RestoreArgs>),
-    /// Acts on mailnodes.
+    /// Manage mailnodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Serves volumes that backups are kept on.
+    /// Serve a backup volume.
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
-    /// Tells whether the operator is installed as it should be: resource types and a working operator, in the namespace that -n
-    /// names. Exit status 1 when it is not. What `helm test` runs.
+    /// Check the operator installation: the CRDs, and a running operator in the namespace given by -n. Exits with 1 if
+    /// a check fails. Used by `helm test`.
     Check(check::CheckArgs),
-    /// Runs the whole mail service on this machine, without Kubernetes.
+    /// Run the whole mail service on this machine, without Kubernetes.
     Dev(DevArgs),
 }
 
@@ -127,28 +127,28 @@ enum Command {
 /// one JSON line per node, and `ready` once mail can be sent and read.
 #[derive(Debug, Args)]
 struct DevArgs {
-    /// Number of mailnodes [default: as the MailCluster says, or 3].
+    /// Number of mailnodes [default: from the MailCluster, or 3].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=quorumail_dev::layout::MAX_NODES))]
     nodes: Option<u64>,
-    /// Keeps everything in this directory, and goes on with what is there [default: a temporary directory].
+    /// Keep all state in this directory, and resume from its contents [default: a temporary directory].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// File or directory with resources; may be given again. Changes are applied as they are made.
+    /// Resource file or directory; may be repeated. Changes are applied automatically.
     #[arg(short, long = "filename", value_name = "FILE_OR_DIR")]
     files: Vec<PathBuf>,
-    /// Adds this number to every port.
+    /// Add this offset to every port.
     #[arg(long, value_name = "N", default_value_t = 0)]
     base_port: u16,
-    /// Leaves a mailnode that ended as it is, instead of starting it again after 2 s.
+    /// Do not restart a mailnode that exits (by default it is restarted after 2 s).
     #[arg(long)]
     no_restart: bool,
-    /// The mailnode program [default: the one beside this program].
+    /// Path of the mailnode binary [default: next to this program].
     #[arg(long, value_name = "PATH")]
     mailnode: Option<PathBuf>,
-    /// Shows the mailnodes' logs on standard error instead of keeping them in files.
+    /// Write the mailnodes' logs to standard error instead of files.
     #[arg(long)]
     logs: bool,
-    /// Name server to ask instead of those of this machine. May be given again.
+    /// DNS server to use instead of the system's; may be repeated.
     #[arg(long = "dns-server", value_name = "IP:PORT")]
     dns_servers: Vec<SocketAddr>,
     /// Send a welcome message to the first mailbox, and print its password and how to read the message.

@@ -13,57 +13,57 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ListCommand {
-    /// Lists mailing lists with what waits.
+    /// Show mailing lists with their member and pending counts.
     Status {
-        /// Only these.
+        /// Show only these lists.
         addresses: Vec<String>,
     },
-    /// Lists the members of a list, with those who joined or left by mail and whose mail comes back.
+    /// List the members, including those who subscribed or unsubscribed by mail and those whose mail bounces.
     Members {
         /// Address of the list.
         list: String,
     },
-    /// Lists messages that wait for a moderator, and who asked to become a member.
+    /// List posts and subscription requests awaiting moderation.
     Held {
         /// Address of the list.
         list: String,
     },
-    /// Shows a message that waits, as the members would get it.
+    /// Show a held post as members would receive it.
     Show {
         /// Address of the list.
         list: String,
-        /// As `held` shows it.
+        /// ID, as shown by `held`.
         id: String,
     },
-    /// Lets messages go to the members, and people become members.
+    /// Approve held posts and subscription requests.
     Approve {
         /// Address of the list.
         list: String,
-        /// As `held` shows them.
+        /// IDs or addresses, as shown by `held`.
         #[arg(required = true)]
         what: Vec<String>,
     },
-    /// Throws messages away, and lets people not become members. Nobody is told.
+    /// Discard held posts and subscription requests, without notifying anyone.
     Refuse {
         /// Address of the list.
         list: String,
-        /// As `held` shows them.
+        /// IDs or addresses, as shown by `held`.
         #[arg(required = true)]
         what: Vec<String>,
     },
-    /// Serves members again whose mail came back, or who left and are in the resource.
+    /// Reinstate members who were suspended for bounces, or who unsubscribed but are still in the resource.
     Resume {
         /// Address of the list.
         list: String,
-        /// Their addresses.
+        /// Addresses of the members.
         #[arg(required = true)]
         members: Vec<String>,
     },
-    /// Takes members out, as if they had left by mail. Nobody is told.
+    /// Remove members as if they had unsubscribed by mail, without notifying anyone.
     Remove {
         /// Address of the list.
         list: String,
-        /// Their addresses.
+        /// Addresses of the members.
         #[arg(required = true)]
         members: Vec<String>,
     },
@@ -131,7 +131,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &ListCommand) 
 
 async fn one(target: &Target, list: &str, members: bool) -> Result<ListState, Failure> {
     let found = target.connect().await?.lists(vec![list.to_owned()], members).await?;
-    found.into_iter().next().ok_or_else(|| Failure::Failed(format!("there is no mailing list {list}")))
+    found.into_iter().next().ok_or_else(|| Failure::Failed(format!("mailing list {list} does not exist")))
 }
 
 async fn act(target: &Target, list: &str, action: Action, subjects: &[String]) -> Result<(), Failure> {
@@ -142,7 +142,7 @@ async fn act(target: &Target, list: &str, action: Action, subjects: &[String]) -
     // What was mistyped must not look like success.
     if changed < subjects.len() {
         let missing = subjects.len() - changed;
-        return Err(Failure::Failed(format!("{missing} of {} were not there to change", subjects.len())));
+        return Err(Failure::Failed(format!("{missing} of {} not found", subjects.len())));
     }
     Ok(())
 }
@@ -193,14 +193,14 @@ fn held(state: ListState) -> Vec<Held> {
         subject: String::new(),
         arrived_at: None,
         size: 0,
-        reason: "asks to become a member".to_owned(),
+        reason: "subscription request".to_owned(),
     });
     posts.chain(asking).collect()
 }
 
 fn states_table(states: &[State]) -> String {
     if states.is_empty() {
-        return "there are no mailing lists\n".to_owned();
+        return "no mailing lists\n".to_owned();
     }
     let rows = states.iter().map(|state| {
         [
@@ -212,7 +212,7 @@ fn states_table(states: &[State]) -> String {
             state.bouncing.len().to_string(),
         ]
     });
-    output::table(["LIST", "MEMBERS", "HELD", "ASKING", "EXPANDING", "BOUNCING"], rows)
+    output::table(["LIST", "MEMBERS", "HELD", "REQUESTS", "EXPANDING", "BOUNCING"], rows)
 }
 
 fn members_table(members: &[Member]) -> String {
@@ -230,7 +230,7 @@ fn members_table(members: &[Member]) -> String {
 
 fn held_table(held: &[Held], now: Timestamp) -> String {
     if held.is_empty() {
-        return "nothing waits\n".to_owned();
+        return "nothing is awaiting moderation\n".to_owned();
     }
     let rows = held.iter().map(|held| {
         let age = held.arrived_at.map(|at| output::span(now.duration_since(at).as_secs()));
@@ -243,5 +243,5 @@ fn held_table(held: &[Held], now: Timestamp) -> String {
             held.reason.clone(),
         ]
     });
-    output::table(["ID", "AGE", "SIZE", "FROM", "SUBJECT", "WAITS BECAUSE"], rows)
+    output::table(["ID", "AGE", "SIZE", "FROM", "SUBJECT", "REASON"], rows)
 }

@@ -37,34 +37,34 @@ const USAGE_BATCH: usize = 1_000;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MailboxCommand {
-    /// Shows what mailboxes use.
+    /// Show mailbox usage.
     Usage {
-        /// Addresses; without any, all mailboxes.
+        /// Addresses [default: all mailboxes].
         addresses: Vec<String>,
     },
-    /// Sets a new password in the mailbox's Secret: read from standard input, or made and printed.
+    /// Set a new password in the mailbox's Secret: generate and print one, or read it from standard input.
     Passwd {
         /// Address of the mailbox.
         address: String,
-        /// Reads the password, or its hash, from standard input.
+        /// Read the password, or its hash, from standard input.
         #[arg(long)]
         stdin: bool,
     },
-    /// Stops a mailbox from logging in and sending; it keeps receiving.
+    /// Block a mailbox from logging in and sending; it still receives mail.
     Suspend {
         /// Address of the mailbox.
         address: String,
-        /// Lets it log in and send again.
+        /// Lift the suspension.
         #[arg(long)]
         undo: bool,
     },
-    /// Writes a mailbox into files or a mailbox of another server: to move out, or to keep a copy. May be repeated.
+    /// Export a mailbox to files or a remote IMAP server, for migration or as a copy. Safe to repeat.
     Export(Box<export::ExportArgs>),
-    /// Takes mail in from a Maildir, mbox files or a mailbox of another server. May be repeated: only what is new is added.
+    /// Import mail from a Maildir, mbox files or a remote IMAP server. Safe to repeat: only new messages are added.
     Import(Box<import::ImportArgs>),
-    /// Shows deleted messages of a mailbox that can be brought back or, without an address, deleted mailboxes and mailing lists.
+    /// List the recoverable messages of a mailbox or, without an address, deleted mailboxes and mailing lists.
     Deleted(deleted::DeletedArgs),
-    /// Brings deleted messages of a mailbox back: the same messages, under new UIDs, where they were.
+    /// Restore deleted messages to their original folders, with new UIDs.
     Undelete(deleted::UndeleteArgs),
 }
 
@@ -136,7 +136,7 @@ fn usage_table(found: &[Usage], now: Timestamp) -> String {
 async fn passwd(target: &Target, address: &str, stdin: bool) -> Result<(), Failure> {
     if target.tls_dir.is_some() {
         return Err(Failure::Usage(
-            "a password is part of a resource: leave --admin out, or say --dev".to_owned(),
+            "passwords are set through resources: omit --admin, or use --dev".to_owned(),
         ));
     }
     let password = if stdin { read_password()? } else { new_password() };
@@ -153,7 +153,7 @@ async fn passwd(target: &Target, address: &str, stdin: bool) -> Result<(), Failu
 fn read_password() -> Result<String, Failure> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
-        eprintln!("password (it is shown while you type):");
+        eprintln!("password (visible as you type):");
     }
     let mut line = String::new();
     stdin.lock().read_line(&mut line).map_err(|error| Failure::Failed(format!("failed to read: {error}")))?;
@@ -165,7 +165,7 @@ fn passwd_in_dev(dir: &std::path::Path, address: &str, password: &str) -> Result
     let mut credentials = state::credentials(dir).map_err(failed)?;
     let Some(kept) = credentials.get_mut(address) else {
         return Err(Failure::Failed(format!(
-            "no password was made for {address}; where it has a passwordSecretRef, change the Secret in its file"
+            "no password was generated for {address}; if it has a passwordSecretRef, change the Secret in its file"
         )));
     };
     password.clone_into(kept);
@@ -181,7 +181,7 @@ async fn passwd_in_kubernetes(realm: &Realm, address: &str, password: &str) -> R
             (status.credentials_secret.clone().unwrap_or_default(), PASSWORD_KEY.to_owned())
         }
         (None, _) => {
-            let what = "has no Secret yet; wait until the operator has made it";
+            let what = "has no Secret yet; wait for the operator to create it";
             return Err(Failure::Failed(format!("Mailbox {} {what}", realm.name_of(&mailbox))));
         }
     };
@@ -198,10 +198,13 @@ async fn passwd_in_kubernetes(realm: &Realm, address: &str, password: &str) -> R
 async fn suspend(target: &Target, address: &str, suspended: bool) -> Result<(), Failure> {
     if let Some(dir) = &target.dev {
         let what = format!("set `suspended: {suspended}` in the spec of {address} in its file");
-        return Err(Failure::Usage(format!("{}: the files are the truth here; {what}", dir.display())));
+        return Err(Failure::Usage(format!(
+            "{}: the resource files are the source of truth; {what}",
+            dir.display()
+        )));
     }
     if target.tls_dir.is_some() {
-        return Err(Failure::Usage("suspension is part of a resource: leave --admin out".to_owned()));
+        return Err(Failure::Usage("suspension is set through a resource: omit --admin".to_owned()));
     }
     let realm = target.realm().await?;
     let mailbox = realm.mailbox(address).await?;
@@ -222,12 +225,12 @@ impl Realm {
             Ok(one) => Ok(one),
             Err(many) if many.is_empty() => {
                 found.warn();
-                Err(Failure::Failed(format!("there is no Mailbox with address {address}; say --namespace")))
+                Err(Failure::Failed(format!("no Mailbox has address {address}; use --namespace")))
             }
             Err(many) => {
                 let names: Vec<_> = many.iter().map(|mailbox| self.name_of(mailbox)).collect();
                 let names = names.join(", ");
-                Err(Failure::Failed(format!("several Mailboxes claim {address}, and none has it: {names}")))
+                Err(Failure::Failed(format!("several Mailboxes claim {address}, and none owns it: {names}")))
             }
         }
     }

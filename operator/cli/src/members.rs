@@ -65,10 +65,10 @@ impl<K> ListedObjects<K> {
     /// Tells on standard error what is not among the objects.
     pub(super) fn warn(&self) {
         for unreadable in &self.unreadable {
-            eprintln!("left out, since it cannot be read: {unreadable}");
+            eprintln!("skipped unreadable object: {unreadable}");
         }
         if !self.left_out.is_empty() {
-            eprintln!("left out, since you may not read it: what is in {}", self.left_out.join(", "));
+            eprintln!("skipped, no permission to read: resources in {}", self.left_out.join(", "));
         }
     }
 }

@@ -28,31 +28,30 @@ const MAX_SECRET: u64 = 64 << 10;
 /// How to log in at another server. Mail in files, options of the group `files`, needs none of it.
 #[derive(Debug, Args)]
 pub(super) struct LoginArgs {
-    /// Name to log in with at the other server [default: the address].
+    /// User name on the remote server [default: the address].
     #[arg(long, value_name = "NAME", conflicts_with = "files")]
     user: Option<String>,
-    /// File with the password at the other server; `-`: standard input.
+    /// File with the password for the remote server; `-` reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["files", "token_file"])]
     password_file: Option<PathBuf>,
-    /// File with an OAuth 2.0 access token for the other server; `-`: standard input.
+    /// File with an OAuth 2.0 access token for the remote server; `-` reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "files")]
     token_file: Option<PathBuf>,
-    /// How the connection to the other server is protected.
+    /// Transport security for the connection to the remote server.
     #[arg(long, value_enum, default_value_t = Protection::Tls, conflicts_with = "files")]
     security: Protection,
-    /// PEM file with the authorities of the other server, or with its very certificate [default: the authorities that this
-    /// machine trusts].
+    /// PEM file with the remote server's CA certificates, or its own certificate [default: the system trust store].
     #[arg(long, value_name = "FILE", conflicts_with = "files")]
     ca_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Protection {
-    /// TLS from the start, port 993.
+    /// Implicit TLS, port 993.
     Tls,
-    /// TLS after STARTTLS, port 143.
+    /// STARTTLS, port 143.
     Starttls,
-    /// None, port 143: password and mail can be read on the way.
+    /// No encryption, port 143: the password and mail are sent in plain text.
     None,
 }
 
@@ -69,7 +68,7 @@ impl LoginArgs {
             (Some(file), _) => Login::Password(secret(file)?),
             (None, Some(file)) => Login::Token(secret(file)?),
             (None, None) => {
-                let what = "say --password-file or --token-file; `-` reads standard input";
+                let what = "specify --password-file or --token-file; `-` reads standard input";
                 return Err(Failure::Usage(what.to_owned()));
             }
         };
@@ -90,7 +89,7 @@ impl LoginArgs {
         if self.security != Protection::None {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             if roots.is_empty() {
-                let text = "this machine trusts no certificate authorities; install ca-certificates, or say --ca-file";
+                let text = "the system trust store is empty; install ca-certificates, or use --ca-file";
                 return Err(Failure::Failed(text.to_owned()));
             }
         }
@@ -122,7 +121,7 @@ pub(super) fn print_moved(
 ) -> Result<(), Failure> {
     output::print(format, moved, |moved| {
         let mut text = format!(
-            "{} messages ({}) of {} folders in {:.1} s",
+            "{} messages ({}) from {} folders in {:.1} s",
             moved.messages,
             output::bytes(moved.bytes),
             moved.folders,
@@ -139,14 +138,15 @@ pub(super) fn print_moved(
     })?;
     match moved.problem_count {
         0 => Ok(()),
-        count => Err(Failure::Failed(format!("{count} things were left out; see above"))),
+        count => Err(Failure::Failed(format!("{count} items were skipped; see above"))),
     }
 }
 
 /// `host`, `host:port`, `[address]:port` or an IPv6 address.
 fn host_port(text: &str, default: u16) -> Result<(String, u16), Failure> {
-    let wrong =
-        || Failure::Usage(format!("{text:?} is no host: write imap.example.org or imap.example.org:993"));
+    let wrong = || {
+        Failure::Usage(format!("{text:?} is not a valid host: use imap.example.org or imap.example.org:993"))
+    };
     let (host, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
         Some((host, rest)) => (host, Some(rest.strip_prefix(':').ok_or_else(wrong)?)),

@@ -13,11 +13,11 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {
-    /// Moves all that a mailnode leads to the others, as before a planned stop. It takes nothing back for five minutes.
+    /// Transfer all leadership away from a mailnode, e.g. before a planned stop. It takes none back for five minutes.
     Drain {
-        /// Number of the mailnode, as `status` shows it.
+        /// Mailnode number, as shown by `status`.
         node: usize,
-        /// Seconds to wait at most.
+        /// Timeout in seconds.
         #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=600))]
         timeout: u32,
     },
@@ -27,7 +27,10 @@ pub(super) async fn run(target: &Target, format: Format, command: &NodeCommand) 
     let NodeCommand::Drain { node, timeout } = command;
     let client = target.connect().await?;
     if target.admin.is_empty() && *node >= client.nodes() {
-        return Err(Failure::Usage(format!("there is no mailnode {node}; there are {}", client.nodes())));
+        return Err(Failure::Usage(format!(
+            "mailnode {node} does not exist; the cluster has {} mailnodes",
+            client.nodes()
+        )));
     }
     let (mut most, mut left) = (0_u64, 0_u64);
     let look = async || {
@@ -37,11 +40,13 @@ pub(super) async fn run(target: &Target, format: Format, command: &NodeCommand) 
             left = led.count() as u64;
             most = most.max(left);
         }
-        (most - left, most, format!("groups that mailnode {node} hands over"))
+        (most - left, most, format!("transferring leadership from mailnode {node}"))
     };
     let work = client.hand_over(*node, Duration::from_secs((*timeout).into()));
     match progress::follow(format, work, look).await? {
-        0 => output::line(&format!("mailnode {node} leads nothing now, nor in the next five minutes")),
+        0 => output::line(&format!(
+            "mailnode {node} is drained and takes no leadership for the next five minutes"
+        )),
         left => Err(Failure::Failed(format!("mailnode {node} still leads {left} groups after {timeout} s"))),
     }
 }

@@ -25,9 +25,9 @@ const AT_ONCE: usize = 4;
 
 #[derive(Debug, Args)]
 pub(super) struct ProbeArgs {
-    /// Domains; without one, all.
+    /// Domains [default: all domains].
     domains: Vec<String>,
-    /// How long a message may take once it was sent, in seconds.
+    /// Seconds to wait for a message to arrive after it is sent.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=600))]
     within: u64,
 }
@@ -79,7 +79,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &ProbeArgs) -> Re
     output::print(format, &rows, |rows| table(rows))?;
     let failed = rows.iter().filter(|row| !row.passed).count();
     match (failed, rows.len()) {
-        (_, 0) => Err(Failure::Failed("there is no domain to probe; make a MailDomain".to_owned())),
+        (_, 0) => Err(Failure::Failed("no domain to probe; create a MailDomain".to_owned())),
         (0, _) => Ok(()),
         (failed, all) => Err(Failure::Failed(format!("{failed} of {all} domains failed"))),
     }
@@ -87,7 +87,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &ProbeArgs) -> Re
 
 async fn services(target: &Target) -> Result<(AdminClient, Services), Failure> {
     if target.tls_dir.is_some() {
-        let text = "where mail goes is not known from --admin: leave it out, or say --dev";
+        let text = "the SMTP and IMAP addresses cannot be derived from --admin: omit it, or use --dev";
         return Err(Failure::Usage(text.to_owned()));
     }
     match &target.dev {
@@ -99,8 +99,8 @@ async fn services(target: &Target) -> Result<(AdminClient, Services), Failure> {
             let cluster = state::cluster(dir).map_err(|error| Failure::Failed(error.to_string()))?;
             let admin =
                 cluster.and_then(|cluster| cluster.admin.get(usize::try_from(node.node).ok()?).cloned());
-            let admin =
-                admin.ok_or_else(|| Failure::Failed("where the mailnodes are is not known".to_owned()))?;
+            let admin = admin
+                .ok_or_else(|| Failure::Failed("the addresses of the mailnodes are unknown".to_owned()))?;
             let path = state::pki_dir(dir, "public").join(CERT_KEY);
             let certificate = std::fs::read_to_string(&path)
                 .map_err(|error| Failure::Failed(format!("failed to read {}: {error}", path.display())))?;
@@ -129,8 +129,7 @@ fn beside(admin: &str, wanted: u16) -> Result<Service, Failure> {
         let moved = found.parse::<u16>().ok()?.checked_sub(port::ADMIN)?;
         Some((host.to_owned(), wanted.checked_add(moved)?))
     });
-    let (host, port) =
-        found.ok_or_else(|| Failure::Failed(format!("{admin} is no address of a mailnode")))?;
+    let (host, port) = found.ok_or_else(|| Failure::Failed(format!("{admin} is not a mailnode address")))?;
     // Its certificate is good for where it listens.
     Ok(Service { name: host.clone(), host, port })
 }
@@ -169,7 +168,7 @@ async fn once(
     };
     let result = probe::probe(&wanted).await;
     if let Err(error) = probe_account::remove(client, &account).await {
-        eprintln!("the mailbox of the probe, {}, could not be removed: {error}", account.address);
+        eprintln!("failed to remove the probe mailbox {}: {error}", account.address);
     }
     result.map_err(|failed| (failed.ways(), failed.to_string()))
 }

@@ -15,55 +15,55 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum QueueCommand {
-    /// Lists what waits, oldest first.
+    /// List queue entries, oldest first.
     List {
-        /// Only entries with a recipient in this queue.
+        /// List only entries with a recipient in this queue.
         #[arg(long, value_enum)]
         class: Option<Class>,
-        /// Number of entries at most.
+        /// Maximum number of entries.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
     },
-    /// Shows one entry with its recipients and their last errors.
+    /// Show an entry with its recipients and their last errors.
     Show {
-        /// As `list` shows it.
+        /// Entry ID, as shown by `list`.
         id: String,
     },
-    /// Tries again now, not at the next attempt.
+    /// Retry delivery now instead of at the next scheduled attempt.
     Retry(Which),
-    /// Keeps entries from being delivered until they are released.
+    /// Hold entries: suspend delivery until they are released.
     Hold(Which),
-    /// Lets held entries go on.
+    /// Release held entries.
     Release(Which),
-    /// Gives up and tells nobody.
+    /// Delete entries without notifying the sender.
     Delete(Which),
-    /// Gives up and tells the sender.
+    /// Cancel delivery and send a bounce to the sender.
     Bounce(Which),
 }
 
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Which {
-    /// Entries, as `list` shows them.
+    /// Entry IDs, as shown by `list`.
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     ids: Vec<String>,
-    /// Every entry with a recipient of --class.
+    /// Select every entry with a recipient in the queue given by --class.
     #[arg(long, requires = "class")]
     all: bool,
-    /// The queue that --all means.
+    /// The queue that --all applies to.
     #[arg(long, value_enum, requires = "all")]
     class: Option<Class>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Class {
-    /// For mailboxes here.
+    /// Mail for local mailboxes.
     Local,
-    /// For other systems.
+    /// Mail for remote servers.
     Remote,
-    /// Neither delivery nor a report was possible.
+    /// Mail that could be neither delivered nor bounced.
     Bad,
-    /// A person holds it.
+    /// Mail held by an administrator.
     Held,
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &QueueCommand)
         QueueCommand::Show { id } => {
             let request = ListQueueRequest { id: id.clone(), limit: 1, ..ListQueueRequest::default() };
             let entry = list(target, request).await?.into_iter().find(|entry| entry.id == *id);
-            let entry = entry.ok_or_else(|| Failure::Failed(format!("no queue holds {id}")))?;
+            let entry = entry.ok_or_else(|| Failure::Failed(format!("queue entry {id} not found")))?;
             return output::print(format, &entry, |entry| show_table(entry, Timestamp::now()));
         }
         QueueCommand::Retry(which) => (Action::Retry, which),
@@ -128,10 +128,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &QueueCommand)
     // An id that was mistyped must not look like success.
     let asked = which.ids.len();
     if (changed as usize) < asked {
-        return Err(Failure::Failed(format!(
-            "{} of {asked} were not there to change",
-            asked - changed as usize
-        )));
+        return Err(Failure::Failed(format!("{} of {asked} not found", asked - changed as usize)));
     }
     Ok(())
 }
@@ -181,7 +178,7 @@ fn sender(entry: &Entry) -> String {
 
 fn list_table(entries: &[Entry], now: Timestamp) -> String {
     if entries.is_empty() {
-        return "nothing waits\n".to_owned();
+        return "no queue entries\n".to_owned();
     }
     let rows = entries.iter().map(|entry| {
         let first = entry.recipients.first();

@@ -23,13 +23,13 @@ const SHORTEST: u64 = 60;
 
 #[derive(Debug, Args)]
 pub(super) struct ReportArgs {
-    /// Over how long, until now: 7d, 30d, 12h.
+    /// Reporting period, ending now: 7d, 30d, 12h.
     #[arg(long, default_value = "7d")]
     since: String,
-    /// Where Prometheus answers.
+    /// URL of Prometheus.
     #[arg(long, value_name = "URL", env = "PROMETHEUS_URL")]
     prometheus: String,
-    /// Prints one HTML page that needs nothing else, instead of Markdown.
+    /// Print a self-contained HTML page instead of Markdown.
     #[arg(long)]
     html: bool,
 }
@@ -37,7 +37,7 @@ pub(super) struct ReportArgs {
 pub(super) async fn run(target: &Target, format: Format, args: &ReportArgs) -> Result<(), Failure> {
     let scope = scope(target, args, Timestamp::now())?;
     let prometheus = Prometheus::new(&args.prometheus).map_err(|error| Failure::Usage(error.to_string()))?;
-    let look = async || (prometheus.answers(), QUESTIONS, "answers of Prometheus".to_owned());
+    let look = async || (prometheus.answers(), QUESTIONS, "Prometheus queries".to_owned());
     let figures = progress::follow(format, gather(&prometheus, &scope), look).await;
     let figures = figures.map_err(|error| Failure::Failed(error.to_string()))?;
     output::print(format, &figures, |figures| {
@@ -47,7 +47,9 @@ pub(super) async fn run(target: &Target, format: Format, args: &ReportArgs) -> R
 }
 
 fn scope(target: &Target, args: &ReportArgs, until: Timestamp) -> Result<Scope, Failure> {
-    let wrong = || Failure::Usage(format!("--since {} is no length of time as 7d, up to a year", args.since));
+    let wrong = || {
+        Failure::Usage(format!("--since {} is not a valid duration: use e.g. 7d, at most a year", args.since))
+    };
     let seconds = args.since.parse::<Span>().map_err(|_| wrong())?.duration().as_secs();
     if !(SHORTEST..=LONGEST).contains(&seconds) {
         return Err(wrong());
@@ -55,7 +57,7 @@ fn scope(target: &Target, args: &ReportArgs, until: Timestamp) -> Result<Scope, 
     for name in target.namespace.iter().chain(&target.cluster) {
         // They become part of queries.
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.')) {
-            return Err(Failure::Usage(format!("{name:?} is no name of a resource")));
+            return Err(Failure::Usage(format!("{name:?} is not a valid resource name")));
         }
     }
     let seconds = i64::try_from(seconds).map_err(|_| wrong())?;

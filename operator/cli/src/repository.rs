@@ -24,7 +24,7 @@ const KEY_FILE: &str = "QUORUMAIL_BACKUP_KEY_FILE";
 /// people on the machine can see.
 #[derive(Debug, Clone, Args)]
 pub(super) struct AccessArgs {
-    /// File with the key of the repository: 32 random bytes, their base64 or hex, or a passphrase.
+    /// File with the repository's encryption key: 32 random bytes (raw, base64 or hex), or a passphrase.
     #[arg(long, value_name = "FILE", env = KEY_FILE)]
     key_file: Option<PathBuf>,
     /// URL of the object store [default: AWS].
@@ -33,22 +33,22 @@ pub(super) struct AccessArgs {
     /// Region of the bucket [default: us-east-1].
     #[arg(long, env = "AWS_REGION")]
     region: Option<String>,
-    /// Writes the bucket into the path, as most stores but AWS want it.
+    /// Use path-style bucket addressing, which most stores other than AWS require.
     #[arg(long)]
     path_style: bool,
-    /// PEM file of the authority that signed the object store's certificate.
+    /// PEM file with the CA that signed the object store's certificate.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// File with the access key id [default: AWS_ACCESS_KEY_ID].
+    /// File with the access key ID [default: AWS_ACCESS_KEY_ID].
     #[arg(long, value_name = "FILE")]
     access_key_file: Option<PathBuf>,
     /// File with the secret access key [default: AWS_SECRET_ACCESS_KEY].
     #[arg(long, value_name = "FILE")]
     secret_key_file: Option<PathBuf>,
-    /// Bound on what is transferred, in bytes a second, as `20Mi`.
+    /// Bandwidth limit in bytes per second, e.g. `20Mi`.
     #[arg(long, value_name = "SIZE", value_parser = size)]
     rate: Option<u64>,
-    /// Seconds for which a request that fails is tried again.
+    /// Seconds to keep retrying a failed request.
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     retry_for: u32,
 }
@@ -56,7 +56,7 @@ pub(super) struct AccessArgs {
 /// A repository that is written to.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ToArgs {
-    /// The repository: s3://BUCKET/PREFIX or file:///DIRECTORY; made where there is none.
+    /// The repository: s3://BUCKET/PREFIX or file:///DIRECTORY; created if it does not exist.
     #[arg(long = "to", visible_alias = "from", value_name = "REPOSITORY")]
     place: Place,
     #[command(flatten)]
@@ -94,7 +94,7 @@ impl AccessArgs {
     fn config(&self, place: &Place) -> Result<RepositoryConfig, Failure> {
         let key_file = self.key_file.as_deref().ok_or_else(|| {
             Failure::Usage(format!(
-                "say --key-file, or set {KEY_FILE}; `quorumail backup key new` makes a key"
+                "specify --key-file, or set {KEY_FILE}; `quorumail backup key new` generates a key"
             ))
         })?;
         let key = read_key(key_file)?;
@@ -149,12 +149,12 @@ pub(super) fn new_key(file: Option<&Path>) -> Result<(), Failure> {
     };
     made.and_then(write).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
-            Failure::Usage(format!("{} is there already; a key is never overwritten", path.display()))
+            Failure::Usage(format!("{} already exists; a key is never overwritten", path.display()))
         }
         _ => Failure::Failed(format!("failed to write {}: {error}", path.display())),
     })?;
     eprintln!(
-        "keep {} apart from the backups: without it nobody can read them, and nobody can make it again",
+        "store {} separately from the backups: they cannot be read without it, and it cannot be regenerated",
         path.display()
     );
     Ok(())
@@ -164,10 +164,11 @@ fn credential(file: Option<&Path>, variable: &str, flag: &str) -> Result<String,
     let text = match file {
         Some(path) => {
             let bytes = read_secret(path)?;
-            String::from_utf8(bytes).map_err(|_| Failure::Usage(format!("{} is no text", path.display())))?
+            String::from_utf8(bytes)
+                .map_err(|_| Failure::Usage(format!("{} is not a text file", path.display())))?
         }
         None => std::env::var(variable)
-            .map_err(|_| Failure::Usage(format!("set {variable}, or say {flag}: s3:// needs credentials")))?,
+            .map_err(|_| Failure::Usage(format!("set {variable}, or use {flag}: s3:// needs credentials")))?,
     };
     Ok(text.trim().to_owned())
 }
@@ -181,7 +182,7 @@ fn read_secret(path: &Path) -> Result<Vec<u8>, Failure> {
 
 /// Sizes as in resources: `500`, `20Mi`, `1Gi`.
 fn size(text: &str) -> Result<u64, String> {
-    let bad = || format!("{text:?} is no size: write bytes, or 512Ki, 20Mi, 1Gi");
+    let bad = || format!("{text:?} is not a valid size: use bytes, or 512Ki, 20Mi, 1Gi");
     let (number, unit) = match text {
         _ if text.ends_with("Ki") => (&text[..text.len() - 2], 1u64 << 10),
         _ if text.ends_with("Mi") => (&text[..text.len() - 2], 1 << 20),

@@ -28,44 +28,43 @@ pub(super) struct RestoreArgs {
     /// Name of the backup [default: the newest].
     #[arg(long, value_name = "ID")]
     backup: Option<BackupId>,
-    /// As everything was at this instant, `2026-11-25T17:48:00Z` or in local time `2026-11-25 17:48`; needs an archive. `latest`: at
-    /// the newest that can be restored, where the archive ends.
+    /// Restore to this point in time: `2026-11-25T17:48:00Z`, or `2026-11-25 17:48` in local time; requires an archive.
+    /// `latest` selects the most recent restorable point, the end of the archive.
     #[arg(long, value_name = "INSTANT", value_parser = until)]
     until: Option<Until>,
-    /// Cluster whose backups are meant, by name or uid; needed where the repository has those of several.
+    /// Name or UID of the backed-up cluster; required if the repository has several.
     #[arg(long, value_name = "CLUSTER")]
     of: Option<String>,
     #[command(flatten)]
     what: What,
-    /// With --mailbox: this folder, with all below it.
+    /// With --mailbox: restore only this folder and its subfolders.
     #[arg(long, conflicts_with_all = ["all", "domain"], value_name = "NAME")]
     folder: Option<String>,
-    /// With --mailbox: restores into this mailbox.
+    /// With --mailbox: restore into this mailbox.
     #[arg(long, conflicts_with_all = ["all", "domain"], value_name = "ADDRESS")]
     into: Option<String>,
-    /// Restores under this folder [default with --mailbox: `Restored` with the backup's time].
+    /// Restore under this folder [default with --mailbox: `Restored` and the backup's time].
     #[arg(long, value_name = "FOLDER")]
     prefix: Option<String>,
-    /// With --mailbox: restores into the folders that everything was in, for a mailbox or folder that is lost, or from which
-    /// mail was deleted.
+    /// With --mailbox: restore into the original folders, to recover a lost mailbox or folder, or deleted mail.
     #[arg(long, conflicts_with_all = ["all", "domain", "prefix"])]
     in_place: bool,
-    /// Makes no domains and mailboxes that are missing.
+    /// Do not create missing domains and mailboxes.
     #[arg(long)]
     without_accounts: bool,
-    /// With --all: leaves the queue out, of which entries come back held.
+    /// With --all: skip the queue, whose entries are otherwise restored as held.
     #[arg(long)]
     without_queue: bool,
-    /// Reads every message back and compares it.
+    /// Read every message back and compare it with the backup.
     #[arg(long)]
     verify: bool,
-    /// Writes a Maildir for each address into this directory; needs no mail service.
+    /// Write one Maildir per address into this directory; needs no running mail service.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["to_mbox", "into", "in_place", "verify"])]
     to_maildir: Option<PathBuf>,
-    /// Writes this mbox file with --folder, else an mbox file for each folder into this directory.
+    /// With --folder, write this mbox file; otherwise write one mbox file per folder into this directory.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["into", "in_place", "verify"])]
     to_mbox: Option<PathBuf>,
-    /// Directory for the backup's index while it is read [default: that of temporary files].
+    /// Scratch directory for the backup index [default: the system's temporary directory].
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
 }
@@ -73,13 +72,13 @@ pub(super) struct RestoreArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct What {
-    /// Everything: domains, mailboxes with their passwords, mail, the queue.
+    /// Restore everything: domains, mailboxes with their passwords, mail and the queue.
     #[arg(long)]
     all: bool,
-    /// A domain with all its mailboxes.
+    /// Restore a domain with all its mailboxes.
     #[arg(long, value_name = "DOMAIN")]
     domain: Option<String>,
-    /// A mailbox.
+    /// Restore one mailbox.
     #[arg(long, value_name = "ADDRESS")]
     mailbox: Option<String>,
 }
@@ -89,7 +88,7 @@ impl From<RestoreError> for Failure {
         match error {
             RestoreError::Repository(error) => error.into(),
             RestoreError::Request(_) => Self::Usage(error.to_string()),
-            RestoreError::Ambiguous(_) => Self::Usage(format!("{error}; say --of")),
+            RestoreError::Ambiguous(_) => Self::Usage(format!("{error}; use --of")),
             other => Self::Failed(other.to_string()),
         }
     }
@@ -121,7 +120,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &RestoreArgs) -> 
     output::print(format, &restored, text)?;
     match restored.problem_count {
         0 => Ok(()),
-        count => Err(Failure::Failed(format!("{count} things could not be restored; see above"))),
+        count => Err(Failure::Failed(format!("{count} items could not be restored; see above"))),
     }
 }
 
@@ -193,7 +192,7 @@ fn instant(text: &str) -> Result<Timestamp, String> {
     };
     let found = with_zone.or_else(local);
     let found = found.ok_or_else(|| {
-        format!("{text:?} is no instant: write 2026-11-25T17:48:00Z, local time, or latest")
+        format!("{text:?} is not a valid time: use 2026-11-25T17:48:00Z, local time, or latest")
     })?;
     Ok(Timestamp(found.as_millisecond()))
 }
@@ -209,17 +208,14 @@ fn text(restored: &Restored) -> String {
         restored.mailboxes,
     );
     for (count, what) in [
-        (restored.already_there, "messages were there already"),
-        (restored.elsewhere, "messages are in other folders of their mailbox by now and stay there"),
-        (
-            restored.deleted_since,
-            "messages deleted since stay deleted (--domain or --mailbox brings them back)",
-        ),
-        (restored.domains, "domains made"),
-        (restored.accounts, "mailboxes made"),
-        (restored.lists, "mailing lists made"),
-        (restored.remembered, "addresses of lists remembered"),
-        (restored.posts, "messages to lists held"),
+        (restored.already_there, "messages already present"),
+        (restored.elsewhere, "messages since moved to other folders of their mailbox stay there"),
+        (restored.deleted_since, "messages deleted since stay deleted (--domain or --mailbox restores them)"),
+        (restored.domains, "domains created"),
+        (restored.accounts, "mailboxes created"),
+        (restored.lists, "mailing lists created"),
+        (restored.remembered, "list member records restored"),
+        (restored.posts, "list posts held"),
         (restored.queued, "queue entries held"),
     ] {
         if count > 0 {
@@ -227,7 +223,7 @@ fn text(restored: &Restored) -> String {
         }
     }
     if let Some(verified) = restored.verified {
-        text += &format!(", {verified} read back and equal");
+        text += &format!(", {verified} verified");
     }
     text += &format!("; {:.1} s\n", restored.seconds);
     for skipped in &restored.skipped {

@@ -26,13 +26,13 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Shows every partition.
+    /// List every partition.
     #[arg(long)]
     partitions: bool,
-    /// Where Prometheus answers: shows the alerts that fire, and uptime and deliverability of the last day as well.
+    /// URL of Prometheus: also show firing alerts, and uptime and deliverability over the last day.
     #[arg(long, value_name = "URL", env = "PROMETHEUS_URL")]
     prometheus: Option<String>,
-    /// How long Prometheus may take, as 10s, where less than a second is too little for it.
+    /// Timeout for Prometheus, e.g. 10s, if the default of under a second is too short.
     #[arg(long, value_name = "TIME")]
     prometheus_wait: Option<Span>,
 }
@@ -42,7 +42,7 @@ const LAST_DAY: i64 = 86_400;
 /// For Prometheus to answer, unless it is said otherwise: all is to be told within a second, and without it the rest is.
 const PROMETHEUS_TIMEOUT: Duration = Duration::from_millis(900);
 /// Why it is not known which alerts fire.
-const NO_RULES: &str = "Prometheus has none of the rules";
+const NO_RULES: &str = "Prometheus has none of the Quorumail rules";
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -205,8 +205,8 @@ pub(super) async fn run(target: &Target, format: Format, args: &StatusArgs) -> R
     output::print(format, &facts, |facts| table(facts, args.partitions, now))?;
     match facts.problems.len() {
         0 => Ok(()),
-        1 => Err(Failure::Failed("not well: 1 problem".to_owned())),
-        count => Err(Failure::Failed(format!("not well: {count} problems"))),
+        1 => Err(Failure::Failed("unhealthy: 1 problem".to_owned())),
+        count => Err(Failure::Failed(format!("unhealthy: {count} problems"))),
     }
 }
 
@@ -227,9 +227,9 @@ async fn last_day(
     let asked = async { glance(&Prometheus::new(url)?, &scope).await };
     Some(match tokio::time::timeout(within, asked).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => {
-            Err(format!("Prometheus did not answer within {within:?}; --prometheus-wait gives it longer"))
-        }
+        Err(_) => Err(format!(
+            "Prometheus did not respond within {within:?}; raise the timeout with --prometheus-wait"
+        )),
     })
 }
 
@@ -274,7 +274,7 @@ impl Resources {
         let cluster = match clusters.get(&kubernetes.cluster).await {
             Ok(cluster) => found.readable("MailCluster", cluster),
             Err(error) if is_forbidden(&error) => {
-                eprintln!("resources and backups are left out: {error}");
+                eprintln!("skipped resources and backups: {error}");
                 return Ok(found);
             }
             Err(error) => return Err(error.into()),
@@ -291,7 +291,7 @@ impl Resources {
                 match policies.list(&ListParams::default()).await {
                     Ok(policies) => Ok(policies.items),
                     Err(error) if is_forbidden(&error) => {
-                        eprintln!("backups are left out: {error}");
+                        eprintln!("skipped backups: {error}");
                         Ok(Vec::new())
                     }
                     Err(error) => Err(Failure::from(error)),
@@ -299,7 +299,7 @@ impl Resources {
             },
         )?;
         if !domains.left_out.is_empty() {
-            eprintln!("left out, since you may not read it: what is in {}", domains.left_out.join(", "));
+            eprintln!("skipped, no permission to read: resources in {}", domains.left_out.join(", "));
         }
         found
             .unreadable
@@ -480,9 +480,9 @@ fn levels(facts: &Facts) -> String {
     let behind = facts.nodes.iter().filter(|node| node.max_format_level <= level);
     let behind: Vec<String> = behind.map(|node| node.node.to_string()).collect();
     match behind.is_empty() {
-        true => format!("format level {level}, about to be raised: all nodes know a higher one\n"),
+        true => format!("format level {level}, about to be raised: all nodes support a higher one\n"),
         false => format!(
-            "format level {level}, raised once every node knows a higher one: not yet told by node {}\n",
+            "format level {level}, raised once every node supports a higher one: not yet reported by node {}\n",
             behind.join(", ")
         ),
     }
@@ -491,7 +491,7 @@ fn levels(facts: &Facts) -> String {
 /// What is to be seen first: whether it is well.
 fn verdict(problems: &[Problem]) -> String {
     if problems.is_empty() {
-        return "well\n".to_owned();
+        return "healthy\n".to_owned();
     }
     let line = |problem: &Problem| {
         let mark = match problem.severity {
@@ -502,7 +502,7 @@ fn verdict(problems: &[Problem]) -> String {
         format!("  {mark:9} {}{runbook}\n", problem.text)
     };
     let worst = problems.iter().any(|problem| problem.severity == Severity::Critical);
-    let head = if worst { "NOT WELL: people notice, or mail is in danger" } else { "not well" };
+    let head = if worst { "UNHEALTHY: users are affected, or mail is at risk" } else { "unhealthy" };
     format!("{head}\n{}", problems.iter().map(line).collect::<String>())
 }
 
@@ -510,11 +510,11 @@ fn verdict(problems: &[Problem]) -> String {
 fn deliverability(outgoing: &Outgoing, now: Timestamp) -> String {
     let Outgoing { since, delivered, failed, deliverability } = outgoing;
     let told = match deliverability {
-        Some(share) => format!("{} of {} recipients elsewhere", percent(*share), delivered + failed),
-        None => "not known, no mail elsewhere was taken or refused".to_owned(),
+        Some(share) => format!("{} of {} remote recipients", percent(*share), delivered + failed),
+        None => "unknown, no remote mail was accepted or rejected".to_owned(),
     };
     let since = output::span(now.duration_since(*since).as_secs());
-    format!("deliverability: {told} since the mailnodes started, the first {since} ago\n")
+    format!("deliverability: {told} since the mailnodes started, the earliest {since} ago\n")
 }
 
 /// Queues and backups, a line each.
@@ -544,14 +544,15 @@ fn summary(facts: &Facts, now: Timestamp) -> String {
         let Domains { total, probed, probes_failed, verified, records_wrong, dkim_wrong } = domains;
         text += &format!(
             "probes: {probed} of {total} domains pass, {probes_failed} fail\n\
-             dns: {verified} of {total} domains verified, {records_wrong} lack records, {dkim_wrong} have signatures that cannot be checked\n"
+             dns: {verified} of {total} domains verified, {records_wrong} lack records, \
+             {dkim_wrong} have unverifiable DKIM signatures\n"
         );
     }
     if let Some(Moment { uptime, deliverability, alerts }) = &facts.last_day {
-        let told = |share: &Option<f64>| share.map_or_else(|| "not known".to_owned(), percent);
+        let told = |share: &Option<f64>| share.map_or_else(|| "unknown".to_owned(), percent);
         let alerts = match alerts {
-            None => format!("not known: {NO_RULES}"),
-            Some(firing) if firing.is_empty() => "none fires".to_owned(),
+            None => format!("unknown: {NO_RULES}"),
+            Some(firing) if firing.is_empty() => "none firing".to_owned(),
             Some(firing) => {
                 let mut counts = BTreeMap::<&str, u32>::new();
                 firing.iter().for_each(|one| *counts.entry(&one.alert).or_default() += 1);
@@ -570,7 +571,7 @@ fn summary(facts: &Facts, now: Timestamp) -> String {
     }
     if let Some(outgoing) = &facts.outgoing {
         text += &deliverability(outgoing, now);
-        text += "alerts: not asked for; say --prometheus URL, or set PROMETHEUS_URL\n";
+        text += "alerts: not checked; use --prometheus URL, or set PROMETHEUS_URL\n";
     }
     if let Some(end) = facts.certificate_expires {
         text += &format!(
@@ -580,7 +581,8 @@ fn summary(facts: &Facts, now: Timestamp) -> String {
     }
     if let Some(until) = facts.expects_accounts_until {
         text += &format!(
-            "accounts: not all are back; mail for unknown addresses waits until a restore of the whole cluster has brought them, for {} at most\n",
+            "accounts: not all are restored yet; mail for unknown addresses is deferred until a full \
+             cluster restore has recreated them, for {} at most\n",
             output::span(until.duration_since(now).as_secs().max(0))
         );
     }
@@ -638,10 +640,10 @@ fn table(facts: &Facts, with_partitions: bool, now: Timestamp) -> String {
     text += &summary(facts, now);
     text += &levels(facts);
     if *moving > 0 {
-        text += &format!("{moving} groups change their members\n");
+        text += &format!("{moving} groups are changing membership\n");
     }
     if !paused.is_empty() {
-        text += &format!("no change is begun for now: {paused}\n");
+        text += &format!("new membership changes are paused: {paused}\n");
     }
     if with_partitions {
         let numbers = |list: &[u64]| list.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
@@ -756,20 +758,26 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("joining: 25 %") && text.contains("leaving: 2 replicas left"), "{text}");
-        assert!(text.contains("3 groups change their members"), "{text}");
+        assert!(text.contains("3 groups are changing membership"), "{text}");
         assert!(text.contains("west") && text.contains("ZONE"), "{text}");
         assert!(text.contains("format level 1, raised once") && text.contains("by node 1\n"), "{text}");
         assert_eq!(facts.nodes[0].leads, 2);
-        assert!(text.starts_with("NOT WELL") && text.contains("(runbook PartitionLeaderless)"), "{text}");
+        assert!(text.starts_with("UNHEALTHY") && text.contains("(runbook PartitionLeaderless)"), "{text}");
         assert!(text.contains("backups by nightly: last 60m ago, archive 12s behind\n"), "{text}");
         assert!(text.contains("probes: 1 of 2 domains pass, 0 fail\n"), "{text}");
-        assert!(text.contains("0 lack records, 1 have signatures that cannot be checked\n"), "{text}");
-        assert!(text.contains("last day: uptime 99.99 %, deliverability not known\n"), "{text}");
+        assert!(text.contains("0 lack records, 1 have unverifiable DKIM signatures\n"), "{text}");
+        assert!(text.contains("last day: uptime 99.99 %, deliverability unknown\n"), "{text}");
         assert!(text.contains("alerts: BounceSurge, DiskSlow (2 times), PartitionLeaderless\n"), "{text}");
-        assert!(text.contains("the alert DiskSlow fires: mail mc-1   (runbook DiskSlow)\n"), "{text}");
-        assert_eq!((text.matches(" fires: ").count(), text.matches("PartitionLeaderless").count()), (1, 2));
+        assert!(text.contains("alert DiskSlow is firing: mail mc-1   (runbook DiskSlow)\n"), "{text}");
+        assert_eq!(
+            (text.matches(" is firing: ").count(), text.matches("PartitionLeaderless").count()),
+            (1, 2)
+        );
         assert!(text.contains("queues: local 0, full 0, remote 0, bad 0, held 0\n"), "{text}");
-        assert!(text.contains("accounts: not all are back") && text.contains("for 2h at most\n"), "{text}");
+        assert!(
+            text.contains("accounts: not all are restored") && text.contains("for 2h at most\n"),
+            "{text}"
+        );
         let without_rules = Some(Ok(Moment::default()));
         let facts = super::facts(ClusterStatus::default(), Resources::default(), without_rules, None, now);
         assert!(
@@ -779,9 +787,7 @@ mod tests {
         );
         let silent = Some(Err("no answer".to_owned()));
         let facts = super::facts(ClusterStatus::default(), Resources::default(), silent, None, now);
-        assert!(
-            facts.problems.iter().any(|problem| problem.text == "which alerts fire is not known: no answer")
-        );
+        assert!(facts.problems.iter().any(|problem| problem.text == "alert state is unknown: no answer"));
     }
 
     #[test]
@@ -793,7 +799,7 @@ mod tests {
         let facts = facts(ClusterStatus::default(), resources, None, None, now);
         let text = table(&facts, true, now);
         assert!(
-            text.starts_with("NOT WELL")
+            text.starts_with("UNHEALTHY")
                 && text.contains("connection refused   (runbook MailClusterNotReady)"),
             "{text}"
         );
@@ -816,14 +822,11 @@ mod tests {
             table(&facts(status, Resources::default(), None, outgoing, now), false, now)
         };
         let one = |since, delivered, failed| Some(OutgoingHealth { since, delivered, failed });
-        let since = "since the mailnodes started, the first 60m ago\n";
+        let since = "since the mailnodes started, the earliest 60m ago\n";
         let text = told([one(996_400_000, 2, 1), one(999_990_000, 1, 0)]);
-        assert!(
-            text.contains(&format!("deliverability: 75.00 % of 4 recipients elsewhere {since}")),
-            "{text}"
-        );
+        assert!(text.contains(&format!("deliverability: 75.00 % of 4 remote recipients {since}")), "{text}");
         let text = told([one(996_400_000, 0, 0), None]);
-        assert!(text.contains("deliverability: not known") && text.contains(since), "{text}");
+        assert!(text.contains("deliverability: unknown") && text.contains(since), "{text}");
         let text = told([None, None]);
         assert!(!text.contains("deliverability"), "no mailnode tells");
         assert!(!text.contains("accounts: "), "none are expected: {text}");

@@ -52,7 +52,7 @@ pub(super) async fn bring_back(
     let [name, other] = names(&address);
     let was = deleted.was.clone().unwrap_or_else(|| unknown(&address));
     if target.dev.is_some() || target.tls_dir.is_some() {
-        eprintln!("with this among your resources it comes back with all that it had:");
+        eprintln!("add this to your resources to restore the mailbox with all its mail:");
         return output::line(manifest::documents(&[resource(&was, &name, None, None)]).trim_end());
     }
     let kubernetes = target.kubernetes().await?;
@@ -80,7 +80,8 @@ pub(super) async fn bring_back(
             object["metadata"]["name"] = other.into();
             let taken = || {
                 Failure::Failed(format!(
-                    "other Mailboxes of {namespace} are called {name} and so on; --print shows what to make"
+                    "the name {name} and its alternatives are taken by other Mailboxes in {namespace}; \
+                     use --print to see the resource to create"
                 ))
             };
             make(&api, &object, &address).await?.ok_or_else(taken)?
@@ -98,9 +99,9 @@ pub(super) async fn bring_back(
     if !answer(&mailbox).is_some_and(|is_served| is_served) {
         let conditions = mailbox.status.as_ref().map_or(&[][..], |status| &status.conditions);
         let why =
-            find(conditions, kind::READY).map_or("no operator has looked at it", |ready| &ready.message);
+            find(conditions, kind::READY).map_or("no operator has reconciled it", |ready| &ready.message);
         return Err(Failure::Failed(format!(
-            "Mailbox {namespace}/{name} is made, and not served yet: {why}"
+            "Mailbox {namespace}/{name} was created but is not ready yet: {why}"
         )));
     }
     let credentials_secret = mailbox.status.and_then(|status| status.credentials_secret);
@@ -108,7 +109,7 @@ pub(super) async fn bring_back(
     output::print(format, &back, |back| {
         let secret = back.credentials_secret.as_deref().unwrap_or("-");
         format!(
-            "{} is back with all that it had: Mailbox {1}/{2}, and its new password in Secret {1}/{secret}\n",
+            "{} restored with all its mail: Mailbox {1}/{2}, new password in Secret {1}/{secret}\n",
             back.address, back.namespace, back.mailbox
         )
     })

@@ -18,19 +18,19 @@ const LOOKS: u32 = 30;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum VolumeCommand {
-    /// Serves a directory, a mounted volume as a rule, as the bucket `backups` of S3, until SIGTERM. Only whoever has the one
-    /// pair of keys is served. Logs to standard error, in JSON; RUST_LOG says what.
+    /// Serve a directory, usually a mounted volume, as the S3 bucket `backups` until SIGTERM. Clients must use the one
+    /// configured key pair. Logs JSON to standard error, filtered by RUST_LOG.
     Serve {
-        /// The directory; objects are files below `backups` in it.
+        /// Directory to serve; objects are files under its `backups` subdirectory.
         #[arg(long, value_name = "DIR")]
         directory: PathBuf,
         /// Address to listen on.
         #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:9000")]
         listen: SocketAddr,
-        /// Directory with the files accessKeyId and secretAccessKey, which are read again when they change.
+        /// Directory with the files accessKeyId and secretAccessKey, which are reloaded when they change.
         #[arg(long, value_name = "DIR")]
         credentials: PathBuf,
-        /// Directory with the files tls.crt and tls.key, likewise.
+        /// Directory with the files tls.crt and tls.key, which are reloaded when they change.
         #[arg(long, value_name = "DIR")]
         tls: PathBuf,
     },
@@ -59,10 +59,10 @@ pub(super) async fn run(command: VolumeCommand) -> Result<(), Failure> {
             // An error means that it cannot be waited for; SIGTERM still can.
             Ok(()) = tokio::signal::ctrl_c() => {}
         }
-        tracing::info!("ending");
+        tracing::info!("stopping");
     };
     server.serve(listener, stop).await;
-    tracing::info!("ended");
+    tracing::info!("stopped");
     Ok(())
 }
 
@@ -72,7 +72,7 @@ async fn open(options: &Options) -> Result<Server, Failure> {
     loop {
         match Server::open(options) {
             Err(error @ VolumeError::InUse(_)) if looks < LOOKS => {
-                tracing::info!(%error, "waiting for it");
+                tracing::info!(%error, "waiting for the directory lock");
                 looks += 1;
                 tokio::time::sleep(LOOK_AGAIN).await;
             }

@@ -30,7 +30,7 @@ const BACKDATE: SignedDuration = SignedDuration::from_hours(1);
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     /// Key generation, encoding or signing.
-    #[error("failed to make a certificate: {0}")]
+    #[error("failed to generate a certificate: {0}")]
     Make(#[from] rcgen::Error),
     /// A PEM text that is no certificate.
     #[error("failed to read a certificate: {0}")]

@@ -47,7 +47,7 @@ pub enum ApplyError {
     #[error(transparent)]
     State(#[from] StateError),
     /// No majority took a change; it can be sent again.
-    #[error("{0} changes were not taken: {1}")]
+    #[error("{0} changes were rejected: {1}")]
     Unavailable(usize, String),
     /// A password could not be hashed.
     #[error("failed to hash a password: {0}")]

@@ -115,9 +115,9 @@ fn wrong_type(value: &Value, schema: &JSONSchemaProps) -> Option<&'static str> {
     match schema.type_.as_deref()? {
         "object" => (!value.is_object()).then_some("an object"),
         "array" => (!value.is_array()).then_some("a list"),
-        "string" => (!value.is_string()).then_some("a text (in quotes, if it looks like a number)"),
+        "string" => (!value.is_string()).then_some("a string (in quotes, if it looks like a number)"),
         "boolean" => (!value.is_boolean()).then_some("true or false"),
-        "integer" => (value.as_i64().is_none() && value.as_u64().is_none()).then_some("a whole number"),
+        "integer" => (value.as_i64().is_none() && value.as_u64().is_none()).then_some("an integer"),
         "number" => (!value.is_number()).then_some("a number"),
         _ => None,
     }
@@ -129,7 +129,7 @@ pub fn cluster(spec: &MailClusterSpec) -> Vec<String> {
     if let Some(hostname) = &spec.hostname
         && !is_host_name(hostname)
     {
-        problems.push("spec.hostname must be a host name in lower case, as in mail.example.org".to_owned());
+        problems.push("spec.hostname must be a lowercase host name, as in mail.example.org".to_owned());
     }
     if !(1..=256).contains(&spec.partitions) {
         problems.push("spec.partitions must be between 1 and 256".to_owned());
@@ -158,11 +158,11 @@ pub fn cluster(spec: &MailClusterSpec) -> Vec<String> {
 pub fn domain(spec: &MailDomainSpec) -> Vec<String> {
     let mut problems = Vec::new();
     if !is_host_name(&spec.domain) {
-        problems.push("spec.domain must be a host name in lower case, as in example.org".to_owned());
+        problems.push("spec.domain must be a lowercase host name, as in example.org".to_owned());
     }
     for alias in &spec.aliases {
         if !is_host_name(alias) {
-            problems.push(format!("alias {alias:?} must be a host name in lower case, as in example.com"));
+            problems.push(format!("alias {alias:?} must be a lowercase host name, as in example.com"));
         }
     }
     if spec.aliases.contains(&spec.domain) {
@@ -171,7 +171,7 @@ pub fn domain(spec: &MailDomainSpec) -> Vec<String> {
     if let Some(catch_all) = &spec.catch_all
         && !is_address(catch_all)
     {
-        problems.push("spec.catchAll must be an address in lower case, as in alice@example.org".to_owned());
+        problems.push("spec.catchAll must be a lowercase address, as in alice@example.org".to_owned());
     }
     problems
 }
@@ -191,7 +191,7 @@ pub fn mailbox(spec: &MailboxSpec) -> Vec<String> {
             ));
         }
         if *alias == spec.address || !seen.insert(alias) {
-            problems.push(format!("alias {alias:?} is there already"));
+            problems.push(format!("alias {alias:?} is a duplicate"));
         }
     }
     problems
@@ -206,7 +206,8 @@ pub fn list(spec: &MailingListSpec) -> Vec<String> {
     }
     if spec.address.find('@').is_some_and(|at| at > MAX_LIST_LOCAL) {
         problems.push(format!(
-            "the local part of a list's address may have at most {MAX_LIST_LOCAL} characters: its other addresses are longer"
+            "the local part of a list's address may have at most {MAX_LIST_LOCAL} characters: its derived \
+             addresses are longer"
         ));
     }
     if spec.subject_prefix.as_ref().is_some_and(|prefix| !prefix.bytes().all(|b| (b' '..=b'~').contains(&b)))

@@ -54,7 +54,7 @@ impl Fleet {
         }
         for running in stopping {
             if let Err(error) = running.task.await {
-                eprintln!("node {} did not end in good order: {error}", running.node.place.node);
+                eprintln!("node {} did not shut down cleanly: {error}", running.node.place.node);
             }
         }
     }

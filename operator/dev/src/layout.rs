@@ -21,7 +21,8 @@ pub enum LayoutError {
     },
     /// Somebody listens there.
     #[error(
-        "failed to listen on {address} for node {node}: {source}; stop what is there, or move all ports with --base-port"
+        "failed to listen on {address} for node {node}: {source}; stop the process that uses it, or move \
+         all ports with --base-port"
     )]
     Taken {
         /// Which node.

@@ -137,9 +137,9 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
     let certificates = state.certificates(&public_names(spec, &places), Timestamp::now())?;
     let nodes = prepare(&options, &state, &cluster, &places, spec, &resources, &program)?;
 
-    let keep = if state.is_temporary() { "; it is removed at the end, --data DIR keeps it" } else { "" };
+    let keep = if state.is_temporary() { "; it is removed on exit, use --data DIR to keep it" } else { "" };
     let dir = state.path().display();
-    eprintln!("state and logs are in {dir}{keep}\nask with: quorumail --dev {dir} status");
+    eprintln!("state and logs are in {dir}{keep}\ncheck with: quorumail --dev {dir} status");
 
     let client = |addresses: &[String]| {
         AdminClient::new(addresses, &certificates.authority.cert, &certificates.operator)
@@ -275,7 +275,10 @@ impl Service {
         match self.applier.apply(resources).await {
             Ok(outcome) => {
                 for (address, password) in outcome.new_passwords {
-                    eprintln!("password made for {address}: {password} (kept in {})", state::CREDENTIALS);
+                    eprintln!(
+                        "generated password for {address}: {password} (saved in {})",
+                        state::CREDENTIALS
+                    );
                 }
                 match outcome.changes {
                     0 => {}
@@ -312,7 +315,7 @@ impl Service {
             }
         };
         if timeout(APPLY_TIMEOUT, seen).await.is_err() {
-            eprintln!("not every node shows the accounts yet; going on");
+            eprintln!("not every node has the accounts yet; continuing");
         }
     }
 }
@@ -339,8 +342,8 @@ fn find_mailnode(given: Option<&Path>) -> Result<PathBuf, DevError> {
     let beside = || Some(std::env::current_exe().ok()?.canonicalize().ok()?.parent()?.join("mailnode"));
     let program = given.map(Path::to_owned).or_else(beside).unwrap_or_else(|| PathBuf::from("mailnode"));
     program.canonicalize().map_err(|error| {
-        let hint = "build it (cargo build -p quorumail-server) or say --mailnode PATH";
-        DevError::Usage(format!("there is no mailnode at {}: {error}; {hint}", program.display()))
+        let hint = "build it (cargo build -p quorumail-server) or use --mailnode PATH";
+        DevError::Usage(format!("no mailnode binary at {}: {error}; {hint}", program.display()))
     })
 }
 
@@ -351,9 +354,7 @@ fn the_cluster(resources: &Resources) -> Result<Option<&MailCluster>, DevError> 
         [one] => Ok(Some(one)),
         [one, other, ..] => {
             let (one, other) = (resources.origin(one), resources.origin(other));
-            Err(DevError::Usage(format!(
-                "quorumail dev runs one MailCluster, and there are {one} and {other}"
-            )))
+            Err(DevError::Usage(format!("quorumail dev runs one MailCluster, but found {one} and {other}")))
         }
     }
 }
@@ -518,7 +519,7 @@ fn watch_files(files: &[PathBuf], dir: &Path, tell: mpsc::Sender<()>) -> Option<
     });
     watcher
         .inspect_err(|error| {
-            eprintln!("files cannot be watched ({error}); they are read every {} s", RESYNC.as_secs());
+            eprintln!("files cannot be watched ({error}); polling them every {} s", RESYNC.as_secs());
         })
         .ok()
 }

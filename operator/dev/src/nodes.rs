@@ -74,7 +74,7 @@ impl Node {
             failures += u32::from(!*ready.borrow());
             if failures >= MAX_START_FAILURES || failures > 0 && !self.restart {
                 let node = self.place.node;
-                return Err(io::Error::other(format!("node {node} ended before the cluster was ready")));
+                return Err(io::Error::other(format!("node {node} exited before the cluster was ready")));
             }
             if !self.restart {
                 stopped(&mut stop).await;
@@ -119,7 +119,7 @@ impl Node {
             Ok(status) => status.map(drop),
             Err(_) => {
                 eprintln!(
-                    "node {} did not end within {} s and is killed",
+                    "node {} did not exit within {} s; killing it",
                     self.place.node,
                     STOP_TIMEOUT.as_secs()
                 );
@@ -129,8 +129,8 @@ impl Node {
     }
 
     fn tell_end(&self, status: ExitStatus) {
-        let next = if self.restart { "; it is started again" } else { "" };
-        eprintln!("node {} ended ({status}){next}", self.place.node);
+        let next = if self.restart { "; restarting it" } else { "" };
+        eprintln!("node {} exited ({status}){next}", self.place.node);
         // A kill leaves no words of its own behind; an error does.
         if status.code().is_some_and(|code| code != 0)
             && let Some(words) = self.log.as_deref().and_then(tail)
@@ -145,7 +145,7 @@ impl Node {
         match timeout(PROBE_TIMEOUT, readyz(&address)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("it does not answer".to_owned()),
+            Err(_) => Err("no response".to_owned()),
         }
     }
 
@@ -186,7 +186,7 @@ async fn readyz(address: &str) -> io::Result<Result<(), String>> {
         return Ok(Ok(()));
     }
     let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body).trim();
-    Ok(Err(if body.is_empty() { "it gives no reason".to_owned() } else { body.to_owned() }))
+    Ok(Err(if body.is_empty() { "no reason given".to_owned() } else { body.to_owned() }))
 }
 
 fn open_log(path: &Path) -> io::Result<File> {
@@ -267,7 +267,7 @@ mod tests {
         let (_stop, stopping) = watch::channel(false);
         let (_is_ready, ready) = watch::channel(false);
         let error = node.run(stopping, ready).await.unwrap_err();
-        assert!(error.to_string().contains("node 0 ended before"), "{error}");
+        assert!(error.to_string().contains("node 0 exited before"), "{error}");
         let events = fs::read_to_string(dir.path().join("events")).unwrap();
         assert_eq!(events.lines().count(), MAX_START_FAILURES as usize);
         assert_eq!(tail(&dir.path().join("log")).unwrap().lines().last(), Some("no such disk"));

@@ -144,7 +144,7 @@ impl Resources {
             (version, "MailBackup") if is_ours(version) => self.ignore(&origin, &MailBackup::crd(), &value),
             (version, "MailRestore") if is_ours(version) => self.ignore(&origin, &MailRestore::crd(), &value),
             (version, _) if version.starts_with(&format!("{GROUP}/")) => {
-                Err(vec![format!("apiVersion {version} has no such kind that is known here")])
+                Err(vec![format!("unknown kind for apiVersion {version}")])
             }
             // Namespaces, Services and what else may stand in the same file have no meaning without Kubernetes.
             _ => Ok(()),
@@ -240,7 +240,7 @@ fn is_ours(version: &str) -> bool {
 }
 
 fn twice() -> Vec<String> {
-    vec!["is written a second time; the first one is used".to_owned()]
+    vec!["is defined twice; the first definition is used".to_owned()]
 }
 
 fn parse<T: DeserializeOwned>(value: Value) -> Result<T, Vec<String>> {
@@ -264,7 +264,7 @@ fn checked<T: DeserializeOwned>(
 fn read(file: &Path) -> io::Result<String> {
     let len = fs::metadata(file)?.len();
     if len > MAX_FILE {
-        return Err(io::Error::other(format!("it has more than {MAX_FILE} bytes")));
+        return Err(io::Error::other(format!("it is larger than {MAX_FILE} bytes")));
     }
     fs::read_to_string(file)
 }
@@ -353,8 +353,8 @@ mod tests {
         };
         has(&["b.yaml: Mailbox mail/eve: spec.address \"Eve\" must be"]);
         has(&["b.yaml: Mailbox adam: ", "lots"]);
-        has(&["b.yaml: MailingLots all: ", "no such kind"]);
-        has(&["b.yaml: MailDomain example-org: is written a second time"]);
+        has(&["b.yaml: MailingLots all: ", "unknown kind"]);
+        has(&["b.yaml: MailDomain example-org: is defined twice"]);
         has(&["b.yaml: document 5 has no kind"]);
         has(&["c.yaml: document 1: "]);
         assert_eq!(resources.problems.len(), 6, "{:#?}", resources.problems);

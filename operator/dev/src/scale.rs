@@ -21,7 +21,7 @@ impl Service {
     pub(super) async fn scale(&mut self, wanted: u64, resources: &Resources, fleet: &mut Fleet) -> bool {
         let (settled, problem) = match self.step(wanted, resources, fleet).await {
             Ok(settled) => (settled, None),
-            Err(error) => (false, Some(format!("the nodes cannot be changed: {error}"))),
+            Err(error) => (false, Some(format!("cannot change the number of nodes: {error}"))),
         };
         // Told once for as long as it lasts.
         if let Some(problem) = problem.as_ref().filter(|problem| self.scale_problem.as_ref() != Some(problem))
@@ -49,13 +49,13 @@ impl Service {
             let settled = shape.stage(&told) == Stage::Settled;
             if settled {
                 self.scaling = false;
-                eprintln!("{wanted} nodes, and every replica is where it should be");
+                eprintln!("scaled to {wanted} nodes; all replicas are in place");
             }
             return Ok(settled);
         }
         self.change(next, shape.running, resources, fleet)?;
         if next.staying != shape.staying {
-            eprintln!("changing from {} to {wanted} nodes", shape.staying);
+            eprintln!("scaling from {} to {wanted} nodes", shape.staying);
         }
         self.scaling = true;
         if next.running < shape.running {

@@ -50,10 +50,10 @@ pub enum StateError {
         source: io::Error,
     },
     /// Another run has it.
-    #[error("another quorumail dev runs in {}", .0.display())]
+    #[error("another quorumail dev is running in {}", .0.display())]
     InUse(PathBuf),
     /// It is of another shape than what is asked.
-    #[error("{} holds {kept}, not the {asked} that are asked for; leave that out, or use another --data", path.display())]
+    #[error("{} holds {kept}, not the requested {asked}; omit that setting, or use another --data", path.display())]
     OtherShape {
         /// The directory.
         path: PathBuf,
@@ -63,7 +63,7 @@ pub enum StateError {
         asked: String,
     },
     /// A file is not what was written there.
-    #[error("failed to understand {}: {message}", path.display())]
+    #[error("failed to parse {}: {message}", path.display())]
     Malformed {
         /// Which file.
         path: PathBuf,
@@ -116,7 +116,7 @@ impl State {
                 tempfile::Builder::new()
                     .prefix("quorumail-dev-")
                     .tempdir()
-                    .map_err(failed("make a temporary directory in", &std::env::temp_dir()))?,
+                    .map_err(failed("create a temporary directory in", &std::env::temp_dir()))?,
             ),
         };
         let dir = dir.or(temporary.as_ref().map(tempfile::TempDir::path)).unwrap_or(Path::new("."));
@@ -312,7 +312,7 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StateError> {
 }
 
 fn make_dir(dir: &Path) -> Result<(), StateError> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed("make directory", dir))
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed("create directory", dir))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StateError {
@@ -354,7 +354,7 @@ mod tests {
         assert_eq!(state.shape(Some(3), Some(8)).unwrap(), fresh);
         assert_eq!(state.shape(Some(5), None).unwrap(), fresh);
         let error = state.shape(None, Some(16)).unwrap_err().to_string();
-        assert!(error.contains("holds 8 partitions, not the 16"), "{error}");
+        assert!(error.contains("holds 8 partitions, not the requested 16"), "{error}");
     }
 
     #[test]

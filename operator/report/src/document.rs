@@ -94,8 +94,8 @@ pub fn markdown(document: &Document) -> String {
                     for (tick, what, found) in ticks {
                         let mark = match tick {
                             Tick::Yes => "[x]",
-                            Tick::No => "[ ] **not well:**",
-                            Tick::Unknown => "[ ] **not known:**",
+                            Tick::No => "[ ] **failed:**",
+                            Tick::Unknown => "[ ] **unknown:**",
                         };
                         out += &format!("- {mark} {}: {}\n", plain(what), plain(found));
                     }
@@ -115,7 +115,7 @@ fn bounds(values: &[Option<f64>]) -> Option<(f64, f64)> {
 
 fn sparks(values: &[Option<f64>]) -> String {
     const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-    let Some((low, high)) = bounds(values) else { return "not known".to_owned() };
+    let Some((low, high)) = bounds(values) else { return "unknown".to_owned() };
     let wide = values.len().div_ceil(SPARKS).max(1);
     let one = |part: &[Option<f64>]| match bounds(part) {
         None => ' ',
@@ -158,8 +158,8 @@ pub fn html(document: &Document) -> String {
                     for (tick, what, found) in ticks {
                         let (class, mark) = match tick {
                             Tick::Yes => ("yes", "✓"),
-                            Tick::No => ("no", "✗ not well:"),
-                            Tick::Unknown => ("unknown", "? not known:"),
+                            Tick::No => ("no", "✗ failed:"),
+                            Tick::Unknown => ("unknown", "? unknown:"),
                         };
                         let (what, found) = (escaped(what), escaped(found));
                         out += &format!("<li class=\"{class}\">{mark} {what}: {found}</li>\n");
@@ -197,7 +197,7 @@ fn escaped(text: &str) -> String {
 fn svg(chart: &Chart) -> String {
     let (title, low, high) = (escaped(&chart.title), escaped(&chart.range.0), escaped(&chart.range.1));
     let Some((bottom, top)) = bounds(&chart.values) else {
-        return format!("<p>{title}: not known</p>\n");
+        return format!("<p>{title}: unknown</p>\n");
     };
     let across = WIDTH / (chart.values.len().saturating_sub(1).max(1)) as f64;
     let span = if top > bottom { top - bottom } else { 1.0 };
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn markdown_is_as_it_should_be() {
         let expected = "# Mail \"service\"\n\none week\n\n## Uptime\n\nAll is &lt;b>well&lt;/b> & good\n\n| A | B\\|C |\n|---|---|\n| 1 | 2 |\n\n\
-            Uptime: `█ ▁█` 50 % to 100 %\n\n- [x] local queue: empty\n- [ ] **not well:** bad queue: 3 wait\n- [ ] **not known:** log: not read\n";
+            Uptime: `█ ▁█` 50 % to 100 %\n\n- [x] local queue: empty\n- [ ] **failed:** bad queue: 3 wait\n- [ ] **unknown:** log: not read\n";
         assert_eq!(markdown(&document()), expected);
     }
 
@@ -267,8 +267,8 @@ mod tests {
             "<tr><th>A</th><th>B|C</th></tr>\n<tr><td>1</td><td>2</td></tr>",
             "<path d=\"M0.0 0.0h0M480.0 120.0h0L720.0 0.0\"",
             "<li class=\"yes\">✓ local queue: empty</li>",
-            "<li class=\"no\">✗ not well: bad queue: 3 wait</li>",
-            "<li class=\"unknown\">? not known: log: not read</li>",
+            "<li class=\"no\">✗ failed: bad queue: 3 wait</li>",
+            "<li class=\"unknown\">? unknown: log: not read</li>",
         ] {
             assert!(page.contains(expected), "{expected} is not in\n{page}");
         }
@@ -280,8 +280,8 @@ mod tests {
     fn what_is_not_known_is_never_shown_as_a_value() {
         let chart =
             Chart { title: "Uptime".to_owned(), values: vec![None, None], range: ("-".into(), "-".into()) };
-        assert_eq!(svg(&chart), "<p>Uptime: not known</p>\n");
-        assert_eq!(sparks(&chart.values), "not known");
+        assert_eq!(svg(&chart), "<p>Uptime: unknown</p>\n");
+        assert_eq!(sparks(&chart.values), "unknown");
         assert_eq!(sparks(&[Some(1.0), Some(1.0)]), "▁▁");
     }
 }

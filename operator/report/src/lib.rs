@@ -436,16 +436,13 @@ pub fn document(figures: &Figures, scope: &Scope) -> Document {
     let day = |at: Timestamp| at.strftime("%Y-%m-%d %H:%M UTC").to_string();
     let whose = match (&scope.namespace, &scope.cluster) {
         (Some(namespace), Some(cluster)) => format!("MailCluster {namespace}/{cluster}"),
-        (Some(namespace), None) => format!("all MailClusters of namespace {namespace}"),
-        (None, Some(cluster)) => format!("MailClusters of the name {cluster}"),
+        (Some(namespace), None) => format!("all MailClusters in namespace {namespace}"),
+        (None, Some(cluster)) => format!("MailClusters named {cluster}"),
         (None, None) => "all MailClusters".to_owned(),
     };
     let since = known_since(figures, scope);
     let gap = since.and_then(|since| Timestamp::from_second(since).ok()).map(|since| {
-        format!(
-            ". Prometheus has no figures before {}: all that follows is of the time since then",
-            day(since)
-        )
+        format!(". Prometheus has no data before {}: the report covers only the time since then", day(since))
     });
     let sections = vec![
         checks(figures),
@@ -473,7 +470,7 @@ fn known_since(figures: &Figures, scope: &Scope) -> Option<i64> {
     (first > 1).then(|| scope.until.as_second() - scope.seconds + missing)
 }
 
-const NOT_KNOWN: &str = "not known";
+const NOT_KNOWN: &str = "unknown";
 
 fn told(value: Option<f64>, words: impl Fn(f64) -> String) -> String {
     value.map_or_else(|| NOT_KNOWN.to_owned(), words)
@@ -526,42 +523,50 @@ fn texts(cells: &[&str]) -> Vec<String> {
 /// The weekly check.
 fn checks(figures: &Figures) -> Section {
     let is_empty = |class: &str| match figures.queues.get(class) {
-        None => (Tick::Unknown, format!("{class} queue empty"), "Prometheus has no figure".to_owned()),
+        None => (Tick::Unknown, format!("{class} queue empty"), "no data in Prometheus".to_owned()),
         Some(waiting) => {
             let tick = if *waiting < 0.5 { Tick::Yes } else { Tick::No };
-            (tick, format!("{class} queue empty"), format!("{} recipients wait", count(*waiting)))
+            (tick, format!("{class} queue empty"), format!("{} recipients queued", count(*waiting)))
         }
     };
     let of_all = |what: &str, found: Option<(f64, f64)>| match found {
-        None => (Tick::Unknown, what.to_owned(), "Prometheus has no figure".to_owned()),
+        None => (Tick::Unknown, what.to_owned(), "no data in Prometheus".to_owned()),
         Some((well, all)) => {
             let tick = if well + 0.5 > all { Tick::Yes } else { Tick::No };
             (tick, what.to_owned(), format!("{} of {}", count(well), count(all)))
         }
     };
     let target = |what: &str, share: Option<f64>, target: f64| match share {
-        None => (Tick::Unknown, what.to_owned(), "nothing was measured".to_owned()),
+        None => (Tick::Unknown, what.to_owned(), "not measured".to_owned()),
         Some(share) => (if share >= target { Tick::Yes } else { Tick::No }, what.to_owned(), percent(share)),
     };
     let rehearsed: Vec<f64> =
         figures.policies.iter().filter_map(|policy| policy.rehearsal_succeeded).collect();
     let well = rehearsed.iter().filter(|succeeded| **succeeded > 0.5).count() as f64;
     let alerts = match &figures.incidents {
-        None => (Tick::Unknown, "no alert fires".to_owned(), "Prometheus has none of the rules".to_owned()),
+        None => (
+            Tick::Unknown,
+            "no alerts firing".to_owned(),
+            "Prometheus has none of the Quorumail rules".to_owned(),
+        ),
         Some(all) => {
             let firing = all.iter().filter(|incident| incident.goes_on).count();
             let tick = if firing == 0 { Tick::Yes } else { Tick::No };
-            (tick, "no alert fires".to_owned(), format!("{firing} fire now, {} did in this time", all.len()))
+            (
+                tick,
+                "no alerts firing".to_owned(),
+                format!("{firing} firing now, {} in this period", all.len()),
+            )
         }
     };
     let ticks = vec![
         is_empty("remote"),
         is_empty("local"),
         is_empty("bad"),
-        of_all("all mailnodes serve", figures.ready),
-        of_all("messages come back in all domains", figures.domains),
+        of_all("all mailnodes ready", figures.ready),
+        of_all("probes pass in all domains", figures.domains),
         target("uptime of 99.9 %", figures.uptime, UPTIME_TARGET),
-        target("98 % of mail reached its receivers", delivered(&figures.recipients), DELIVERABILITY_TARGET),
+        target("deliverability of 98 %", delivered(&figures.recipients), DELIVERABILITY_TARGET),
         of_all("restores are rehearsed", (!rehearsed.is_empty()).then_some((well, rehearsed.len() as f64))),
         alerts,
         log(&figures.log_records),
@@ -572,7 +577,7 @@ fn checks(figures: &Figures) -> Section {
 fn log(records: &BTreeMap<String, f64>) -> (Tick, String, String) {
     let of = |level: &str| records.get(level).copied().unwrap_or(0.0);
     let (tick, found) = match of("warn") + of("error") {
-        _ if records.is_empty() => (Tick::Unknown, "Prometheus has no figure".to_owned()),
+        _ if records.is_empty() => (Tick::Unknown, "no data in Prometheus".to_owned()),
         all if all < 0.5 => (Tick::Yes, "none".to_owned()),
         _ => {
             let (warnings, errors) = (count(of("warn")), count(of("error")));
@@ -589,8 +594,8 @@ fn log(records: &BTreeMap<String, f64>) -> (Tick, String, String) {
 fn uptime(figures: &Figures, seconds: i64) -> Section {
     let down = figures.uptime.map(|share| (1.0 - share) * seconds as f64);
     let text = format!(
-        "Uptime: {} of the messages that are sent every minute in every domain came back; {} did not. The target is 99.9 %. \
-         As a share of this time that is {} without service.",
+        "Uptime: {} of the probes sent every minute in every domain succeeded; {} failed. The target is \
+         99.9 %. Over this period, that equals {} of downtime.",
         told(figures.uptime, percent),
         told(figures.probes_failed, count),
         told(down, span),
@@ -609,19 +614,19 @@ fn delivered(recipients: &BTreeMap<String, f64>) -> Option<f64> {
 fn deliverability(figures: &Figures) -> Section {
     let of = |outcome: &str| told(figures.recipients.get(outcome).copied(), count);
     let text = format!(
-        "Of recipients elsewhere {} got their mail (the target is 98 % of final outcomes).",
+        "Mail was delivered to {} of remote recipients (the target is 98 % of final outcomes).",
         told(delivered(&figures.recipients), percent)
     );
     let rows = vec![
         vec!["delivered".to_owned(), of("delivered")],
         vec!["bounced".to_owned(), of("bounced")],
-        vec!["reports that nobody took".to_owned(), of("dropped")],
-        vec!["attempts that were put off".to_owned(), of("deferred")],
+        vec!["undeliverable bounces".to_owned(), of("dropped")],
+        vec!["deferred attempts".to_owned(), of("deferred")],
     ];
     let blocks = vec![
         Block::Text(text),
-        Block::Table(texts(&["recipients elsewhere", "number"]), rows),
-        chart("Share that got their mail", &figures.delivered_chart, percent),
+        Block::Table(texts(&["remote recipients", "count"]), rows),
+        chart("Delivery rate", &figures.delivered_chart, percent),
     ];
     Section { title: "Deliverability".to_owned(), blocks }
 }
@@ -633,8 +638,8 @@ fn queues(figures: &Figures) -> Section {
     };
     let rows = ["local", "full", "remote", "bad", "held"].map(row).to_vec();
     let blocks = vec![
-        Block::Table(texts(&["queue", "waits now", "oldest that was seen"]), rows),
-        chart("Recipients that wait", &figures.queue_chart, count),
+        Block::Table(texts(&["queue", "queued now", "maximum age"]), rows),
+        chart("Queued recipients", &figures.queue_chart, count),
     ];
     Section { title: "Queues".to_owned(), blocks }
 }
@@ -643,7 +648,7 @@ fn backups(figures: &Figures) -> Section {
     let mut blocks = Vec::new();
     if figures.policies.is_empty() {
         blocks.push(Block::Text(
-            "No BackupPolicy is known to Prometheus: whether there are backups is not known.".to_owned(),
+            "Prometheus has no data on any BackupPolicy: backup status is unknown.".to_owned(),
         ));
     } else {
         let row = |policy: &Policy| {
@@ -680,7 +685,7 @@ fn growth(figures: &Figures) -> Section {
     ];
     let blocks = vec![
         Block::Table(texts(&["", "before", "now"]), rows),
-        Block::Text(format!("Messages taken: {}.", told(figures.messages, count))),
+        Block::Text(format!("Messages accepted: {}.", told(figures.messages, count))),
         chart("Bytes of mail, all replicas", &figures.bytes_chart, bytes),
     ];
     Section { title: "Growth".to_owned(), blocks }
@@ -690,21 +695,20 @@ fn told_incidents(figures: &Figures) -> Section {
     let mut blocks = Vec::new();
     match &figures.incidents {
         None => blocks.push(Block::Text(
-            "Prometheus has none of the rules of this service: whether there were incidents is not known."
-                .to_owned(),
+            "Prometheus has none of the Quorumail rules: incidents are unknown.".to_owned(),
         )),
         Some(all) if all.is_empty() => blocks.push(Block::Text("No alert fired.".to_owned())),
         Some(all) => {
             let row = |incident: &Incident| {
                 let lasted = span(incident.to - incident.from);
-                let lasted = if incident.goes_on { format!("{lasted}, goes on") } else { lasted };
+                let lasted = if incident.goes_on { format!("{lasted}, ongoing") } else { lasted };
                 let Incident { alert, severity, about, from, .. } = incident;
                 vec![instant(*from), alert.clone(), severity.clone(), about.clone(), lasted]
             };
             let rows = all.iter().take(LISTED).map(row).collect();
-            blocks.push(Block::Table(texts(&["since", "alert", "severity", "about", "lasted"]), rows));
+            blocks.push(Block::Table(texts(&["since", "alert", "severity", "details", "duration"]), rows));
             if all.len() > LISTED {
-                blocks.push(Block::Text(format!("{} older ones are not listed.", all.len() - LISTED)));
+                blocks.push(Block::Text(format!("{} older incidents are not listed.", all.len() - LISTED)));
             }
         }
     }

@@ -19,13 +19,13 @@ const MAX_WORDS: usize = 300;
 #[derive(Debug, thiserror::Error)]
 pub enum PrometheusError {
     /// It was not reached, or broke off.
-    #[error("Prometheus cannot be asked: {0}")]
+    #[error("failed to query Prometheus: {0}")]
     Http(#[from] reqwest::Error),
     /// It refused.
     #[error("Prometheus refused a query: {0}")]
     Refused(String),
     /// It is not what Prometheus says.
-    #[error("the answer is not one of Prometheus: {0}")]
+    #[error("not a valid Prometheus response: {0}")]
     Malformed(String),
 }
 
@@ -101,7 +101,7 @@ impl Prometheus {
         while let Some(chunk) = answer.chunk().await? {
             bytes.extend_from_slice(&chunk);
             if bytes.len() > MAX_ANSWER {
-                return Err(PrometheusError::Malformed("it is too long".to_owned()));
+                return Err(PrometheusError::Malformed("it is too large".to_owned()));
             }
         }
         Ok(bytes)

@@ -52,18 +52,18 @@ fn a_week_is_told_with_its_targets() {
     let text = markdown(&document(&known(), &scope()));
     for expected in [
         "MailCluster mail/mc, from 1970-01-05 13:46 UTC to 1970-01-12 13:46 UTC",
-        "- [ ] **not well:** remote queue empty: 3 recipients wait",
-        "- [x] local queue empty: 0 recipients wait",
-        "- [x] all mailnodes serve: 3 of 3",
-        "- [ ] **not well:** messages come back in all domains: 1 of 2",
+        "- [ ] **failed:** remote queue empty: 3 recipients queued",
+        "- [x] local queue empty: 0 recipients queued",
+        "- [x] all mailnodes ready: 3 of 3",
+        "- [ ] **failed:** probes pass in all domains: 1 of 2",
         // Rounded it would be what is aimed at.
-        "- [ ] **not well:** uptime of 99.9 %: 99.89 %",
-        "- [x] 98 % of mail reached its receivers: 99.00 %",
+        "- [ ] **failed:** uptime of 99.9 %: 99.89 %",
+        "- [x] deliverability of 98 %: 99.00 %",
         "- [x] restores are rehearsed: 1 of 1",
-        "- [x] no alert fires: 0 fire now, 1 did in this time",
-        "- [ ] **not well:** no warnings in the log: 3 warnings, 0 errors: see `kubectl logs` of the mailnodes and of the operator",
+        "- [x] no alerts firing: 0 firing now, 1 in this period",
+        "- [ ] **failed:** no warnings in the log: 3 warnings, 0 errors: see `kubectl logs` of the mailnodes and of the operator",
         "| mail/nightly | 7 | 0 | 1970-01-12 11:00 UTC | 3.5 MiB | succeeded | 1970-01-12 08:13 UTC | 90 s |",
-        "| mailboxes | not known | 12 |",
+        "| mailboxes | unknown | 12 |",
         "| remote | 3 | 2 h |",
         "| 1970-01-11 10:00 UTC | DiskSlow | warning | mc mc-1 | 60 min |",
         "`█▁ ` 90.00 % to 100.00 %",
@@ -80,10 +80,10 @@ fn a_week_of_which_prometheus_has_half_does_not_look_like_a_week() {
         markdown(&document(&figures, &scope()))
     };
     let text = of(42);
-    assert!(text.contains("13:46 UTC. Prometheus has no figures before 1970-01-09 01:46 UTC: "), "{text}");
-    assert!(text.contains("that is 50 min without service"), "{text}");
+    assert!(text.contains("13:46 UTC. Prometheus has no data before 1970-01-09 01:46 UTC: "), "{text}");
+    assert!(text.contains("that equals 50 min of downtime"), "{text}");
     let text = of(1);
-    assert!(!text.contains("has no figures before") && text.contains("that is 101 min without"), "{text}");
+    assert!(!text.contains("has no data before") && text.contains("that equals 101 min of"), "{text}");
 }
 
 #[test]
@@ -91,11 +91,11 @@ fn what_is_not_known_is_never_well() {
     let text = markdown(&document(&Figures::default(), &scope()));
     assert!(!text.contains("[x]"), "{text}");
     for expected in [
-        "Uptime: not known",
-        "**not known:** no alert fires: Prometheus has none of the rules",
-        "**not known:** no warnings in the log: Prometheus has no figure",
-        "whether there are backups is not known",
-        "whether there were incidents is not known",
+        "Uptime: unknown",
+        "**unknown:** no alerts firing: Prometheus has none of the Quorumail rules",
+        "**unknown:** no warnings in the log: no data in Prometheus",
+        "backup status is unknown",
+        "incidents are unknown",
     ] {
         assert!(text.contains(expected), "{expected} is not in\n{text}");
     }

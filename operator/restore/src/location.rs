@@ -23,7 +23,7 @@ pub enum Place {
 
 /// Text that names no place.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} names no repository: write s3://BUCKET/PREFIX or file:///DIRECTORY")]
+#[error("{0:?} is not a valid repository: use s3://BUCKET/PREFIX or file:///DIRECTORY")]
 pub struct BadPlace(String);
 
 impl FromStr for Place {

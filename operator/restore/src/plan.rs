@@ -25,7 +25,7 @@ pub struct Replicas {
 
 /// Groups that nobody can back up now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no mailnode that can be reached holds {}; bring the missing mailnodes back", words(.0))]
+#[error("no reachable mailnode holds {}; bring the missing mailnodes back", words(.0))]
 pub struct NoReplica(pub Vec<u32>);
 
 fn words(groups: &[u32]) -> String {

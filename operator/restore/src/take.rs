@@ -126,7 +126,8 @@ pub enum TakeError {
         reason: String,
     },
     /// The run took longer than it may.
-    #[error("the backup was not complete after {} s ({groups_done} of {groups} groups); give it a longer deadline or a higher rate, or look for the mailnode or connection that is slow", deadline.as_secs())]
+    #[error("the backup did not complete within {} s ({groups_done} of {groups} groups); raise the deadline or \
+             the rate, or look for a slow mailnode or connection", deadline.as_secs())]
     Deadline {
         /// What it was given.
         deadline: Duration,
@@ -137,7 +138,8 @@ pub enum TakeError {
     },
     /// The mailnodes do not say which cluster they are.
     #[error(
-        "the mailnodes cannot tell which cluster they are: see that a majority of them is ready, and update them to the version of this program"
+        "the mailnodes did not report a cluster ID: check that a majority of them is ready, and update \
+         them to the version of this program"
     )]
     NoCluster,
 }
@@ -292,7 +294,7 @@ async fn run_groups(
             Err(GroupFailure::Here(reason)) => {
                 tracing::warn!(group, node, reason, "a group was not backed up");
                 if !schedule.failed(group, node) {
-                    let reason = format!("tried {MAX_ATTEMPTS} times; the last time, {reason}");
+                    let reason = format!("failed after {MAX_ATTEMPTS} attempts; last error: {reason}");
                     return Err(TakeError::Group { group, reason });
                 }
                 not_before.insert(group, Instant::now() + PAUSE);

@@ -67,7 +67,7 @@ impl fmt::Display for Way {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Submission => "submission",
-            Self::Incoming => "mail from outside (port 25)",
+            Self::Incoming => "incoming mail (port 25)",
         })
     }
 }
@@ -97,7 +97,7 @@ fn told(errors: &[(Way, ProbeError)]) -> String {
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
     /// The name of a host is not known.
-    #[error("the address of {host} cannot be found: {reason}")]
+    #[error("failed to resolve {host}: {reason}")]
     Resolve {
         /// Which host.
         host: String,
@@ -108,7 +108,7 @@ pub enum ProbeError {
     #[error("{0}")]
     Setup(String),
     /// The message was not taken.
-    #[error("{host} did not take a message by SMTP: {reason}")]
+    #[error("{host} did not accept a message over SMTP: {reason}")]
     NotSent {
         /// Which host.
         host: String,
@@ -124,10 +124,10 @@ pub enum ProbeError {
         source: ImapError,
     },
     /// It did not arrive.
-    #[error("a message was taken by SMTP and was not in the mailbox {0} s later")]
+    #[error("a message was accepted over SMTP but was not in the mailbox {0} s later")]
     NotFound(u64),
     /// It arrived as something else.
-    #[error("the message that was read is not the one that was sent")]
+    #[error("the message read back differs from the one sent")]
     Changed,
 }
 
@@ -173,7 +173,7 @@ pub struct Passed {
 /// The certificates of a PEM file, as roots of trust. A self-signed certificate that is no authority is trusted for itself.
 pub fn roots(pem: &[u8]) -> Result<RootCertStore, ProbeError> {
     let failed = |error: &dyn std::fmt::Display| {
-        ProbeError::Setup(format!("the certificate to be trusted cannot be read: {error}"))
+        ProbeError::Setup(format!("failed to read the trusted certificate: {error}"))
     };
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {
@@ -181,7 +181,7 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore, ProbeError> {
         roots.add(certificate).map_err(|error| failed(&error))?;
     }
     if roots.is_empty() {
-        return Err(failed(&"there is none"));
+        return Err(failed(&"no certificate found"));
     }
     Ok(roots)
 }
@@ -279,7 +279,7 @@ async fn read(probe: &Probe, token: &str, until: Instant) -> Result<Vec<u8>, Pro
     let service = &probe.imaps;
     let failed = |source: ImapError| ProbeError::Imap { host: service.host.clone(), source };
     let name = ServerName::try_from(service.name.clone())
-        .map_err(|_| ProbeError::Setup(format!("{} is not the name of a host", service.name)))?;
+        .map_err(|_| ProbeError::Setup(format!("{} is not a valid host name", service.name)))?;
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring has cipher suites for TLS 1.2 and 1.3")
@@ -318,8 +318,8 @@ async fn resolve(service: &Service) -> Result<SocketAddr, ProbeError> {
     let failed = |reason: String| ProbeError::Resolve { host: service.host.clone(), reason };
     let found = timeout(CONNECT, tokio::net::lookup_host((service.host.as_str(), service.port))).await;
     let mut found =
-        found.map_err(|_| failed("no answer".to_owned()))?.map_err(|error| failed(error.to_string()))?;
-    found.next().ok_or_else(|| failed("it has none".to_owned()))
+        found.map_err(|_| failed("timed out".to_owned()))?.map_err(|error| failed(error.to_string()))?;
+    found.next().ok_or_else(|| failed("no addresses found".to_owned()))
 }
 
 /// The authorities of this system, the certificate (for one that is signed by itself), and the authority that comes with it.
@@ -367,21 +367,21 @@ mod tests {
         let alone = Failed(vec![(Way::Incoming, refused("later"))]);
         assert_eq!(
             alone.to_string(),
-            "mail from outside (port 25): mc did not take a message by SMTP: later"
+            "incoming mail (port 25): mc did not accept a message over SMTP: later"
         );
         assert_eq!(alone.ways(), [Way::Incoming]);
         let both = |a, b| Failed(vec![(Way::Submission, a), (Way::Incoming, b)]).to_string();
         let same = both(ProbeError::NotFound(30), ProbeError::NotFound(30));
         assert_eq!(same.matches("30 s later").count(), 1, "{same}");
-        assert!(same.starts_with("submission and mail from outside (port 25): "), "{same}");
+        assert!(same.starts_with("submission and incoming mail (port 25): "), "{same}");
         let different = both(refused("full"), ProbeError::NotFound(30));
-        assert!(different.contains("full; mail from outside (port 25): a message"), "{different}");
+        assert!(different.contains("full; incoming mail (port 25): a message"), "{different}");
     }
 
     #[test]
     fn a_self_signed_certificate_is_a_root_and_nonsense_is_none() {
         let own = pki::self_signed(&["mail.example.org".to_owned()], Timestamp::now()).unwrap();
         assert_eq!(roots(own.cert.as_bytes()).unwrap().len(), 1);
-        assert!(roots(b"").unwrap_err().to_string().contains("there is none"));
+        assert!(roots(b"").unwrap_err().to_string().contains("no certificate found"));
     }
 }

@@ -33,10 +33,10 @@ impl AdminClient {
         progress: &(dyn Fn(&BackupGroupProgress) + Send + Sync),
     ) -> Result<Vec<u8>, GroupFailure> {
         let Some(node) = self.nodes.get(node) else {
-            return Err(GroupFailure::Here(format!("there is no mailnode {node}")));
+            return Err(GroupFailure::Here(format!("mailnode {node} does not exist")));
         };
         let judge = |status: Status| failure(&node.address, &status);
-        let silent = |_| GroupFailure::Here(format!("{}: silent for {IDLE_TIMEOUT:?}", node.address));
+        let silent = |_| GroupFailure::Here(format!("{}: no response for {IDLE_TIMEOUT:?}", node.address));
         let mut node = grpc(node);
         let begun = tokio::time::timeout(IDLE_TIMEOUT, node.backup_group(request)).await.map_err(silent)?;
         let mut told = begun.map_err(judge)?.into_inner();
@@ -48,7 +48,7 @@ impl AdminClient {
                     return Ok(message.done);
                 }
                 Some(message) => progress(&message),
-                None => return Err(judge(Status::unknown("it ended without a result"))),
+                None => return Err(judge(Status::unknown("the stream ended without a result"))),
             }
         }
     }

@@ -41,7 +41,7 @@ impl AdminClient {
             })
             .await?;
         if answer.known.len() != sources.len() {
-            let message = format!("{} answers for {} sources", answer.known.len(), sources.len());
+            let message = format!("{} results for {} sources", answer.known.len(), sources.len());
             return Err(AdminError::Contract { node: self.nodes[node].address.clone(), message });
         }
         Ok(answer.known)
@@ -56,14 +56,15 @@ impl AdminClient {
         waits: impl Fn() -> bool,
         mut take: impl FnMut(ImportResult) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (node, mut client) =
-            self.streaming(turn).ok_or_else(|| ImportFailure::Again("there is no mailnode".to_owned()))?;
+        let (node, mut client) = self
+            .streaming(turn)
+            .ok_or_else(|| ImportFailure::Again("no mailnode is available".to_owned()))?;
         let broken = |status: Status| match streaming_failure(node, &status) {
             (true, text) => ImportFailure::Again(text),
             (false, text) => ImportFailure::Refused(text),
         };
         let begun = timeout(IDLE_TIMEOUT, client.import_mailbox(ReceiverStream::new(items))).await;
-        let begun = begun.unwrap_or_else(|_| Err(Status::unavailable("no answer in time")));
+        let begun = begun.unwrap_or_else(|_| Err(Status::unavailable("timed out")));
         let mut results = begun.map_err(broken)?.into_inner();
         loop {
             match timeout(IDLE_TIMEOUT, results.message()).await {
@@ -73,7 +74,9 @@ impl AdminClient {
                 // Nothing to answer: where the mail comes from is slow.
                 Err(_) if !waits() => {}
                 Err(_) => {
-                    return Err(ImportFailure::Again(format!("{node}: silent for {IDLE_TIMEOUT:?}")).into());
+                    return Err(
+                        ImportFailure::Again(format!("{node}: no response for {IDLE_TIMEOUT:?}")).into()
+                    );
                 }
             }
         }

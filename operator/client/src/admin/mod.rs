@@ -73,7 +73,7 @@ pub enum AdminError {
     #[error("no mailnode could be reached: {0}")]
     Unreachable(String),
     /// A node answered with an error.
-    #[error("mailnode {node} answered {code:?}: {message}")]
+    #[error("mailnode {node} returned {code:?}: {message}")]
     Refused {
         /// Which node.
         node: String,
@@ -83,7 +83,7 @@ pub enum AdminError {
         message: String,
     },
     /// A node answered something that the contract does not allow.
-    #[error("mailnode {node} gave a wrong answer: {message}")]
+    #[error("mailnode {node} returned an invalid response: {message}")]
     Contract {
         /// Which node.
         node: String,
@@ -460,10 +460,10 @@ impl AdminClient {
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let Some(node) = self.nodes.get(node) else {
-            return Err(AdminError::Unreachable(format!("there is no mailnode {node}")));
+            return Err(AdminError::Unreachable(format!("mailnode {node} does not exist")));
         };
         let answer = tokio::time::timeout(deadline, call(grpc(node), deadline)).await;
-        match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))) {
+        match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out"))) {
             Ok(response) => Ok(response.into_inner()),
             Err(status) if is_elsewhere(&status) => {
                 Err(AdminError::Unreachable(format!("{}: {}", node.address, words(&status))))
@@ -484,7 +484,7 @@ impl AdminClient {
             let index = (first + step) % self.nodes.len();
             let node = &self.nodes[index];
             let answer = tokio::time::timeout(deadline, call(grpc(node), deadline)).await;
-            match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))) {
+            match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out"))) {
                 Ok(response) => {
                     self.preferred.store(index, Ordering::Relaxed);
                     return Ok((index, response.into_inner()));

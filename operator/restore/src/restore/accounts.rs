@@ -29,7 +29,7 @@ use super::{
 /// Addresses that are named of those that are left out; more are counted.
 const MAX_NAMED: usize = 20;
 /// What a restore waits for while no mailnode can be told of accounts on their way.
-const EXPECTED: &str = "the accounts that are expected";
+const EXPECTED: &str = "the list of expected accounts";
 
 /// Makes what is missing, where the request allows it. What has no account of its own in the cluster then is left out of `parts`, so that mail
 /// goes nowhere but where it was. To a cluster that `was_lost` others write meanwhile: nobody is refused for good before all are back, nor
@@ -47,7 +47,7 @@ pub(super) async fn restore(
         && !listing.mailboxes.contains_key(&into.to_lowercase())
     {
         return Err(RestoreError::Target(format!(
-            "there is no mailbox {into} to restore into; make it first"
+            "there is no mailbox {into} to restore into; create it first"
         )));
     }
     // Who names the mailbox that takes it knows whose that is.
@@ -174,9 +174,9 @@ fn leave_out_anothers(parts: &mut Parts, owners: &Owners<'_>, tally: &Tally<'_>)
     }
     leave_out(parts, &anothers, tally);
     tally.problem(format!(
-        "{}: another namespace has that address by now, or mail that is still kept there, and does not get the mail of the one that had it \
-         in the backup. Give the domain back to that one and restore again, or restore the mailbox by itself and name it as the one to \
-         restore into",
+        "{}: another namespace now owns the address, or mail still retained under it, and does not get \
+         the previous owner's mail. Return the domain to the previous owner and restore again, or restore \
+         the mailbox on its own and name it explicitly as the target",
         named(&anothers)
     ));
 }
@@ -206,7 +206,7 @@ fn leave_out_aliases(parts: &mut Parts, owners: &Owners<'_>, tally: &Tally<'_>) 
     }
     if !anothers.is_empty() {
         tally.problem(format!(
-            "{}: another namespace has that by now, and what had it as an alias is back without it",
+            "{}: now owned by another namespace; the account that had it as an alias was restored without it",
             named(&anothers)
         ));
     }
@@ -244,8 +244,8 @@ fn leave_out_missing(parts: &mut Parts, listing: &Listing, tally: &Tally<'_>) ->
     }
     leave_out(parts, &missing, tally);
     let text = format!(
-        "the cluster has no mailbox or mailing list {}: make what is missing and restore again, or restore a mailbox into \
-         another one",
+        "the cluster has no mailbox or mailing list {}: create the missing ones and restore again, or \
+         restore a mailbox into another one",
         named(&missing)
     );
     if parts.mailboxes.is_empty() && parts.lists.is_empty() {

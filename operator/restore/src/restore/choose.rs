@@ -63,7 +63,7 @@ fn none_of(cluster: Option<&str>, unreadable: &[Unreadable]) -> RestoreError {
     let of = cluster.map(|name| format!(" of cluster {name}")).unwrap_or_default();
     let unreadable = match unreadable_since(unreadable, None) {
         none if none.is_empty() => String::new(),
-        some => format!(" that can be read ({})", some.join("; ")),
+        some => format!(" that is readable ({})", some.join("; ")),
     };
     RestoreError::NoBackup(of + &unreadable)
 }
@@ -137,7 +137,7 @@ fn only(mut found: Vec<&BackupInfo>, of: fn(&BackupInfo) -> &str) -> Result<Vec<
     }
     if newest.len() > 1 {
         let one = |info: &&BackupInfo| {
-            let name = if info.cluster.name.is_empty() { "no name" } else { &info.cluster.name };
+            let name = if info.cluster.name.is_empty() { "unnamed" } else { &info.cluster.name };
             format!("{} ({name}, newest backup {})", info.cluster.uid, info.id)
         };
         return Err(RestoreError::Ambiguous(newest.values().map(one).collect::<Vec<_>>().join("; ")));

@@ -234,7 +234,7 @@ impl Attempt<'_, '_> {
         let whole = state.all_sent && state.waiting.is_empty();
         let outcome = outcome.and_then(|()| match whole {
             true => Ok(()),
-            false => Err(Broken::Again("the answers ended too early".to_owned())),
+            false => Err(Broken::Again("the response stream ended early".to_owned())),
         });
         journey.told = journey.told.max(state.sent - state.waiting.len() as u64);
         journey.compared = state.compared;
@@ -398,7 +398,7 @@ impl Attempt<'_, '_> {
         let mut state = self.state.lock();
         let sent = state.waiting.remove(&message.number);
         let Some(Sent { folder, message: sent }) = sent else {
-            return Err(Broken::Mailbox("a message was answered that was not sent".to_owned()));
+            return Err(Broken::Mailbox("received a result for a message that was not sent".to_owned()));
         };
         if state.waiting.is_empty() {
             self.answered.notify_one();

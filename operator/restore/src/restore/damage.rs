@@ -25,7 +25,8 @@ fn problem(what: &str, group: u32, reached: Option<&Reached>, until: Option<Time
     };
     let ended = reached.map(|reached| reached.at).filter(|at| until.is_some_and(|until| *at < until));
     let since = ended.and_then(|at| jiff::Timestamp::from_millisecond(at.0).ok());
-    let since = since.map(|at| format!(", from {at} on all that came or changed")).unwrap_or_default();
+    let since =
+        since.map(|at| format!(", including everything received or changed since {at}")).unwrap_or_default();
     format!("{what}; {missing}{since}")
 }
 
@@ -47,7 +48,7 @@ mod tests {
                 3,
                 Some(&reached),
                 until(9000),
-                "mail of partition 3 is missing, from 1970-01-01T00:00:05Z on all that came or changed",
+                "mail of partition 3 is missing, including everything received or changed since 1970-01-01T00:00:05Z",
             ),
         ] {
             assert_eq!(problem(what, group, reached, until), format!("{what}; {missing}"));

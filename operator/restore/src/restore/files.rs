@@ -236,7 +236,7 @@ struct MboxFile {
 
 impl MboxFile {
     fn open(path: PathBuf) -> Result<Self, RestoreError> {
-        let out = File::options().append(true).create(true).open(&path).map_err(failed("make", &path))?;
+        let out = File::options().append(true).create(true).open(&path).map_err(failed("create", &path))?;
         let length = out.metadata().map_err(failed("read", &path))?.len();
         let held = BufReader::new(File::open(&path).map_err(failed("read", &path))?).take(length);
         Ok(Self { path, held, out: BufWriter::new(out) })
@@ -260,7 +260,7 @@ impl MboxFile {
     fn holds_other_mail(&self) -> RestoreError {
         let path = self.path.display();
         RestoreError::Target(format!(
-            "{path} holds other mail and is left as it is; name a new place, or remove it"
+            "{path} contains other mail and was left unchanged; choose another path, or remove it"
         ))
     }
 
@@ -293,7 +293,7 @@ impl Writer for Mbox {
         let path = match &self.one_file {
             Some(path) => path.clone(),
             None => {
-                fs::create_dir_all(&self.dir).map_err(failed("make", &self.dir))?;
+                fs::create_dir_all(&self.dir).map_err(failed("create", &self.dir))?;
                 self.dir.join(format!("{}.mbox", mbox_name(name)))
             }
         };
@@ -399,7 +399,7 @@ mod tests {
         }
         for other in [&["one", "2", "three"][..], &["one"], &[]] {
             let refusal = write(other).unwrap_err().to_string();
-            assert!(refusal.contains("sent.mbox holds other mail"), "{refusal}");
+            assert!(refusal.contains("sent.mbox contains other mail"), "{refusal}");
             assert_eq!(fs::read(&path).unwrap(), whole);
         }
     }

@@ -27,7 +27,7 @@ pub(super) async fn wait_for_alike(admin: &AdminClient) -> Result<String, AdminE
     loop {
         let status = with_retries(WHAT, || admin.cluster_status()).await?;
         if status.cluster.is_empty() {
-            retries.again(WHAT, "no majority of them answers").await?;
+            retries.again(WHAT, "no majority of them responds").await?;
             continue;
         }
         let mut nodes = status.nodes.iter().filter_map(|node| node.status.as_ref());

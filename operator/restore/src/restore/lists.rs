@@ -94,7 +94,9 @@ async fn restore_posts(
             Ok(added) => {
                 tally.add(|restored| restored.posts += u64::from(added));
                 if verify && added && !is_there(client, list, &id, &body).await? {
-                    tally.problem(format!("{name}: it was not found as it is in the backup"));
+                    tally.problem(format!(
+                        "{name}: verification failed: it is missing or differs from the backup"
+                    ));
                 }
             }
             Err(AdminError::Refused { message, .. }) => tally.problem(format!("{name}: {message}")),

@@ -129,7 +129,7 @@ impl Folder {
         };
         for part in ["cur", "new", "tmp"] {
             let part = path.join(part);
-            fs::create_dir_all(&part).map_err(failed("make", &part))?;
+            fs::create_dir_all(&part).map_err(failed("create", &part))?;
         }
         naming.covers(&path)?;
         if path != mailbox {
@@ -336,7 +336,7 @@ fn name_all(written: &Receiver<Written>, disks: &Disks) -> Result<(), RestoreErr
             return Ok(());
         }
         for Written { temporary, path, .. } in &next {
-            fs::rename(temporary, path).map_err(failed("name", path))?;
+            fs::rename(temporary, path).map_err(failed("rename to", path))?;
         }
         named = next;
     }
@@ -360,7 +360,7 @@ fn sync<'p>(disks: &Disks, _: impl Iterator<Item = &'p Path>) -> Result<(), Rest
     let disks: Vec<Arc<File>> = disks.lock().values().cloned().collect();
     for disk in disks {
         nix::unistd::syncfs(&disk).map_err(|error| RestoreError::Io {
-            action: "bring messages to the disk".to_owned(),
+            action: "flush messages to disk".to_owned(),
             source: error.into(),
         })?;
     }
@@ -581,6 +581,6 @@ mod tests {
         maildir.message(&meta(1, &[]), &Bytes::from_static(b"x")).unwrap();
         fs::remove_dir(dir.path().join("cur")).unwrap();
         let error = Box::new(maildir).end().unwrap_err().to_string();
-        assert!(error.starts_with("failed to name ") && error.contains("V7U1"), "{error}");
+        assert!(error.starts_with("failed to rename to ") && error.contains("V7U1"), "{error}");
     }
 }

@@ -208,10 +208,10 @@ pub enum RestoreError {
     #[error("the backup cannot be read: {0}")]
     Store(#[from] StoreError),
     /// There is nothing to restore from.
-    #[error("the repository has no backup{0}; `quorumail backup list` shows which there are")]
+    #[error("the repository has no backup{0}; `quorumail backup list` shows the available ones")]
     NoBackup(String),
     /// Several clusters were backed up to one repository.
-    #[error("the repository has backups of several clusters; say which is meant: {0}")]
+    #[error("the repository has backups of several clusters; specify one: {0}")]
     Ambiguous(String),
     /// The backup does not have it.
     #[error("backup {backup} has no {what}")]
@@ -222,7 +222,7 @@ pub enum RestoreError {
         what: String,
     },
     /// The backup does not have it, or had it where it is damaged.
-    #[error("backup {backup} has no {what} that can be read: {damage}")]
+    #[error("backup {backup} has no readable {what}: {damage}")]
     NotReadable {
         /// Which backup.
         backup: String,
@@ -238,7 +238,7 @@ pub enum RestoreError {
     #[error("{0}")]
     Target(String),
     /// The repository stopped answering.
-    #[error("bodies cannot be read from the repository any more: {0}; run the restore again, and it goes on")]
+    #[error("message bodies can no longer be read from the repository: {0}; run the restore again to resume")]
     Unreadable(String),
     /// The local disk.
     #[error("failed to {action}: {source}")]
@@ -298,7 +298,7 @@ impl Opened {
             None => tempfile::tempdir(),
         };
         let dir = dir.map_err(|source| RestoreError::Io {
-            action: "make a temporary directory for the backup's index".to_owned(),
+            action: "create a temporary directory for the backup index".to_owned(),
             source,
         })?;
         let loaded = repository.load(&manifest, groups, until, dir.path()).await?;

@@ -45,7 +45,9 @@ pub(super) async fn restore(
                 Ok(added) => {
                     tally.add(|restored| restored.queued += u64::from(added));
                     if verify && added && !is_there(client, &entry, &body).await? {
-                        tally.problem(format!("{name}: it was not found as it is in the backup"));
+                        tally.problem(format!(
+                            "{name}: verification failed: it is missing or differs from the backup"
+                        ));
                     }
                 }
                 Err(AdminError::Refused { message, .. }) => tally.problem(format!("{name}: {message}")),

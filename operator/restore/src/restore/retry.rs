@@ -45,11 +45,12 @@ impl RetryBudget {
     pub(super) async fn again(&mut self, what: &str, reason: &str) -> Result<(), AdminError> {
         if self.is_over(Instant::now()) {
             let minutes = GIVE_UP.as_secs() / 60;
-            let text = format!("{what}: tried {} times in {minutes} minutes; {reason}", self.turn + 1);
+            let text =
+                format!("{what}: failed after {} attempts in {minutes} minutes; {reason}", self.turn + 1);
             return Err(AdminError::Unreachable(text));
         }
         self.turn += 1;
-        tracing::warn!(what, reason, "a restore waits for a mailnode");
+        tracing::warn!(what, reason, "restore is waiting for a mailnode");
         tokio::time::sleep(PAUSE).await;
         Ok(())
     }

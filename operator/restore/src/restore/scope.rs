@@ -40,11 +40,11 @@ impl Scope {
     pub(super) fn check(&self, request: &RestoreRequest) -> Result<(), RestoreError> {
         let of_one = matches!(self, Self::Mailbox(_) | Self::Folder { .. });
         if request.into.is_some() && !of_one {
-            let text = "only one mailbox, or a folder of one, can be restored into another mailbox";
+            let text = "only a single mailbox or folder can be restored into another mailbox";
             return Err(RestoreError::Request(text.to_owned()));
         }
         if request.prefix.as_deref().is_some_and(|prefix| prefix.trim_matches(SEPARATOR).trim().is_empty()) {
-            return Err(RestoreError::Request("the folder to restore under needs a name".to_owned()));
+            return Err(RestoreError::Request("the folder prefix must not be empty".to_owned()));
         }
         Ok(())
     }

@@ -159,7 +159,7 @@ pub(super) async fn tell_unmet(
     let (address, messages) = (&part.to, unmet.len() as u64);
     if request.locked {
         // Nobody can have taken them away.
-        tally.problem(format!("{address}: {messages} messages were not found when it was read back"));
+        tally.problem(format!("{address}: {messages} messages were not found during verification"));
         return Ok(());
     }
     // People use their mail meanwhile: what they have moved stays where it is, and what they have deleted stays deleted.
@@ -243,9 +243,9 @@ pub(super) async fn read_mailbox(
     request: ExportMailboxRequest,
     take: &mut (dyn FnMut(Item) -> ControlFlow<()> + Send),
 ) -> Result<(), (bool, String)> {
-    let (node, mut client) = admin.streaming(turn).ok_or((true, "there is no mailnode".to_owned()))?;
+    let (node, mut client) = admin.streaming(turn).ok_or((true, "no mailnode is available".to_owned()))?;
     let failed = |status: Status| streaming_failure(node, &status);
-    let silent = |_| (true, format!("{node}: silent for {IDLE_TIMEOUT:?}"));
+    let silent = |_| (true, format!("{node}: no response for {IDLE_TIMEOUT:?}"));
     let begun = timeout(IDLE_TIMEOUT, client.export_mailbox(request)).await.map_err(silent)?;
     let mut items = begun.map_err(failed)?.into_inner();
     let mut due = 0u64;
@@ -263,7 +263,7 @@ pub(super) async fn read_mailbox(
     match due {
         0 => Ok(()),
         // A node that gives up cannot tell, and what did not come would count as deleted.
-        due => Err((true, format!("{node}: {due} messages did not come"))),
+        due => Err((true, format!("{node}: {due} messages were not received"))),
     }
 }
 
@@ -308,17 +308,16 @@ impl<'e> Check<'e> {
         let Message { print, flags, .. } = messages[place];
         let mark = Mark { date: message.internal_date, size: message.size };
         let what = if start(&hasher.finalize()) != print.content {
-            "content is"
+            "content differs"
         } else if mark != print.mark {
-            "date is"
+            "date differs"
         } else if self.with_flags && flags_hash(message.flags.iter().map(String::as_str)) != flags {
-            "flags are"
+            "flags differ"
         } else {
             self.found.equal += 1;
             return;
         };
-        let text =
-            format!("{}: {folder}, UID {}: its {what} not as in the backup", self.address, message.uid);
+        let text = format!("{}: {folder}, UID {}: its {what} from the backup", self.address, message.uid);
         self.found.problems.push(text);
     }
 
@@ -380,9 +379,9 @@ mod tests {
         assert_eq!(
             found.problems,
             [
-                "a: INBOX, UID 2: its content is not as in the backup",
-                "a: INBOX, UID 3: its date is not as in the backup",
-                "a: INBOX, UID 5: its flags are not as in the backup",
+                "a: INBOX, UID 2: its content differs from the backup",
+                "a: INBOX, UID 3: its date differs from the backup",
+                "a: INBOX, UID 5: its flags differ from the backup",
             ]
         );
         let mut lacking = Sought::default();

@@ -228,7 +228,7 @@ pub(super) async fn count(
     if met == 0
         && let Scope::Folder { mailbox, folder } = scope
     {
-        let what = format!("folder {folder} of {mailbox} (which has {})", others.join(", "));
+        let what = format!("folder {folder} of {mailbox} (its folders: {})", others.join(", "));
         return Err(RestoreError::NotThere { backup: backup.to_string(), what });
     }
     tally.expect(messages, bytes);

@@ -156,11 +156,12 @@ async fn read(
         failures = if open.done_messages > done { 1 } else { failures + 1 };
         let address = &open.request.address;
         if failures == ATTEMPTS {
-            return Err(
-                AdminError::Unreachable(format!("{address}: tried {ATTEMPTS} times; {reason}")).into()
-            );
+            return Err(AdminError::Unreachable(format!(
+                "{address}: failed after {ATTEMPTS} attempts; {reason}"
+            ))
+            .into());
         }
-        tracing::warn!(mailbox = address, reason, "an export goes on at another mailnode");
+        tracing::warn!(mailbox = address, reason, "export is resuming on another mailnode");
         turn += 1;
         tokio::time::sleep(PAUSE).await;
     }
@@ -202,13 +203,13 @@ struct Open<'e> {
 impl Open<'_> {
     async fn stream(&mut self, admin: &AdminClient, turn: usize) -> Result<(), Broken> {
         let (node, mut client) =
-            admin.streaming(turn).ok_or_else(|| Broken::Again("there is no mailnode".to_owned()))?;
+            admin.streaming(turn).ok_or_else(|| Broken::Again("no mailnode is available".to_owned()))?;
         let address = self.request.address.clone();
         let failed = |status: Status| match streaming_failure(node, &status) {
             (true, text) => Broken::Again(text),
             (false, text) => Broken::Failed(ExportError::Request(format!("{address}: {text}"))),
         };
-        let silent = |_| Broken::Again(format!("{node}: silent for {IDLE_TIMEOUT:?}"));
+        let silent = |_| Broken::Again(format!("{node}: no response for {IDLE_TIMEOUT:?}"));
         let before = self.last.iter().map(|(folder, (uid_validity, uid))| ExportedBefore {
             folder: folder.clone(),
             uid_validity: *uid_validity,
@@ -256,10 +257,10 @@ impl Open<'_> {
         }
         match message {
             // A node gives up who takes nothing for minutes, as when the other server is slow, and cannot tell.
-            None if due > 0 => Err(Broken::Again(format!("{node}: {due} messages did not come"))),
+            None if due > 0 => Err(Broken::Again(format!("{node}: {due} messages were not received"))),
             None => Ok(()),
             Some((meta, _)) => {
-                Err(Broken::Again(format!("{node}: the message with UID {} was cut off", meta.uid)))
+                Err(Broken::Again(format!("{node}: the message with UID {} was truncated", meta.uid)))
             }
         }
     }
@@ -267,7 +268,7 @@ impl Open<'_> {
     async fn begin(&mut self, folder: MailFolder) -> Result<(), ExportError> {
         let known = self.last.get(&folder.name).map(|(uid_validity, _)| *uid_validity);
         if known.is_some_and(|known| known != folder.uid_validity) {
-            let text = format!("folder {} was made anew meanwhile; export it again", folder.name);
+            let text = format!("folder {} was recreated during the export; export it again", folder.name);
             return Err(ExportError::Request(text));
         }
         self.skips = known.is_some() && self.folder.as_ref() != Some(&folder.name);

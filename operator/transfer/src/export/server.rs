@@ -205,7 +205,7 @@ impl Server {
                 syntax::fetched(&mut response)
             {
                 if copies.len() >= MAX_KNOWN {
-                    return Err(ImapError::Malformed("there are more messages than can be told apart"));
+                    return Err(ImapError::Malformed("too many messages to check for duplicates"));
                 }
                 copies.entry(key(date, size, header.unwrap_or_default().as_bytes())).or_default().there += 1;
             }
@@ -244,7 +244,7 @@ impl Server {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(host = self.account.host, %error, "an export begins a new session");
+                    tracing::warn!(host = self.account.host, %error, "export is reconnecting");
                     self.session = None;
                     let before = waiting.len();
                     self.settle(&mut waiting, exported).await?;
@@ -254,7 +254,7 @@ impl Server {
                         self.note(&waiting.remove(0), Err(error.to_string()), exported);
                     }
                     if lost == TRIES {
-                        self.close("the connection breaks with every message", exported);
+                        self.close("the connection drops on every message", exported);
                     }
                     (at_once, unasked) = (1, 0);
                 }
@@ -322,7 +322,7 @@ impl Destination for Server {
         let wire = self.place(folder).await?;
         let Some(there) = quoted(&wire) else {
             self.open = None;
-            exported.problem(format!("folder {}: it has a name that cannot be sent", folder.name));
+            exported.problem(format!("folder {}: its name cannot be sent over IMAP", folder.name));
             return Ok(());
         };
         let listed = self.folders.as_ref().map_or(&[][..], |folders| &folders.listed);
@@ -353,7 +353,7 @@ impl Destination for Server {
             return Ok(());
         }
         if open.refused >= MAX_REFUSED {
-            self.close("the rest was not tried", exported);
+            self.close("the remaining messages were skipped", exported);
             return Ok(());
         }
         self.waiting.push(Waiting { key, message, body });

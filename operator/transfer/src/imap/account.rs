@@ -83,7 +83,7 @@ impl Account {
         loop {
             match self.connect().await {
                 Err(error) if error.is_broken() && failures + 1 < attempts => {
-                    tracing::warn!(host = self.host, %error, "another server is tried again");
+                    tracing::warn!(host = self.host, %error, "retrying the remote IMAP server");
                     failures += 1;
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -116,7 +116,7 @@ impl Account {
 
     async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ImapError> {
         let name = ServerName::try_from(self.host.clone())
-            .map_err(|_| ImapError::Unable("its name is none that a certificate can be for"))?;
+            .map_err(|_| ImapError::Unable("the host name is not a valid TLS server name"))?;
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has cipher suites for TLS 1.2 and 1.3")
@@ -131,7 +131,7 @@ impl Account {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots.clone()), provider)
             .build()
-            .map_err(|_| ImapError::Unable("there is no authority to verify its certificate by"))?;
+            .map_err(|_| ImapError::Unable("no CA is available to verify its certificate"))?;
         Ok(Verifier { authorities, pinned: self.pinned.clone() })
     }
 }

@@ -62,7 +62,7 @@ impl Folders {
         };
         let mut listed: Vec<Listed> = Vec::new();
         let own = quoted(&format!("{}*", spaces.own))
-            .ok_or(ImapError::Malformed("its namespace has an odd name"))?;
+            .ok_or(ImapError::Malformed("its namespace prefix is invalid"))?;
         for pattern in ["INBOX".to_owned(), own] {
             let mut take = |response| {
                 if let Some(folder) = syntax::listed(&response)

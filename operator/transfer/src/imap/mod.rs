@@ -33,7 +33,7 @@ pub enum ImapError {
     #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
     /// No answer in time.
-    #[error("no answer in time")]
+    #[error("timed out")]
     Silent,
     /// The server refused a command.
     #[error("{command} was refused: {words}")]
@@ -47,7 +47,7 @@ pub enum ImapError {
     #[error("{0}")]
     Unable(&'static str),
     /// The answer is no IMAP, or more than is taken.
-    #[error("the answer cannot be read: {0}")]
+    #[error("invalid response: {0}")]
     Malformed(&'static str),
 }
 
@@ -105,7 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         match greeting.text.strip_prefix("* ") {
             Some(rest) if has_word(rest, "OK") => Ok(imap),
             Some(rest) => Err(refused("the connection", rest)),
-            None => Err(ImapError::Malformed("it does not begin with a greeting")),
+            None => Err(ImapError::Malformed("missing greeting")),
         }
     }
 
@@ -125,7 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         self.command("STARTTLS", &[]).await?;
         match self.stream.buffer() {
             [] => Ok(self.stream.into_inner()),
-            _ => Err(ImapError::Malformed("it goes on in plain text after STARTTLS")),
+            _ => Err(ImapError::Malformed("the server continued in plain text after STARTTLS")),
         }
     }
 
@@ -153,12 +153,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         match secret {
             Secret::Password(password) if offers("AUTH=PLAIN") => self.log_in(user, password).await,
             Secret::Password(_) if offers("LOGINDISABLED") => {
-                Err(ImapError::Unable("it takes no password here; it may ask for TLS, or for OAuth 2.0"))
+                Err(ImapError::Unable("password login is disabled; the server may require TLS or OAuth 2.0"))
             }
             Secret::Password(password) => {
                 let quoted = |text: &str| {
                     quoted(text).ok_or(ImapError::Unable(
-                        "it has LOGIN alone, and user or password have characters that cannot be sent so",
+                        "the server supports only LOGIN, which cannot carry some characters of the user \
+                         name or password",
                     ))
                 };
                 let command = format!("LOGIN {} {}", quoted(user)?, quoted(password)?);
@@ -175,7 +176,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
                 let first = STANDARD.encode(format!("user={user}\x01auth=Bearer {token}\x01\x01"));
                 self.command("AUTHENTICATE XOAUTH2", &[&first, ""]).await.map(drop)
             }
-            Secret::Token(_) => Err(ImapError::Unable("it offers neither OAUTHBEARER nor XOAUTH2")),
+            Secret::Token(_) => Err(ImapError::Unable("the server offers neither OAUTHBEARER nor XOAUTH2")),
         }
     }
 
@@ -194,7 +195,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         let responses = self.command(&format!("UID FETCH {uid} (BODY.PEEK[])"), &[]).await?;
         let bodies = responses.into_iter().filter(|response| response.text.contains("BODY[]"));
         let body = bodies.flat_map(|response| response.literals).next();
-        body.ok_or(ImapError::Malformed("the message that was found is not in it"))
+        body.ok_or(ImapError::Malformed("the requested message is missing"))
     }
 
     /// RFC 4315 (UIDPLUS): this one alone.
@@ -230,7 +231,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         }
         while ended.iter().any(Option::is_none) {
             if self.answer(first, &mut ended).await? {
-                return Err(ImapError::Malformed("it asks for more than was said"));
+                return Err(ImapError::Malformed("unexpected continuation request"));
             }
         }
         Ok(ended.into_iter().flatten().collect())
@@ -286,7 +287,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
                 responses.push(response);
                 match responses.len() < MAX_RESPONSES {
                     true => Ok(()),
-                    false => Err(ImapError::Malformed("it does not end")),
+                    false => Err(ImapError::Malformed("too many responses")),
                 }
             };
             self.converse(name, command, continued, &mut keep).await?;
@@ -318,7 +319,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         loop {
             let response = self.response().await?;
             if response.text.starts_with('+') {
-                let more = continued.next().ok_or(ImapError::Malformed("it asks for more than was said"))?;
+                let more = continued.next().ok_or(ImapError::Malformed("unexpected continuation request"))?;
                 self.send(more).await?;
                 continue;
             }

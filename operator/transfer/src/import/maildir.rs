@@ -99,7 +99,7 @@ fn message(path: &Path) -> Result<Bytes, String> {
         Ok(octets) => Ok(with_crlf(&octets).into()),
         // Mail programs rename files when flags change.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            Err("it was moved meanwhile; run the import again".to_owned())
+            Err("it was moved during the import; run the import again".to_owned())
         }
         Err(error) => Err(format!("it cannot be read: {error}")),
     }
@@ -123,8 +123,12 @@ fn folders(root: &Path) -> Result<Folders, ImportError> {
     if !is_maildir(root) {
         let maildirs: Vec<_> = found.keys().take(SHOWN).map(String::as_str).collect();
         let text = match maildirs.as_slice() {
-            [] => format!("{} is no Maildir: it has no directory `cur`", root.display()),
-            some => format!("{} is no Maildir; there are some in it: {}", root.display(), some.join(", ")),
+            [] => format!("{} is not a Maildir: it has no directory `cur`", root.display()),
+            some => format!(
+                "{} is not a Maildir, but contains these Maildirs: {}",
+                root.display(),
+                some.join(", ")
+            ),
         };
         return Err(ImportError::Request(text));
     }
@@ -328,7 +332,7 @@ mod tests {
         assert!(error.contains("it has no directory `cur`"), "{error}");
         put(dir.path(), "a@example.org/cur/1", "", 1);
         let error = Maildir::new(dir.path().to_owned()).folders().await.unwrap_err().to_string();
-        assert!(error.ends_with("there are some in it: a@example.org"), "{error}");
+        assert!(error.ends_with("contains these Maildirs: a@example.org"), "{error}");
     }
 
     #[tokio::test]

@@ -82,7 +82,7 @@ impl Source for Mbox {
                 let body = match scanner.message().map_err(failed("read", &path))? {
                     Some(Message { content: Some(content), .. }) => Ok(Bytes::from(content.body)),
                     Some(_) => Err(too_large()),
-                    None => Err("the file was changed meanwhile; run the import again".to_owned()),
+                    None => Err("the file changed during the import; run the import again".to_owned()),
                 };
                 if out.blocking_send(Read { number, body }).is_err() {
                     break;
@@ -104,7 +104,7 @@ fn files(path: &Path) -> Result<Vec<(String, PathBuf, u64)>, ImportError> {
     let mut found = Vec::new();
     if meta.is_file() {
         if !is_mbox(path, meta.len())? {
-            let text = format!("{} is no mbox file: it does not begin with \"From \"", path.display());
+            let text = format!("{} is not an mbox file: it does not begin with \"From \"", path.display());
             return Err(ImportError::Request(text));
         }
         let stem = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -113,7 +113,7 @@ fn files(path: &Path) -> Result<Vec<(String, PathBuf, u64)>, ImportError> {
     }
     walk(path, &mut Vec::new(), &mut found)?;
     if found.is_empty() {
-        return Err(ImportError::Request(format!("{} holds no mbox file", path.display())));
+        return Err(ImportError::Request(format!("{} contains no mbox file", path.display())));
     }
     found.sort();
     Ok(found)
@@ -550,7 +550,7 @@ mod tests {
         let names: Vec<_> = found.iter().map(|(name, ..)| name.as_str()).collect();
         assert_eq!(names, ["Empty", "INBOX", "Inbox/Work", "Old"]);
         let error = files(&dir.path().join("Inbox.msf")).unwrap_err().to_string();
-        assert!(error.contains("is no mbox file"), "{error}");
+        assert!(error.contains("is not an mbox file"), "{error}");
     }
 
     #[tokio::test]

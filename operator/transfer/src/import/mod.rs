@@ -148,7 +148,7 @@ pub async fn plan(source: &mut dyn Source, request: &ImportRequest) -> Result<Ve
     {
         let names: Vec<_> = found.iter().take(SHOWN_FOLDERS).map(|folder| folder.name.as_str()).collect();
         return Err(ImportError::Request(format!(
-            "there is no folder {missing:?}; there are: {}",
+            "folder {missing:?} does not exist; available folders: {}",
             names.join(", ")
         )));
     }
@@ -269,7 +269,8 @@ impl Import<'_> {
                 }
                 let after = refused.values().map(|(count, _)| count).sum::<u64>();
                 if asked == PAGE as u64 && after - before == asked && refused.len() == 1 {
-                    self.imported.problem(format!("folder {}: the rest was not tried", folder.to));
+                    self.imported
+                        .problem(format!("folder {}: the remaining messages were skipped", folder.to));
                     break;
                 }
             }
@@ -293,7 +294,7 @@ impl Import<'_> {
             match self.admin.find_imported(&self.address, &folder.to, &sources).await {
                 Ok(known) => break known,
                 Err(AdminError::Unreachable(reason)) if failures + 1 < ATTEMPTS => {
-                    tracing::warn!(mailbox = self.address, reason, "an import waits for a mailnode");
+                    tracing::warn!(mailbox = self.address, reason, "import is waiting for a mailnode");
                     failures += 1;
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -344,16 +345,16 @@ impl Import<'_> {
             }
             let reason = match outcome {
                 Ok(()) if left.is_empty() => return Ok(None),
-                Ok(()) => "the answers ended too early".to_owned(),
+                Ok(()) => "the response stream ended early".to_owned(),
                 Err(Broken::Again(reason)) => reason,
                 Err(Broken::Failed(error)) => return Err(error),
             };
             failures = if answered > 0 { 1 } else { failures + 1 };
             if failures == ATTEMPTS {
-                let text = format!("{}: tried {ATTEMPTS} times; {reason}", self.address);
+                let text = format!("{}: failed after {ATTEMPTS} attempts; {reason}", self.address);
                 return Err(AdminError::Unreachable(text).into());
             }
-            tracing::warn!(mailbox = self.address, reason, "an import goes on at another mailnode");
+            tracing::warn!(mailbox = self.address, reason, "import is resuming on another mailnode");
             self.turn += 1;
             tokio::time::sleep(PAUSE).await;
         }
@@ -498,7 +499,7 @@ impl Attempt<'_> {
         };
         let sent = usize::try_from(message.number).ok().and_then(|number| state.sent.get(number).copied());
         let Some((number, size)) = sent.filter(|(number, _)| state.ended[*number].is_none()) else {
-            let text = "a message was answered that was not sent".to_owned();
+            let text = "received a result for a message that was not sent".to_owned();
             return Err(Broken::Failed(ImportError::Refused(text)));
         };
         state.ended[number] = Some(match message.outcome() {

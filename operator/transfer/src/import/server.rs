@@ -117,7 +117,7 @@ impl Server {
         open.next = 1;
         let uid_validity = uid_validity.unwrap_or(0);
         if open.last > 0 && open.uid_validity != uid_validity {
-            let text = "it was made anew meanwhile; run the import again";
+            let text = "it was recreated during the import; run the import again";
             return Err(ImportError::Folder(text.to_owned()).into());
         }
         open.uid_validity = uid_validity;
@@ -214,7 +214,7 @@ impl Server {
             }
         };
         let read = |(number, uid): &(usize, u32)| {
-            let body = found.remove(uid).ok_or_else(|| "the server does not give it".to_owned());
+            let body = found.remove(uid).ok_or_else(|| "the server did not return it".to_owned());
             Read { number: *number, body }
         };
         Ok(batch.iter().map(read).collect())
@@ -224,7 +224,7 @@ impl Server {
     fn give_up(&mut self, failure: Failure) -> Result<(), ImportError> {
         match failure {
             Failure::Imap(error) => {
-                tracing::warn!(host = self.account.host, %error, "an import begins a new session");
+                tracing::warn!(host = self.account.host, %error, "import is reconnecting");
                 if error.is_broken() {
                     self.session = None;
                 }
@@ -275,7 +275,7 @@ impl From<ImportError> for Failure {
 
 /// A folder's name in a command.
 fn name_out(wire: &str) -> Result<String, ImportError> {
-    quoted(wire).ok_or_else(|| ImportError::Folder("it has a name that cannot be sent".to_owned()))
+    quoted(wire).ok_or_else(|| ImportError::Folder("its name cannot be sent over IMAP".to_owned()))
 }
 
 #[async_trait]
