@@ -74,6 +74,7 @@ def leader_pod(cluster, partition):
     return mail.wait_for(leader, within=30, what=f"a leader of partition {partition}")
 
 
+@pytest.mark.core
 def test_helm_test_tells_whether_the_operator_works_and_what_it_leaves_behind_can_be_ended(cluster):
     def helm_test():
         return cluster.helm("test", "quorumail", "--namespace", "quorumail-system", "--logs", "--timeout", "2m")
@@ -137,6 +138,7 @@ def test_settings_for_mail_programs_are_served_at_port_80_and_nothing_that_is_no
     assert [ask(path) for path in ["/metrics", "/readyz"]] == [404, 404]
 
 
+@pytest.mark.core
 def test_mail_sent_through_the_service_is_read_from_every_pod(service):
     attachment = random.Random(3).randbytes(200_000)
     msg = mail.message("someone@elsewhere.example", "alice@example.org", "with an attachment", attachment=attachment)
@@ -160,12 +162,14 @@ def test_messages_that_are_sent_every_minute_come_back(service):
     mail.wait_for(probed, within=180, every=2, what="a probe that passed")
 
 
+@pytest.mark.core
 def test_generated_credentials_open_the_mailbox(service):
     password = service.secret("bob-credentials", "password")
     assert len(password) >= 16
     open_imap(service, "bob@example.org", password).logout()
 
 
+@pytest.mark.core
 def test_a_changed_secret_is_the_new_password_within_seconds(service):
     service.kubectl("-n", NAMESPACE, "patch", "secret", "people", "--type=merge", "-p",
                     json.dumps({"stringData": {"alice": "a new one"}}))
@@ -328,6 +332,7 @@ def test_a_wrong_resource_is_refused_with_a_plain_message(service):
     assert "immutable" in str(refused.value) or "cannot be changed" in str(refused.value), refused.value
 
 
+@pytest.mark.core
 def test_create_change_and_delete_of_a_mailbox_and_a_domain(service):
     service.apply(json.dumps({"apiVersion": "quorumail.io/v1alpha1", "kind": "MailDomain",
                               "metadata": {"name": "second", "namespace": NAMESPACE}, "spec": {"domain": "second.example"}}))
@@ -459,6 +464,7 @@ def watch_mail(service, fault):
     return ledger
 
 
+@pytest.mark.core
 def test_acknowledged_mail_survives_kill_of_the_leading_pod(service):
     # More than once: a killed pod is back within a second, before or after the others have noticed.
     for _ in range(3):
@@ -467,6 +473,7 @@ def test_acknowledged_mail_survives_kill_of_the_leading_pod(service):
         service.wait("Ready", "mailcluster/mail", within=120)
 
 
+@pytest.mark.core
 def test_acknowledged_mail_survives_loss_of_a_node(service):
     if not isinstance(service, kubernetes.Local):
         pytest.skip("only the local cluster can lose a node")
@@ -545,6 +552,7 @@ def keep_writing(service, stop, kept, failures):
         stop.wait(0.2)
 
 
+@pytest.mark.core
 def test_an_update_to_another_image_loses_nothing_and_takes_one_pod_at_a_time(service):
     other = kubernetes.other_image(service)
     mail.wait_for(lambda: settled(service), within=120, every=1, what="the cluster as it was before")

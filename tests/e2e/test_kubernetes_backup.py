@@ -158,6 +158,7 @@ def events_of(service, name):
     return {(event["type"], event["reason"]) for event in events if event["regarding"]["name"] == name}
 
 
+@pytest.mark.core
 def test_a_policy_backs_up_at_once_and_a_restore_brings_deleted_mail_back(service, s3):
     tokens = send(service, 20, "kept")
     started = time.monotonic()
@@ -783,6 +784,7 @@ def create(service, text):
     service.kubectl("create", "-f", "-", input=text, check=False)
 
 
+@pytest.mark.core
 def test_disaster_recovery_brings_everything_back(service, s3, tmp_path):
     namespaces = [LOST, AGAIN, TENANT]
     zone = Path(json.loads(kubernetes.run(service.tool, "status", "-o", "json"))["zones"]) / f"db.{KEYLESS}"

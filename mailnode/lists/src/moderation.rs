@@ -83,7 +83,7 @@ impl Lists {
         }
         let PostState::Held(why) = &post.state else { return };
         let answer = list::part(&record.address, "moderate", &token::of_post(record, post.id));
-        let author = if post.author.is_empty() { "somebody" } else { &post.author };
+        let author = if post.author.is_empty() { "an unknown sender" } else { &post.author };
         let text = format!(
             "A message to the mailing list {} requires your approval: {why}.\r\n\r\n  From:    {author}\r\n  \
              Subject: {}\r\n  Id:      {}\r\n\r\nReply to this message with approve as the first word to distribute \
