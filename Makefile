@@ -52,11 +52,11 @@ suite = @mkdir -p $(OUT); rm -f $(OUT)/stages; trap 'tests/stage.sh --summary $$
 
 .PHONY: test
 test: ## What CI runs: lint, crate and end-to-end tests, short simulation and chaos, the core promises on Kubernetes
-	$(call suite,stage-e2e-kubernetes-core lane-crates lane-processes,EXTRAS=versitygw SEEDS=300 MINUTES=1)
+	$(call suite,lane-crates lane-e2e lane-compute,EXTRAS=versitygw SEEDS=300 MINUTES=1)
 
 .PHONY: test-all
 test-all: ## Every test: adds the other Kubernetes tests, long simulation and chaos, and the upgrade from 0.1.0
-	$(call suite,lane-kubernetes lane-all-local,)
+	$(call suite,lane-kubernetes lane-all-local lane-compute,)
 
 # A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
 # only compute have a low priority, so that they use the time that the others spend waiting.
@@ -66,15 +66,18 @@ stage-%:
 STAGE_MAKE = $(MAKE) --jobs=1 --output-sync=none --no-print-directory $(if $(PREPARED),-o packages -o cluster -o build)
 lane = status=0; for stage in $(1); do $(MAKE) --no-print-directory stage-$$stage || status=1; done; exit $$status
 
-.PHONY: lane-crates lane-processes lane-kubernetes lane-all-local
+# More lanes would not be faster on two cores, and would starve the tests that measure time.
+.PHONY: lane-crates lane-e2e lane-compute lane-kubernetes lane-all-local
 lane-crates:
-	+@$(call lane,unit lint sim)
-lane-processes:
-	+@$(call lane,e2e-dev-built chaos)
+	+@$(call lane,unit chaos)
+lane-e2e:
+	+@$(call lane,e2e-kubernetes-core e2e-dev-built)
+lane-compute:
+	+@$(call lane,sim lint)
 lane-kubernetes:
 	+@$(if $(QUORUMAIL_E2E_CONTEXT),$(call lane,e2e-kubernetes-1 e2e-kubernetes-2),$(MAKE) --no-print-directory stage-e2e-kubernetes-1 stage-e2e-kubernetes-2)
 lane-all-local:
-	+@$(call lane,unit e2e-dev-built lint sim e2e-upgrade chaos)
+	+@$(call lane,unit e2e-dev-built e2e-upgrade chaos)
 
 .PHONY: sim-beside
 sim-beside:
@@ -140,7 +143,7 @@ endif
 
 # What is built for the tests of crates serves the other tests as well: with other features of libraries, as the programs
 # have them alone, everything would be built a second time. That they compile alone is part of lint.
-WHOLE    := --workspace --exclude quorumail-sim --all-targets
+WHOLE    := --workspace --exclude quorumail-sim --bins --tests --examples
 PROGRAMS := -p quorumail-server -p quorumail-operator -p quorumail-bench
 BUILD    ?= $(PROGRAMS)
 .PHONY: build
@@ -153,7 +156,7 @@ unit: EXTRAS = versitygw
 unit: cluster ## cargo test
 	$(call say,Unit and crate tests)
 	cd tests/cluster && CGO_ENABLED=0 go test .
-	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) cargo test --workspace --exclude quorumail-sim --profile $(PROFILE)
+	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) cargo test --workspace --exclude quorumail-sim --profile $(PROFILE) --no-fail-fast
 
 .PHONY: lint
 lint: EXTRAS = versitygw

@@ -1,6 +1,5 @@
 """`quorumail dev` as a test drives it: real processes, killed with -9, on loopback addresses."""
 
-import collections
 import json
 import os
 import queue
@@ -17,28 +16,31 @@ BIN = Path(os.environ.get("QUORUMAIL_BIN", ROOT / "target" / "debug")).resolve()
 PORTS = [2525, 2587, 2465, 2143, 2993, 8080, 8081, 8443, 9443, 9444]
 
 
-# Abstract sockets that reserve the ports of the latest offsets against parallel test processes, also while a node is down.
-RESERVED = collections.deque(maxlen=8)
+# By port: abstract sockets that reserve it against parallel test processes, also while its node is down.
+RESERVED = {}
+# Offsets that this process has used. They come first, because a data directory can be opened again only at the same ports.
+USED = []
 
 
 def free_offset(nodes=5):
     """An offset at which no port of any node is taken, so that runs can stand side by side."""
     start = 1000 + (os.getpid() * 37) % 20000
-    for offset in list(range(start, 40000, 100)) + list(range(1000, start, 100)):
-        locks = [socket.socket(socket.AF_UNIX) for _ in PORTS]
+    for offset in USED + list(range(start, 40000, 100)) + list(range(1000, start, 100)):
         try:
-            for lock, port in zip(locks, PORTS):
-                lock.bind(f"\0quorumail-test-port-{port + offset}")
             for node in range(nodes):
                 for port in PORTS:
                     with socket.socket() as probe:
                         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                         probe.bind((f"127.0.0.{node + 1}", port + offset))
-            RESERVED.append(locks)
-            return offset
+            locks = {port + offset: socket.socket(socket.AF_UNIX) for port in PORTS if port + offset not in RESERVED}
+            for port, lock in locks.items():
+                lock.bind(f"\0quorumail-test-port-{port}")
         except OSError:
-            for lock in locks:
-                lock.close()
+            continue
+        RESERVED.update(locks)
+        if offset not in USED:
+            USED.append(offset)
+        return offset
     raise RuntimeError("no free ports on loopback")
 
 

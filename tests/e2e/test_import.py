@@ -277,7 +277,7 @@ def test_wrong_requests_say_what_to_do(three, tmp_path, certificate):
         told = refused(three, ALICE, *target(old), stdin="wrong\n", way="export")
         assert "AUTHENTICATE PLAIN was refused" in told, told
         told = refused(three, ALICE, *target(old, "--folder", "Nowhere"), stdin=THERE, way="export")
-        assert "folder \"Nowhere\" does not exist" in told, told
+        assert "has no folder \"Nowhere\"" in told, told
         told = refused(three, "nobody@example.org", *source(old, "--user", ALICE), stdin=THERE)
         assert "nobody@example.org" in told, told
         token = tmp_path / "token"

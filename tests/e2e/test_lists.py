@@ -271,10 +271,10 @@ def test_who_has_several_addresses_is_one_member(three):
     # Who writes in the name of others does not learn which of them is a member.
     mail.send(three.node(0)["smtp"], mail.message("dora@example.org", "twice-join@example.org", "let me in"))
     with pytest.raises(smtplib.SMTPDataError) as refused:
-        answer(three, "dora", one(three, "dora", "Subject", "Confirm your subscription to twice@example.org"), "yes")
+        answer(three, "dora", one(three, "dora", "Subject", "Confirm that you want to subscribe to twice@example.org"), "yes")
     assert b"does not accept subscriptions" in refused.value.smtp_error
     post(three, "twice-join", sender="erin")
-    answer(three, "erin", one(three, "erin", "Subject", "Confirm your subscription to twice@example.org"), "yes")
+    answer(three, "erin", one(three, "erin", "Subject", "Confirm that you want to subscribe to twice@example.org"), "yes")
     assert state(three, "twice")["members"] == 2
     # The same by command.
     command(three, "remove", "twice@example.org", "erin@example.org")
@@ -334,7 +334,7 @@ def test_who_is_in_several_lists_of_a_list_gets_a_message_once(three):
 def test_people_come_and_go_by_mail(three):
     # Confirmed by the person, then by a moderator.
     post(three, "open-join", sender="dora")
-    confirm = one(three, "dora", "Subject", "Confirm your subscription to open@example.org")
+    confirm = one(three, "dora", "Subject", "Confirm that you want to subscribe to open@example.org")
     answer(three, "dora", confirm, "yes")
     notice = one(three, "carol", "Subject", "Subscription request for open@example.org")
     assert state(three, "open")["asking"] == 1

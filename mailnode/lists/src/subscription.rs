@@ -63,7 +63,7 @@ impl Lists {
         let token = token::confirmation(record, asked, who, groups::now());
         let confirm = list::part(&record.address, "confirm", &token);
         let (verb, subject) = match asked {
-            Asked::Join => ("subscribed to", "Confirm your subscription to"),
+            Asked::Join => ("subscribed to", "Confirm that you want to subscribe to"),
             Asked::Leave => ("unsubscribed from", "Confirm that you want to unsubscribe from"),
         };
         let text = format!(

@@ -43,7 +43,7 @@ async fn starttls_protects_the_login_and_forgets_what_came_before() {
     // Somebody in between adds a command behind STARTTLS; it must not be run under TLS.
     stream.write_all(b"a STARTTLS\r\nx CAPABILITY\r\n").await.unwrap();
     let mut said = Vec::new();
-    while !said.ends_with(b"a OK begin TLS\r\n") {
+    while !said.ends_with(b"a OK begin TLS negotiation now\r\n") {
         assert!(stream.read_buf(&mut said).await.unwrap() > 0, "{}", String::from_utf8_lossy(&said));
     }
     let greeting = String::from_utf8_lossy(&said);
