@@ -55,7 +55,7 @@ test: ## What CI runs: lint, crate and end-to-end tests, short simulation and ch
 	$(call suite,lane-crates lane-e2e lane-compute,EXTRAS=versitygw SEEDS=300 MINUTES=1)
 
 .PHONY: test-all
-test-all: ## Every test: adds the other Kubernetes tests, long simulation and chaos, and the upgrade from 0.1.0
+test-all: released-programs ## Every test: adds the other Kubernetes tests, long simulation and chaos, and the upgrade from 0.1.0
 	$(call suite,lane-kubernetes lane-all-local lane-compute,)
 
 # A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
@@ -198,6 +198,11 @@ e2e-dev-built:
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
 	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile)
+
+# Built once and cached; before the suite, because the build would starve the tests beside it.
+.PHONY: released-programs
+released-programs: packages
+	cd tests/e2e && $(PYTHON) -c 'import release; print(release.programs())'
 
 .PHONY: e2e-upgrade
 e2e-upgrade:
