@@ -610,7 +610,7 @@ def test_the_tables_have_a_refused_and_a_taken_case_for_every_rule(answers):
 
 
 def assert_in_tables(answers, kind, path, message, compares):
-    helps = re.compile(r"must|as in|such as|make|leave|set |needs|at most|list nothing")
+    helps = re.compile(r"must|as in|such as|create|omit|remove|set |needs|at most")
     where = f"{kind} {'.'.join(path)}: {message}"
     field = path[1:] if path[:1] == ["spec"] else path
     # A message may belong to several fields: a refusal names the field that it is about.
