@@ -26,8 +26,11 @@ OPERATOR = [
     ["crds"],
     ["client", "report"],
     ["core"],
-    ["restore", "dev"],
+    ["restore"],
     ["transfer"],
+    ["desk"],
+    ["console"],
+    ["dev"],
     ["controller", "cli"],
     ["operator"],
 ]

@@ -1,0 +1,3 @@
+//! The support desk: tickets, approvals, password resets, incidents, routine work and the audit trail.
+//!
+//! This crate holds the rules and the background work. The console and the CLI present them.
