@@ -17,7 +17,6 @@ mod import;
 mod kubeconfig;
 mod list;
 mod mailbox;
-mod manifest;
 mod members;
 mod migration;
 mod node;
@@ -38,6 +37,7 @@ use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 use quorumail_client::admin::AdminError;
+use quorumail_desk::manifest;
 use quorumail_dev::DevError;
 
 use self::{connect::Target, output::Format};

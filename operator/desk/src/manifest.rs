@@ -7,7 +7,7 @@ use serde_json::Value;
 const RESERVED: [&str; 9] = ["y", "yes", "n", "no", "on", "off", "true", "false", "null"];
 
 /// Objects as documents, one after the other.
-pub(super) fn documents(objects: &[Value]) -> String {
+pub fn documents(objects: &[Value]) -> String {
     let document = |object| {
         let mut text = String::new();
         write(&mut text, object, 0);
