@@ -36,7 +36,7 @@ use quorumail_net::{
     tls::{InternalTls, PublicTls},
     topology,
 };
-use quorumail_pipeline::metrics::DeliveryMetrics;
+use quorumail_pipeline::metrics::{DeliveryMetrics, VerdictMetrics};
 use quorumail_proto::admin::{
     ActOnListRequest, ActOnListResponse, ActOnQueueRequest, ActOnQueueResponse, ApplyDirectoryRequest,
     ApplyDirectoryResponse, ArchiveRequest, ArchiveStatus, BackupGroupRequest, ClusterStatus, DirectoryEntry,
@@ -104,6 +104,8 @@ pub struct AdminService {
     pub scrub: Arc<scrubber::Totals>,
     /// Knows what was delivered.
     pub metrics: Arc<DeliveryMetrics>,
+    /// Counts the messages stored in mailboxes.
+    pub verdicts: VerdictMetrics,
     /// Knows the results of the filter probes.
     pub filters: Arc<Filters>,
     /// Ends what takes long.

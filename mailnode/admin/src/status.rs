@@ -89,6 +89,7 @@ fn health(service: &AdminService) -> NodeHealth {
         delivered_elsewhere: service.metrics.delivered_elsewhere(),
         outgoing: Some(OutgoingHealth { since, delivered, failed }),
         filters: service.filters.health().into_iter().map(filter).collect(),
+        stored_messages: Some(service.verdicts.stored()),
     }
 }
 

@@ -20,7 +20,7 @@ use quorumail_store::{
     SpecialUse, Timestamp, Uid,
 };
 
-use crate::metrics::VerdictMetrics;
+use crate::{metrics::VerdictMetrics, probe};
 
 /// Marks a message whose outside sender displays the name of a user.
 const IMPERSONATION_FIELD: &str = "X-Quorumail-Impersonation: the sender is outside your organisation but uses the name of one of its users\r\n";
@@ -66,6 +66,9 @@ pub(crate) async fn deliver(
     let (verdict, folder, uid) = store(groups, &delivery, timeout).await?;
     let LocalDelivery { id, mailbox, decision, .. } = delivery;
     metrics.count(verdict, decision.cause, 1);
+    if !probe::is_mailbox(&groups.directory(), &mailbox.address) {
+        metrics.count_stored();
+    }
     let mut reason = decision.reason;
     if decision.impersonation {
         metrics.count_impersonation();

@@ -283,6 +283,7 @@ impl Node {
             repairer,
             scrub,
             metrics: Arc::clone(&metrics.delivery),
+            verdicts: metrics.verdicts.clone(),
             filters: Arc::clone(&filters),
             stop: rest.clone(),
         };

@@ -1,5 +1,10 @@
 //! What happens to assessed mail, and the training of filters by users.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
 use prometheus::{IntCounter, IntCounterVec, Registry};
 use quorumail_metrics::Registrar;
 use quorumail_screening::{Verdict, policy::Cause};
@@ -10,6 +15,7 @@ pub struct VerdictMetrics {
     verdicts: IntCounterVec,
     impersonations: IntCounter,
     training: IntCounterVec,
+    stored: Arc<AtomicU64>,
 }
 
 impl VerdictMetrics {
@@ -33,7 +39,17 @@ impl VerdictMetrics {
                 &["result"],
             ),
             impersonations: impersonations.with_label_values::<&str>(&[]),
+            stored: Arc::default(),
         }
+    }
+
+    /// Messages delivered to local mailboxes since the start of the node, whatever their verdict. Excludes probes.
+    pub fn stored(&self) -> u64 {
+        self.stored.load(Relaxed)
+    }
+
+    pub(crate) fn count_stored(&self) {
+        self.stored.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn count(&self, verdict: Verdict, cause: Cause, recipients: usize) {
