@@ -11,8 +11,6 @@ mod deleted;
 mod domain;
 mod domain_reports;
 mod export;
-mod filter_health;
-mod health;
 mod import;
 mod kubeconfig;
 mod list;

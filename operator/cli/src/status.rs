@@ -12,6 +12,10 @@ use quorumail_crds::{
     condition::{find, kind, reason},
     maildomain::DnsState,
 };
+use quorumail_desk::health::{
+    self, Outgoing, Problem, Queue, Resource, Severity,
+    filters::{self, FilterStatus},
+};
 use quorumail_proto::admin::{ClusterStatus, NodeReport};
 use quorumail_report::{Moment, Scope, glance, percent, prometheus::Prometheus};
 use serde::Serialize;
@@ -19,8 +23,6 @@ use serde::Serialize;
 use crate::{
     Failure,
     connect::{Kubernetes, Target},
-    filter_health::{self, FilterStatus},
-    health::{self, Outgoing, Problem, Queue, Resource, Severity},
     members::{Realm, Which, is_forbidden},
     output::{self, Format},
 };
@@ -372,8 +374,8 @@ fn facts(
     now: Timestamp,
 ) -> Facts {
     let mut problems = health::of_nodes(&status, now);
-    let filters = filter_health::of(&status);
-    problems.extend(filter_health::problems(&filters, now));
+    let filters = filters::of(&status);
+    problems.extend(filters::problems(&filters, now));
     problems.extend(health::of_resources(&resources.all));
     problems.extend(health::of_records(&resources.wrong_records));
     problems.extend(resources.operator_seen.and_then(|seen| health::of_operator(seen, now)));
@@ -546,7 +548,7 @@ fn summary(facts: &Facts, now: Timestamp) -> String {
         true => String::new(),
         false => format!("queues: {}\n", waiting.join(", ")),
     };
-    text += &filter_health::line(&facts.filters, now);
+    text += &filters::line(&facts.filters, now);
     if let Some(domains) = &facts.domains {
         let Domains { total, probed, probes_failed, verified, records_wrong, dkim_wrong } = domains;
         text += &format!(

@@ -1,4 +1,8 @@
-//! What is not well, from what the mailnodes and the resources tell. Pure; `quorumail status` shows it.
+//! Finds problems in the status of the mailnodes and the conditions of the resources. Pure.
+//!
+//! `quorumail status`, `quorumail diagnose` and the console share these rules.
+
+pub mod filters;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -7,7 +11,7 @@ use quorumail_proto::admin::{ClusterStatus, NodeHealth, NodeReport, QueueClass};
 use quorumail_report::{Incident, runbook};
 use serde::Serialize;
 
-use crate::output;
+use crate::units;
 
 /// A share of the disk below which it is told, as the alerts do.
 const LITTLE_ROOM: f64 = 0.15;
@@ -40,54 +44,73 @@ const AS_EXPECTED: [&str; 2] = [reason::NOT_SIGNED, reason::ONE_NODE];
 /// How bad it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Severity {
+pub enum Severity {
     /// Somebody notices, or mail is in danger.
     Critical,
     /// The next failure may be felt.
     Warning,
 }
 
-/// Something that is not well.
+/// Something that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Problem {
-    pub(super) severity: Severity,
-    pub(super) text: String,
+pub struct Problem {
+    /// How bad it is.
+    pub severity: Severity,
+    /// What is wrong, in one line.
+    pub text: String,
     /// The page of docs/runbooks that says what to do.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) runbook: Option<&'static str>,
+    pub runbook: Option<&'static str>,
 }
 
 /// Recipients that wait in all queues of a class. Those here whose mailbox is full are a class of their own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Queue {
-    pub(super) class: &'static str,
-    pub(super) recipients: u64,
+pub struct Queue {
+    /// `local`, `full`, `remote`, `bad` or `held`.
+    pub class: &'static str,
+    /// Recipients that wait.
+    pub recipients: u64,
     /// Arrival of the oldest entry.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) oldest: Option<Timestamp>,
+    pub oldest: Option<Timestamp>,
 }
 
 /// What came of recipients elsewhere in the end, since the mailnodes started.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Outgoing {
+pub struct Outgoing {
     /// The start of the mailnode that runs longest.
-    pub(super) since: Timestamp,
-    pub(super) delivered: u64,
+    pub since: Timestamp,
+    /// Recipients whose server accepted the mail.
+    pub delivered: u64,
     /// Recipients that never will get their mail.
-    pub(super) failed: u64,
+    pub failed: u64,
     /// The share that was delivered, from 0 to 1; none without any outcome.
-    pub(super) deliverability: Option<f64>,
+    pub deliverability: Option<f64>,
 }
 
 /// A resource and its conditions.
 #[derive(Debug, Clone)]
-pub(super) struct Resource {
-    pub(super) kind: String,
-    pub(super) name: String,
-    pub(super) conditions: Vec<Condition>,
+pub struct Resource {
+    /// Its kind, such as `Mailbox`.
+    pub kind: String,
+    /// Its name, as it is shown.
+    pub name: String,
+    /// The conditions of its status.
+    pub conditions: Vec<Condition>,
+}
+
+impl Resource {
+    /// An object with the conditions of its status, if it has one.
+    pub fn of<K: kube::Resource<DynamicType = ()>>(object: &K, conditions: Option<&Vec<Condition>>) -> Self {
+        Self {
+            kind: K::kind(&()).into_owned(),
+            name: object.meta().name.clone().unwrap_or_default(),
+            conditions: conditions.cloned().unwrap_or_default(),
+        }
+    }
 }
 
 /// Resources of one kind of which the same condition is False for the same reason.
@@ -108,7 +131,7 @@ fn health(report: &NodeReport) -> Option<&NodeHealth> {
 }
 
 /// The queues of all nodes together.
-pub(super) fn queues(status: &ClusterStatus) -> Vec<Queue> {
+pub fn queues(status: &ClusterStatus) -> Vec<Queue> {
     let classes = [
         (QueueClass::Local, false, "local"),
         (QueueClass::Local, true, "full"),
@@ -124,16 +147,16 @@ pub(super) fn queues(status: &ClusterStatus) -> Vec<Queue> {
         Queue {
             class: name,
             recipients: of_class().map(|queue| queue.recipients).sum(),
-            oldest: oldest.and_then(output::instant),
+            oldest: oldest.and_then(units::instant),
         }
     };
     classes.into_iter().map(total).collect()
 }
 
 /// Of all mailnodes that tell.
-pub(super) fn outgoing(status: &ClusterStatus) -> Option<Outgoing> {
+pub fn outgoing(status: &ClusterStatus) -> Option<Outgoing> {
     let told = || status.nodes.iter().filter_map(health).filter_map(|health| health.outgoing.as_ref());
-    let since = told().map(|one| one.since).min().and_then(output::instant)?;
+    let since = told().map(|one| one.since).min().and_then(units::instant)?;
     let delivered: u64 = told().map(|one| one.delivered).sum();
     let failed: u64 = told().map(|one| one.failed).sum();
     let all = delivered + failed;
@@ -142,7 +165,7 @@ pub(super) fn outgoing(status: &ClusterStatus) -> Option<Outgoing> {
 }
 
 /// When the first certificate of a mailnode that answers expires.
-pub(super) fn first_to_expire(status: &ClusterStatus) -> Option<Timestamp> {
+pub fn first_to_expire(status: &ClusterStatus) -> Option<Timestamp> {
     let ends = status.nodes.iter().filter_map(health).flat_map(|health| &health.certificates);
     // Zero: it cannot be told.
     let first = ends.map(|certificate| certificate.not_after).filter(|end| *end != 0).min()?;
@@ -150,7 +173,7 @@ pub(super) fn first_to_expire(status: &ClusterStatus) -> Option<Timestamp> {
 }
 
 /// Alerts that ask somebody to act and tell of something that is not seen here.
-pub(super) fn of_alerts<'a>(firing: impl Iterator<Item = &'a Incident>, seen: &[Problem]) -> Vec<Problem> {
+pub fn of_alerts<'a>(firing: impl Iterator<Item = &'a Incident>, seen: &[Problem]) -> Vec<Problem> {
     let mut found: Vec<Problem> = firing
         .filter_map(|one| {
             let severity = match one.severity.as_str() {
@@ -171,8 +194,16 @@ pub(super) fn of_alerts<'a>(firing: impl Iterator<Item = &'a Incident>, seen: &[
     found
 }
 
-/// What the mailnodes tell that is not well, the worst first.
-pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
+/// The problems of the mailnodes and of their content filters, the worst first.
+pub fn of_cluster(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
+    let mut found = of_nodes(status, now);
+    found.extend(filters::problems(&filters::of(status), now));
+    found.sort();
+    found
+}
+
+/// The problems of partitions, nodes, disks, certificates and queues, the worst first.
+pub fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
     let mut found = Vec::new();
     let leaderless = status.groups.iter().filter(|group| group.leader.is_none()).count();
     if leaderless > 0 {
@@ -209,7 +240,7 @@ pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
         let old = age.is_some_and(|age| age > LOCAL_WAITS);
         match (queue.class, queue.recipients) {
             ("local", 1..) if old => {
-                let age = output::span(age.map_or(0, |age| age.as_secs()));
+                let age = units::span(age.map_or(0, |age| age.as_secs()));
                 let text =
                     format!("mail for {} local recipients has been queued for up to {age}", queue.recipients);
                 found.push(problem(Severity::Critical, "QueueStuck", text));
@@ -217,12 +248,12 @@ pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
             ("remote", count) if count > REMOTE_STUCK.0 && goes_nowhere(status, now) => {
                 let text = format!(
                     "mail for {count} remote recipients is queued, and none has been delivered for {}",
-                    output::span(REMOTE_STUCK.1.as_secs())
+                    units::span(REMOTE_STUCK.1.as_secs())
                 );
                 found.push(problem(Severity::Critical, "QueueStuck", text));
             }
             ("remote", 1..) if age.is_some_and(|age| age > REMOTE_WAITS) => {
-                let age = output::span(age.map_or(0, |age| age.as_secs()));
+                let age = units::span(age.map_or(0, |age| age.as_secs()));
                 let text = format!(
                     "mail for remote recipients has been queued for up to {age}: a receiving server is \
                      not accepting it"
@@ -244,14 +275,14 @@ pub(super) fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
 fn goes_nowhere(status: &ClusterStatus, now: Timestamp) -> bool {
     let mut last = status.nodes.iter().filter_map(health).map(|health| health.delivered_elsewhere);
     let is_long_ago = |last: i64| {
-        last != 0 && output::instant(last).is_some_and(|last| now.duration_since(last) > REMOTE_STUCK.1)
+        last != 0 && units::instant(last).is_some_and(|last| now.duration_since(last) > REMOTE_STUCK.1)
     };
     last.all(is_long_ago)
 }
 
 fn of_node(node: u64, health: &NodeHealth, now: Timestamp, found: &mut Vec<Problem>) {
     let free = health.disk_free_bytes as f64 / (health.disk_size_bytes.max(1)) as f64;
-    let free_text = output::bytes(health.disk_free_bytes);
+    let free_text = units::bytes(health.disk_free_bytes);
     if health.disk_room < 2 {
         let takes = if health.disk_room == 1 { "accepts no new mail" } else { "is read-only" };
         let text = format!("the disk of node {node} is full: the node {takes} ({free_text} free)");
@@ -277,7 +308,7 @@ fn of_node(node: u64, health: &NodeHealth, now: Timestamp, found: &mut Vec<Probl
         }
         let (severity, when) = match left.as_secs() {
             ..=0 => (Severity::Critical, "has expired".to_owned()),
-            left => (Severity::Warning, format!("expires in {}", output::span(left))),
+            left => (Severity::Warning, format!("expires in {}", units::span(left))),
         };
         let text = format!("the {} certificate of node {node} {when}", certificate.section);
         found.push(problem(severity, "CertificateExpiring", text));
@@ -285,35 +316,35 @@ fn of_node(node: u64, health: &NodeHealth, now: Timestamp, found: &mut Vec<Probl
 }
 
 /// An object that is there and cannot be read: nobody knows whether it is well.
-pub(super) fn of_unreadable(object: &str) -> Problem {
+pub fn of_unreadable(object: &str) -> Problem {
     let text = format!("skipped unreadable object: {object}");
     Problem { severity: Severity::Warning, text, runbook: None }
 }
 
 /// Mailnodes of which none could be asked.
-pub(super) fn of_silence(why: &str) -> Problem {
+pub fn of_silence(why: &str) -> Problem {
     problem(Severity::Critical, "MailClusterNotReady", format!("the mail service appears to be down: {why}"))
 }
 
 /// A Prometheus that was asked and does not tell which alerts fire.
-pub(super) fn of_unknown_alerts(why: &str) -> Problem {
+pub fn of_unknown_alerts(why: &str) -> Problem {
     let text = format!("alert state is unknown: {why}");
     Problem { severity: Severity::Warning, text, runbook: None }
 }
 
 /// An operator that is gone, by when one was last at work: conditions stay as it left them, and look well for ever.
-pub(super) fn of_operator(seen: Timestamp, now: Timestamp) -> Option<Problem> {
+pub fn of_operator(seen: Timestamp, now: Timestamp) -> Option<Problem> {
     let away = now.duration_since(seen);
     let text = format!(
         "no operator has been active for {}: changes, backups and probes are paused, and their status is stale",
-        output::span(away.as_secs())
+        units::span(away.as_secs())
     );
     (away > NO_OPERATOR).then(|| problem(Severity::Warning, "OperatorDown", text))
 }
 
 /// Domains whose SPF or DMARC records are not as they should be: the name of the MailDomain, and what the records are for. Those of DKIM
 /// are told by a condition.
-pub(super) fn of_records(wrong: &[(String, Vec<&'static str>)]) -> Option<Problem> {
+pub fn of_records(wrong: &[(String, Vec<&'static str>)]) -> Option<Problem> {
     let shown: Vec<_> =
         wrong.iter().take(NAMED).map(|(name, records)| format!("{name} ({})", records.join(", "))).collect();
     let more = match wrong.len().saturating_sub(NAMED) {
@@ -328,7 +359,7 @@ pub(super) fn of_records(wrong: &[(String, Vec<&'static str>)]) -> Option<Proble
 }
 
 /// What resources tell that is not well, the worst first. Of those of one kind with the same reason a few are named.
-pub(super) fn of_resources(resources: &[Resource]) -> Vec<Problem> {
+pub fn of_resources(resources: &[Resource]) -> Vec<Problem> {
     let mut found = Vec::new();
     let mut alike: Vec<Alike> = Vec::new();
     for resource in resources {
@@ -409,195 +440,4 @@ pub(super) fn of_resources(resources: &[Resource]) -> Vec<Problem> {
 }
 
 #[cfg(test)]
-mod tests {
-    use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff};
-    use quorumail_proto::admin::{CertificateHealth, GroupStatus, NodeStatus, QueueHealth};
-
-    use super::*;
-
-    fn now() -> Timestamp {
-        Timestamp::from_second(1_000_000).unwrap()
-    }
-
-    fn well() -> NodeHealth {
-        NodeHealth {
-            disk_free_bytes: 50,
-            disk_size_bytes: 100,
-            disk_room: 2,
-            certificates: vec![CertificateHealth {
-                section: "public".into(),
-                not_after: 1_000_000 + 90 * 86_400,
-            }],
-            ..NodeHealth::default()
-        }
-    }
-
-    fn queue(class: QueueClass, recipients: u64, oldest: i64) -> QueueHealth {
-        QueueHealth { class: class.into(), recipients, oldest: Some(oldest), over_quota: false }
-    }
-
-    fn report(node: u64, health: NodeHealth) -> NodeReport {
-        let status = NodeStatus { ready: true, health: Some(health), ..NodeStatus::default() };
-        NodeReport { node, reachable: true, status: Some(status), ..NodeReport::default() }
-    }
-
-    fn texts(status: &ClusterStatus) -> Vec<(Severity, String)> {
-        of_nodes(status, now()).into_iter().map(|found| (found.severity, found.text)).collect()
-    }
-
-    #[test]
-    fn a_cluster_that_is_well_has_no_problems() {
-        let group = GroupStatus {
-            group: 1,
-            leader: Some(0),
-            voters: vec![0, 1],
-            in_sync: vec![0, 1],
-            ..Default::default()
-        };
-        let mut held = well();
-        held.queues = vec![
-            queue(QueueClass::Held, 4, 0),
-            queue(QueueClass::Local, 1, 999_990_000),
-            // Somebody is on holiday.
-            QueueHealth { over_quota: true, ..queue(QueueClass::Local, 3, 0) },
-            queue(QueueClass::Remote, 9, 996_400_000),
-        ];
-        let nodes = vec![report(0, held), report(1, well())];
-        let status = ClusterStatus { nodes, groups: vec![group], ..ClusterStatus::default() };
-        assert_eq!(texts(&status), []);
-        let told: Vec<_> = queues(&status).iter().map(|queue| (queue.class, queue.recipients)).collect();
-        assert_eq!(told, [("local", 1), ("full", 3), ("remote", 9), ("bad", 0), ("held", 4)]);
-    }
-
-    #[test]
-    fn what_is_not_well_is_told_the_worst_first() {
-        let group = |group, leader, in_sync: &[u64]| GroupStatus {
-            group,
-            leader,
-            voters: vec![0, 1],
-            in_sync: in_sync.to_vec(),
-            ..GroupStatus::default()
-        };
-        let mut bad =
-            NodeHealth { disk_free_bytes: 5, disk_room: 1, slow_disk: true, unrepaired: 1, ..well() };
-        bad.certificates[0].not_after = 1_000_000 + 86_400;
-        bad.queues = vec![queue(QueueClass::Local, 2, 996_400_000), queue(QueueClass::Bad, 1, 0)];
-        let mut expired = NodeHealth { disk_free_bytes: 5, ..well() };
-        expired.certificates[0].not_after = 999_999;
-        let mut unready = report(1, expired);
-        let status = unready.status.as_mut().unwrap();
-        (status.ready, status.reason) = (false, "the log is being read".into());
-        let nodes = vec![report(0, bad), unready, NodeReport { node: 2, ..NodeReport::default() }];
-        let groups = vec![group(1, None, &[]), group(2, Some(0), &[0])];
-        let told = texts(&ClusterStatus { nodes, groups, ..ClusterStatus::default() });
-        let critical: Vec<_> = told.iter().filter(|(severity, _)| *severity == Severity::Critical).collect();
-        assert!(told.starts_with(&critical.iter().copied().cloned().collect::<Vec<_>>()));
-        let text = told.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>().join("\n");
-        for expected in [
-            "1 of 2 partitions have no leader",
-            "1 of 2 partitions are under-replicated",
-            "mail for 2 local recipients has been queued for up to 60m",
-            "the disk of node 0 is full: the node accepts no new mail (5 B free)",
-            "the public certificate of node 1 has expired",
-            "the public certificate of node 0 expires in 24h",
-            "1 in the bad queue: undeliverable bounces",
-            "node 1 is not ready: the log is being read",
-            "node 2 is unreachable",
-            "the disk of node 0 is much slower than those of the other nodes",
-            "the disk of node 0 has unrepaired corrupt records",
-            "the disk of node 1 is filling up: 5 B free, 5 %",
-        ] {
-            assert!(text.contains(expected), "{expected} is not in\n{text}");
-        }
-        assert_eq!(told.len(), 12, "{text}");
-        assert_eq!(critical.len(), 4);
-    }
-
-    #[test]
-    fn outgoing_mail_that_does_not_go_out_is_told() {
-        let told = |recipients, oldest, delivered: [i64; 2]| {
-            let with = |delivered_elsewhere| NodeHealth { delivered_elsewhere, ..well() };
-            let mut first = with(delivered[0]);
-            first.queues = vec![queue(QueueClass::Remote, recipients, oldest)];
-            let nodes = vec![report(0, first), report(1, with(delivered[1]))];
-            texts(&ClusterStatus { nodes, ..ClusterStatus::default() })
-        };
-        let (old, lately) = (998_000_000, 999_000_000);
-        let stuck = "mail for 51 remote recipients is queued, and none has been delivered for 30m";
-        assert_eq!(told(51, old, [old, old]), [(Severity::Critical, stuck.to_owned())]);
-        assert_eq!(told(51, old, [old, lately]), [], "the other node had some taken");
-        assert_eq!(told(51, old, [old, 0]), [], "the other node does not tell");
-        assert_eq!(told(50, old, [old, old]), [], "a few may have one receiver");
-        let days = "mail for remote recipients has been queued for up to 11d: a receiving server is not accepting it";
-        assert_eq!(told(1, 1_000, [lately, lately]), [(Severity::Warning, days.to_owned())]);
-    }
-
-    #[test]
-    fn records_by_which_forgeries_are_told_are_a_problem_when_they_are_wrong() {
-        assert_eq!(of_records(&[]), None);
-        let wrong = ["a", "b", "c", "d"].map(|name| (name.to_owned(), vec!["spf", "dmarc"]));
-        let told = of_records(&wrong).unwrap();
-        assert!(
-            told.text.contains("MailDomain a (spf, dmarc), b (spf, dmarc), c (spf, dmarc) and 1 more;"),
-            "{}",
-            told.text
-        );
-        assert_eq!(told.runbook, Some("DomainAuthBroken"));
-    }
-
-    #[test]
-    fn an_operator_that_is_gone_is_a_problem_and_one_that_restarts_is_none() {
-        let seen = |minutes| of_operator(now() - SignedDuration::from_mins(minutes), now());
-        assert_eq!((seen(0), seen(10), seen(-5)), (None, None, None));
-        let told = seen(3 * 24 * 60).unwrap();
-        assert!(told.text.starts_with("no operator has been active for 3d: "), "{}", told.text);
-        assert_eq!((told.severity, told.runbook), (Severity::Warning, Some("OperatorDown")));
-    }
-
-    #[test]
-    fn resources_that_are_not_ready_are_told_together() {
-        let resource = |kind: &str, name: &str, type_: &str, status: &str, message: &str| Resource {
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-            conditions: vec![Condition {
-                type_: type_.to_owned(),
-                status: status.to_owned(),
-                reason: "DomainNotFound".to_owned(),
-                message: message.to_owned(),
-                observed_generation: None,
-                last_transition_time: Time(jiff::Timestamp::UNIX_EPOCH),
-            }],
-        };
-        let mut all: Vec<_> = ["a", "b", "c", "d", "e"]
-            .map(|name| resource("Mailbox", name, "Ready", "False", "make the MailDomain"))
-            .into();
-        all.push(resource("Mailbox", "f", "NearQuota", "False", ""));
-        all.push(resource("MailDomain", "g", "Ready", "True", ""));
-        all.push(resource("MailDomain", "h", "Probed", "False", "it was not taken"));
-        all.push(resource("BackupPolicy", "nightly", "RehearsalSucceeded", "False", "it failed"));
-        all.push(resource("MailCluster", "down", "Ready", "False", "most mailnodes do not answer"));
-        all.push(resource("MailCluster", "mail", "CertificateReady", "False", "no such zone"));
-        all.push(resource("MailCluster", "mail", "ReplicasApart", "False", "n1 has most"));
-        let mut small = resource("MailCluster", "small", "ReplicasApart", "False", "there is one node");
-        small.conditions[0].reason = "OneNode".to_owned();
-        all.push(small);
-        all.push(resource("MailCluster", "mail", "Degraded", "True", "the update does not go on"));
-        all.push(resource("MailCluster", "other", "Degraded", "False", "all is well"));
-        let told = of_resources(&all);
-        let texts: Vec<_> = told.iter().map(|found| (found.text.as_str(), found.runbook)).collect();
-        assert_eq!(
-            texts,
-            [
-                ("MailCluster down not ready: most mailnodes do not answer", Some("MailClusterNotReady")),
-                ("MailDomain h probes failing: it was not taken", Some("ProbeFailing")),
-                ("BackupPolicy nightly: it failed", Some("RehearsalFailed")),
-                ("MailCluster mail certificate not ready: no such zone", Some("CertificateExpiring")),
-                ("MailCluster mail is degraded: the update does not go on", None),
-                ("MailCluster mail replicas not spread: n1 has most", Some("ReplicasShareNode")),
-                ("Mailbox a, b, c and 2 more not ready: make the MailDomain", None),
-            ]
-        );
-        let critical = told.iter().filter(|found| found.severity == Severity::Critical);
-        assert_eq!(critical.count(), 2, "people notice these");
-    }
-}
+mod tests;

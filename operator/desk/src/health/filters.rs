@@ -1,4 +1,4 @@
-//! The content filters in `quorumail status`, from the probes of all mailnodes. Pure.
+//! The health of the content filters, from the probes of all mailnodes. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,29 @@ use serde::Serialize;
 
 use crate::{
     health::{Problem, Severity},
-    output,
+    units,
 };
 
 /// One filter, as all nodes that have probed it see it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct FilterStatus {
-    name: String,
+pub struct FilterStatus {
+    /// The name of the filter.
+    pub name: String,
     /// Nodes whose latest probe failed.
-    failing_nodes: Vec<u64>,
+    pub failing_nodes: Vec<u64>,
     /// The error on the first of them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    pub error: Option<String>,
     /// Whether a failing node defers mail.
-    defers_mail: bool,
+    pub defers_mail: bool,
     /// When the oldest virus signatures in use were built.
     #[serde(skip_serializing_if = "Option::is_none")]
-    signatures: Option<Timestamp>,
+    pub signatures: Option<Timestamp>,
 }
 
-pub(super) fn of(status: &ClusterStatus) -> Vec<FilterStatus> {
+/// Every filter that a node has probed.
+pub fn of(status: &ClusterStatus) -> Vec<FilterStatus> {
     let mut filters = BTreeMap::<&str, FilterStatus>::new();
     for report in &status.nodes {
         let health = report.status.iter().filter_map(|status| status.health.as_ref());
@@ -48,7 +50,8 @@ pub(super) fn of(status: &ClusterStatus) -> Vec<FilterStatus> {
     filters.into_values().collect()
 }
 
-pub(super) fn problems(filters: &[FilterStatus], now: Timestamp) -> Vec<Problem> {
+/// Filters that fail, and signatures that are too old.
+pub fn problems(filters: &[FilterStatus], now: Timestamp) -> Vec<Problem> {
     let mut found = Vec::new();
     for FilterStatus { name, failing_nodes, error, defers_mail, signatures } in filters {
         if let Some(error) = error {
@@ -62,7 +65,7 @@ pub(super) fn problems(filters: &[FilterStatus], now: Timestamp) -> Vec<Problem>
         }
         let age = signatures.map(|built| now.duration_since(built));
         if let Some(age) = age.filter(|age| *age > SignedDuration::from_secs(MAX_SIGNATURE_AGE)) {
-            let text = format!("the signatures of filter {name} are {} old", output::span(age.as_secs()));
+            let text = format!("the signatures of filter {name} are {} old", units::span(age.as_secs()));
             found.push(Problem { severity: Severity::Warning, text, runbook: Some("VirusSignaturesOld") });
         }
     }
@@ -70,10 +73,10 @@ pub(super) fn problems(filters: &[FilterStatus], now: Timestamp) -> Vec<Problem>
 }
 
 /// The line of the summary; empty without filters.
-pub(super) fn line(filters: &[FilterStatus], now: Timestamp) -> String {
+pub fn line(filters: &[FilterStatus], now: Timestamp) -> String {
     let describe = |filter: &FilterStatus| {
         let state = if filter.error.is_some() { "failing" } else { "ok" };
-        let age = filter.signatures.map(|built| output::span(now.duration_since(built).as_secs().max(0)));
+        let age = filter.signatures.map(|built| units::span(now.duration_since(built).as_secs().max(0)));
         let age = age.map(|age| format!(" (signatures {age} old)")).unwrap_or_default();
         format!("{} {state}{age}", filter.name)
     };
