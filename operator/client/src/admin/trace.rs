@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumail_proto::trace::{SearchRequest, trace_client::TraceClient};
+use quorumail_proto::trace::{SearchRequest, SearchResponse, trace_client::TraceClient};
 use tonic::Code;
 
 use super::{AdminClient, AdminError, MAX_ANSWER, is_elsewhere, refused, timed, words};
@@ -14,12 +14,17 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 impl AdminClient {
     /// Finds messages and their events on all nodes. Passes over nodes that are down or have no trace yet.
     pub async fn trace(&self, request: SearchRequest) -> Result<Trace, AdminError> {
+        self.trace_events(request).await.map(Trace::from)
+    }
+
+    /// As [`Self::trace`], with the events as the nodes store them: their text is not escaped.
+    pub async fn trace_events(&self, request: SearchRequest) -> Result<SearchResponse, AdminError> {
         let mut failures = Vec::new();
         for node in &self.nodes {
             let mut client = TraceClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);
             let search = client.search(timed(request.clone(), SEARCH_TIMEOUT));
             let failure = match tokio::time::timeout(SEARCH_TIMEOUT, search).await {
-                Ok(Ok(response)) => return Ok(response.into_inner().into()),
+                Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) if status.code() == Code::Unimplemented => {
                     "runs a version without the message trace".to_owned()
                 }
