@@ -19,6 +19,7 @@ pub mod mailbackup;
 pub mod mailbox;
 pub mod mailcluster;
 pub mod maildomain;
+pub mod mailincident;
 pub mod mailinglist;
 pub mod mailrestore;
 pub mod reference;
@@ -36,6 +37,7 @@ pub use mailbackup::{MailBackup, MailBackupSpec, MailBackupStatus};
 pub use mailbox::{Mailbox, MailboxSpec, MailboxStatus};
 pub use mailcluster::{MailCluster, MailClusterSpec, MailClusterStatus};
 pub use maildomain::{MailDomain, MailDomainSpec, MailDomainStatus};
+pub use mailincident::{MailIncident, MailIncidentSpec, MailIncidentStatus};
 pub use mailinglist::{MailingList, MailingListSpec, MailingListStatus};
 pub use mailrestore::{MailRestore, MailRestoreSpec, MailRestoreStatus};
 pub use unit::{PointInTime, Size, Span};
@@ -177,6 +179,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         BackupPolicy::crd(),
         MailBackup::crd(),
         MailRestore::crd(),
+        MailIncident::crd(),
     ];
     all.iter_mut().for_each(unseen_at_first);
     all
