@@ -219,7 +219,7 @@ e2e: packages build cluster image-archive ## End-to-end tests: real processes, r
 e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 
 .PHONY: e2e-dev-built
-e2e-dev-built:
+e2e-dev-built: axe-core
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
 	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile)
@@ -299,7 +299,8 @@ manifests: ## Writes the generated files: CRDs, reference pages, plain manifests
 DEMO_PACKAGES := python3 python3-pytest python3-yaml binutils iproute2 iptables util-linux gcc libc6-dev
 PACKAGES := $(DEMO_PACKAGES) python3-pytest-xdist python3-venv python3-aiosmtpd python3-dkim python3-dnspython swaks \
             libnet-ssleay-perl isync postfix dovecot-imapd prometheus lua5.1 libfaketime e2fsprogs xfsprogs shellcheck curl haproxy \
-            rspamd clamav-daemon spamd opendkim opendkim-tools nsd unbound ldnsutils
+            rspamd clamav-daemon spamd opendkim opendkim-tools nsd unbound ldnsutils \
+            chromium chromium-driver python3-selenium fonts-liberation
 .PHONY: packages
 packages:
 	@tests/packages.sh $(PACKAGES)
@@ -309,7 +310,11 @@ bench-packages: packages
 	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl
 
 .PHONY: tools
-tools: cluster $(DENY) $(RUFF)
+tools: cluster axe-core $(DENY) $(RUFF)
+
+.PHONY: axe-core
+axe-core:
+	@tests/axe-core.sh >/dev/null
 
 # Compiling cargo-deny takes minutes, so conda-forge's build is used where micromamba is installed.
 $(DENY):

@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Fetches axe-core, the accessibility checker of the browser tests, unless it is cached. Prints the path of its script.
+set -euo pipefail
+version=4.14.1
+sha256=e6b0ce02b84d892e2e33e403485e7f3d6c29e2be6df65daf44d89ba564139745
+tools=$HOME/.cache/quorumail/tools
+script=$tools/axe-core-$version.min.js
+
+if [ ! -s "$script" ]; then
+  command -v npm >/dev/null || "$(dirname "$0")/packages.sh" npm >&2
+  mkdir -p "$tools"
+  work=$(mktemp -d -p "$tools")
+  trap 'rm -rf "$work"' EXIT
+  cd "$work"
+  npm pack --loglevel=error --ignore-scripts "axe-core@$version" >/dev/null
+  sha256sum --check --quiet <<<"$sha256  axe-core-$version.tgz" >&2
+  tar -xzf "axe-core-$version.tgz" package/axe.min.js
+  mv package/axe.min.js "$script"
+fi
+echo "$script"
