@@ -24,6 +24,7 @@ pub mod mailinglist;
 pub mod mailrestore;
 pub mod reference;
 mod schema;
+pub mod supportdesk;
 pub mod unit;
 pub mod verdicts;
 
@@ -40,6 +41,7 @@ pub use maildomain::{MailDomain, MailDomainSpec, MailDomainStatus};
 pub use mailincident::{MailIncident, MailIncidentSpec, MailIncidentStatus};
 pub use mailinglist::{MailingList, MailingListSpec, MailingListStatus};
 pub use mailrestore::{MailRestore, MailRestoreSpec, MailRestoreStatus};
+pub use supportdesk::{SupportDesk, SupportDeskSpec, SupportDeskStatus};
 pub use unit::{PointInTime, Size, Span};
 
 /// The API group.
@@ -180,6 +182,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         MailBackup::crd(),
         MailRestore::crd(),
         MailIncident::crd(),
+        SupportDesk::crd(),
     ];
     all.iter_mut().for_each(unseen_at_first);
     all

@@ -3,6 +3,15 @@
 //! This crate holds the rules and the background work. The console and the CLI present them.
 
 pub mod deleted_mailbox;
+mod desk;
+mod error;
 pub mod health;
 pub mod manifest;
+pub mod platform;
 pub mod units;
+pub mod worker;
+
+pub use desk::{Desk, Desks, Scope};
+pub use error::DeskError;
+pub use platform::{Platform, Resources};
+pub use quorumail_crds::supportdesk::Role;

@@ -1,0 +1,169 @@
+//! A support desk in service: its resource, its scope, and its connections to the cluster and the platform.
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use async_trait::async_trait;
+use jiff::tz::TimeZone;
+use quorumail_client::admin::AdminClient;
+use quorumail_core::maildomain::is_served;
+use quorumail_crds::{
+    MailDomain, SupportDesk, SupportDeskSpec,
+    condition::{find, kind},
+    supportdesk::Role,
+};
+
+use crate::Platform;
+
+/// What a desk sees and changes.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Scope {
+    /// The whole MailCluster.
+    Cluster,
+    /// The domains, mailboxes and lists of this namespace, and mail from or to its domains.
+    Tenant(String),
+}
+
+impl Scope {
+    /// Whether resources of this namespace are within the scope.
+    pub fn includes(&self, namespace: &str) -> bool {
+        match self {
+            Self::Cluster => true,
+            Self::Tenant(own) => own == namespace,
+        }
+    }
+}
+
+/// A support desk. Cheap to clone. It is a snapshot: get a new one from [`Desks`] for each request or tick.
+#[derive(Clone)]
+pub struct Desk {
+    /// The resource.
+    pub resource: Arc<SupportDesk>,
+    /// The admin API of its MailCluster. It is not limited to the scope: check [`covers`](Self::covers).
+    pub admin: Arc<AdminClient>,
+    /// What it sees and changes.
+    pub scope: Scope,
+    /// Kubernetes or `quorumail dev`.
+    pub platform: Arc<dyn Platform>,
+    root_key: [u8; 32],
+    default_url: Arc<str>,
+    /// Only used for a tenant.
+    domains: Arc<BTreeSet<String>>,
+}
+
+impl Desk {
+    /// A desk whose keys are derived from `ca_key`, the private key of the cluster's CA. A tenant's desk covers nothing
+    /// until [`with_domains`](Self::with_domains) is called.
+    pub fn new(
+        resource: Arc<SupportDesk>,
+        admin: Arc<AdminClient>,
+        scope: Scope,
+        platform: Arc<dyn Platform>,
+        ca_key: &str,
+    ) -> Self {
+        let mut hasher = blake3::Hasher::new_derive_key("quorumail 2026-12 support desk root key");
+        let namespace = resource.metadata.namespace.as_deref().unwrap_or_default();
+        for part in [ca_key.trim(), namespace, &resource.spec.address] {
+            hasher.update(&(part.len() as u64).to_be_bytes()).update(part.as_bytes());
+        }
+        let root_key = hasher.finalize().into();
+        Self { resource, admin, scope, platform, root_key, default_url: "".into(), domains: Arc::default() }
+    }
+
+    /// Sets the base of links for a desk without `spec.url`.
+    #[must_use]
+    pub fn with_default_url(mut self, url: &str) -> Self {
+        self.default_url = url.into();
+        self
+    }
+
+    /// Sets the MailDomains of the cluster. A tenant covers those of its namespace that are served and verified: merely
+    /// claiming a domain must not reveal other users' mail to it.
+    #[must_use]
+    pub fn with_domains<'a>(mut self, domains: impl IntoIterator<Item = &'a MailDomain>) -> Self {
+        let Scope::Tenant(namespace) = &self.scope else { return self };
+        let mut covered = BTreeSet::new();
+        for domain in domains {
+            let Some(status) = &domain.status else { continue };
+            if domain.metadata.namespace.as_ref() != Some(namespace) || !is_served(domain) {
+                continue;
+            }
+            // An alias that was just added has not been checked for conflicts yet.
+            let has_all_aliases = status.observed_generation == domain.metadata.generation
+                && find(&status.conditions, kind::READY).is_some_and(|ready| ready.status == "True");
+            let aliases = domain.spec.aliases.iter().filter(|_| has_all_aliases);
+            let names = aliases.chain([&domain.spec.domain]);
+            covered.extend(names.filter(|name| !status.unverified_domains.contains(name)).cloned());
+        }
+        self.domains = Arc::new(covered);
+        self
+    }
+
+    /// The spec of the resource.
+    pub fn spec(&self) -> &SupportDeskSpec {
+        &self.resource.spec
+    }
+
+    /// The desk's mail address.
+    pub fn address(&self) -> &str {
+        &self.spec().address
+    }
+
+    /// The name shown on pages and in mail.
+    pub fn name(&self) -> &str {
+        self.spec().display_name.as_deref().unwrap_or("Support")
+    }
+
+    /// The namespace of the resource.
+    pub fn namespace(&self) -> &str {
+        self.resource.metadata.namespace.as_deref().unwrap_or_default()
+    }
+
+    /// The absolute URL of a console path, which starts with `/`.
+    pub fn url(&self, path: &str) -> String {
+        let base = self.spec().url.as_deref().unwrap_or(&self.default_url);
+        format!("{}{path}", base.trim_end_matches('/'))
+    }
+
+    /// The time zone of the business hours. UTC if it is unknown, which the resource's status reports.
+    pub fn time_zone(&self) -> TimeZone {
+        TimeZone::get(&self.spec().business_hours.time_zone).unwrap_or(TimeZone::UTC)
+    }
+
+    /// The role of a staff member. An address outside the scope has none.
+    pub fn role_of(&self, address: &str) -> Option<Role> {
+        let member = self.spec().staff.iter().find(|member| member.address.eq_ignore_ascii_case(address))?;
+        self.covers(address).then_some(member.role)
+    }
+
+    /// A secret key for one purpose. It is the same in every process, and known without quorum.
+    pub fn key(&self, purpose: &str) -> [u8; 32] {
+        blake3::keyed_hash(&self.root_key, purpose.as_bytes()).into()
+    }
+
+    /// Whether an address or a domain is within the scope. The cluster's desk covers everything.
+    pub fn covers(&self, address_or_domain: &str) -> bool {
+        let domain = address_or_domain.rsplit('@').next().unwrap_or_default();
+        self.scope == Scope::Cluster || self.domains.contains(&domain.to_ascii_lowercase())
+    }
+
+    /// The domains that a tenant's desk covers; `None` for the cluster's desk.
+    pub fn tenant_domains(&self) -> Option<&BTreeSet<String>> {
+        (self.scope != Scope::Cluster).then_some(&*self.domains)
+    }
+}
+
+impl fmt::Debug for Desk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Desk")
+            .field("address", &self.address())
+            .field("scope", &self.scope)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The desks that a process serves.
+#[async_trait]
+pub trait Desks: Send + Sync {
+    /// The desks that are in service now, those with [`Scope::Cluster`] first. Cheap, and works without quorum.
+    async fn all(&self) -> Vec<Desk>;
+}

@@ -1,0 +1,234 @@
+//! What a desk needs from its environment: Kubernetes, or the files of `quorumail dev`.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+use quorumail_crds::{
+    BackupPolicy, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList, SecretKeyRef,
+};
+use quorumail_transfer::probe::{Failed, Passed, ProbeError, Way};
+use serde::{Deserialize, Serialize};
+
+pub use quorumail_transfer::probe::Service;
+
+use crate::DeskError;
+
+/// Largest document of [`Platform::save_state`], in bytes.
+pub const MAX_STATE: usize = 900 << 10;
+
+/// The environment of one desk, already limited to the desk's scope.
+#[async_trait]
+pub trait Platform: Send + Sync {
+    /// The resources within the scope, with their status. Cheap, and works without quorum.
+    async fn resources(&self) -> Result<Arc<Resources>, DeskError>;
+
+    /// Creates a Mailbox, MailingList or MailRestore; its namespace defaults to the desk's. `Conflict` if the name is
+    /// taken, `Invalid` if validation fails. [`resources`](Self::resources) may show it only a moment later.
+    async fn create(&self, manifest: serde_json::Value) -> Result<(), DeskError>;
+
+    /// Applies a JSON merge patch (RFC 7386) to a Mailbox, MailingList or MailRestore.
+    async fn patch(
+        &self,
+        kind: &str,
+        namespace: &str,
+        name: &str,
+        merge_patch: serde_json::Value,
+    ) -> Result<(), DeskError>;
+
+    /// Deletes a Mailbox, MailingList or MailRestore.
+    async fn delete(&self, kind: &str, namespace: &str, name: &str) -> Result<(), DeskError>;
+
+    /// A value of a Secret in the desk's namespace.
+    async fn secret(&self, reference: &SecretKeyRef) -> Result<String, DeskError>;
+
+    /// Reads a small document that is kept outside the mail cluster. `name` has up to 40 lower-case letters, digits and
+    /// hyphens.
+    async fn load_state(&self, name: &str) -> Result<Option<(String, Version)>, DeskError>;
+
+    /// Writes such a document, of at most [`MAX_STATE`] bytes. `Conflict` unless its version is `expected` (`None`: it
+    /// does not exist).
+    async fn save_state(&self, name: &str, text: &str, expected: Option<Version>) -> Result<(), DeskError>;
+
+    /// The latest probe result of each domain in the scope. The process that runs the workers has every result; other
+    /// processes may see a failure only after it has repeated.
+    async fn probe(&self) -> Result<Vec<ProbeResult>, DeskError>;
+
+    /// Where this process reaches the cluster's public services.
+    async fn endpoints(&self) -> Result<Endpoints, DeskError>;
+}
+
+/// The resources within a desk's scope. A tenant has no policies, backups or restores.
+#[derive(Debug, Clone)]
+pub struct Resources {
+    /// The MailCluster. Do not show it to a tenant.
+    pub cluster: Arc<MailCluster>,
+    /// Sorted by domain.
+    pub domains: Vec<Arc<MailDomain>>,
+    /// Sorted by address.
+    pub mailboxes: Vec<Arc<Mailbox>>,
+    /// Sorted by address.
+    pub lists: Vec<Arc<MailingList>>,
+    /// Sorted by name.
+    pub policies: Vec<Arc<BackupPolicy>>,
+    /// Sorted by name.
+    pub backups: Vec<Arc<MailBackup>>,
+    /// Sorted by name.
+    pub restores: Vec<Arc<MailRestore>>,
+}
+
+impl Resources {
+    /// A cluster without other resources.
+    pub fn new(cluster: Arc<MailCluster>) -> Self {
+        Self {
+            cluster,
+            domains: Vec::new(),
+            mailboxes: Vec::new(),
+            lists: Vec::new(),
+            policies: Vec::new(),
+            backups: Vec::new(),
+            restores: Vec::new(),
+        }
+    }
+
+    /// Establishes the documented order. Of resources with the same address, the oldest comes first.
+    #[must_use]
+    pub fn sorted(mut self) -> Self {
+        fn sort<K: kube::Resource>(all: &mut [Arc<K>], key: impl Fn(&K) -> Option<&String>) {
+            all.sort_by(|a, b| {
+                (key(a), &a.meta().creation_timestamp).cmp(&(key(b), &b.meta().creation_timestamp))
+            });
+        }
+        sort(&mut self.domains, |domain| Some(&domain.spec.domain));
+        sort(&mut self.mailboxes, |mailbox| Some(&mailbox.spec.address));
+        sort(&mut self.lists, |list| Some(&list.spec.address));
+        sort(&mut self.policies, |policy| policy.metadata.name.as_ref());
+        sort(&mut self.backups, |backup| backup.metadata.name.as_ref());
+        sort(&mut self.restores, |restore| restore.metadata.name.as_ref());
+        self
+    }
+
+    /// The Mailbox with this primary address, which is in lower case.
+    pub fn mailbox(&self, address: &str) -> Option<&Arc<Mailbox>> {
+        let first = self.mailboxes.partition_point(|mailbox| mailbox.spec.address.as_str() < address);
+        self.mailboxes.get(first).filter(|mailbox| mailbox.spec.address == address)
+    }
+
+    /// The MailingList with this address, which is in lower case.
+    pub fn list(&self, address: &str) -> Option<&Arc<MailingList>> {
+        let first = self.lists.partition_point(|list| list.spec.address.as_str() < address);
+        self.lists.get(first).filter(|list| list.spec.address == address)
+    }
+}
+
+/// The version of a state document. Opaque.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Version(pub String);
+
+/// The result of sending mail to a domain by submission and by port 25, and reading it back by IMAP.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ProbeResult {
+    /// The domain.
+    pub domain: String,
+    /// When the probe ended.
+    pub at: Timestamp,
+    /// What failed; empty if the probe passed.
+    pub failed: Vec<Component>,
+    /// Why it failed, for staff.
+    pub message: String,
+    /// Number of consecutive failures up to this one.
+    pub failures: u32,
+    /// Time from sending to reading, of a probe that passed.
+    #[serde(default)]
+    pub latency: Option<Duration>,
+}
+
+/// A service that probes exercise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Component {
+    /// Sending mail (submission).
+    Sending,
+    /// Receiving mail from other servers (port 25).
+    Receiving,
+    /// Reading mail (IMAP).
+    Reading,
+}
+
+impl Component {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::Sending, Self::Receiving, Self::Reading];
+}
+
+impl From<Way> for Component {
+    fn from(way: Way) -> Self {
+        match way {
+            Way::Submission => Self::Sending,
+            Way::Incoming => Self::Receiving,
+        }
+    }
+}
+
+impl ProbeResult {
+    /// The result that follows `previous`. The probe passed if `failed` is empty.
+    pub fn new(domain: &str, failed: Vec<Component>, message: String, previous: Option<&Self>) -> Self {
+        let before = previous.map_or(0, |previous| previous.failures);
+        let failures = if failed.is_empty() { 0 } else { before.saturating_add(1) };
+        Self { domain: domain.to_owned(), at: Timestamp::now(), failed, message, failures, latency: None }
+    }
+
+    /// The same, from what a probe returned.
+    pub fn of(domain: &str, outcome: &Result<Passed, Failed>, previous: Option<&Self>) -> Self {
+        let failure = match outcome {
+            Ok(passed) => {
+                let latency = Some(passed.sent + passed.read);
+                return Self { latency, ..Self::new(domain, Vec::new(), String::new(), previous) };
+            }
+            Err(failure) => failure,
+        };
+        let component = |(way, error): &(Way, ProbeError)| match error {
+            ProbeError::Imap { .. } => Component::Reading,
+            _ => (*way).into(),
+        };
+        let mut failed: Vec<_> = failure.0.iter().map(component).collect();
+        failed.sort();
+        failed.dedup();
+        Self::new(domain, failed, failure.to_string(), previous)
+    }
+
+    /// Whether the mail came back.
+    pub fn passed(&self) -> bool {
+        self.failed.is_empty()
+    }
+}
+
+/// Where the cluster's public services are reached. `quorumail dev` has one entry per node in each list; Kubernetes has
+/// the Service.
+#[derive(Debug, Clone)]
+pub struct Endpoints {
+    /// SMTP for other servers, with STARTTLS.
+    pub smtp: Vec<Service>,
+    /// Submission, with STARTTLS.
+    pub submission: Vec<Service>,
+    /// IMAP over TLS.
+    pub imaps: Vec<Service>,
+    /// HTTPS; empty if the cluster does not serve it.
+    pub https: Vec<Service>,
+    /// The certificates to trust.
+    pub roots: rustls::RootCertStore,
+    /// Base URL of the users' pages, such as `/account/`, without a trailing slash.
+    pub public_url: String,
+}
+
+/// Refuses a state document with a bad name or of excessive size.
+pub fn check_state(name: &str, text: &str) -> Result<(), DeskError> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if !(1..=40).contains(&name.len()) || !name.chars().all(is_allowed) || name.ends_with('-') {
+        return Err(DeskError::Failed(format!("{name:?} is not a valid name for a state document")));
+    }
+    if text.len() > MAX_STATE {
+        return Err(DeskError::Failed(format!("state document {name} exceeds {MAX_STATE} bytes")));
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! The background work of all desks. It runs in the operator that holds the Lease, or in `quorumail dev`.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::{Desk, DeskError, Desks};
+
+/// A tick that takes longer is cancelled.
+const TICK_TIMEOUT: Duration = Duration::from_secs(300);
+/// How often new and deleted desks are noticed.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// A failed tick is repeated after at most this time, whatever the job's interval.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Periodic work for one desk.
+#[derive(Clone, Copy)]
+struct Job {
+    name: &'static str,
+    /// Pause between two ticks.
+    interval: Duration,
+    tick: for<'a> fn(&'a Desk, Timestamp) -> BoxFuture<'a, Result<(), DeskError>>,
+}
+
+/// A [`Job`] from its name, its interval in seconds and its `async fn tick(&Desk, Timestamp)`.
+macro_rules! job {
+    ($name:literal, $seconds:expr, $tick:path) => {
+        Job {
+            name: $name,
+            interval: Duration::from_secs($seconds),
+            tick: |desk, now| Box::pin($tick(desk, now)),
+        }
+    };
+}
+
+const JOBS: &[Job] = &[
+    // One line per feature.
+    job!("resources", 60, check_resources),
+];
+
+/// Logs when the platform cannot list the desk's resources.
+async fn check_resources(desk: &Desk, _: Timestamp) -> Result<(), DeskError> {
+    desk.platform.resources().await.map(drop)
+}
+
+/// Runs every job for every desk until the future is dropped. Each pair has a task of its own, so a cluster without
+/// quorum delays neither other desks nor the jobs that need no quorum.
+pub async fn run(desks: Arc<dyn Desks>) {
+    let mut tasks = JoinSet::new();
+    let mut running: HashMap<(Identity, usize), AbortHandle> = HashMap::new();
+    loop {
+        while let Some(ended) = tasks.try_join_next() {
+            if let Err(error) = ended
+                && error.is_panic()
+            {
+                tracing::error!(%error, "a desk job panicked and is restarted");
+            }
+        }
+        let current: Vec<_> = desks.all().await.iter().map(identity).collect();
+        running.retain(|(desk, _), task| {
+            if !current.contains(desk) {
+                task.abort();
+            }
+            !task.is_finished()
+        });
+        for desk in current {
+            for (index, job) in JOBS.iter().enumerate() {
+                running
+                    .entry((desk.clone(), index))
+                    .or_insert_with(|| tasks.spawn(repeat(desks.clone(), desk.clone(), *job)));
+            }
+        }
+        tokio::time::sleep(DISCOVERY_INTERVAL).await;
+    }
+}
+
+/// Namespace and name of a SupportDesk.
+type Identity = (String, String);
+
+fn identity(desk: &Desk) -> Identity {
+    (desk.namespace().to_owned(), desk.resource.metadata.name.clone().unwrap_or_default())
+}
+
+async fn repeat(desks: Arc<dyn Desks>, wanted: Identity, job: Job) {
+    let mut last_error = None;
+    while let Some(desk) = desks.all().await.into_iter().find(|desk| identity(desk) == wanted) {
+        let result = tokio::time::timeout(TICK_TIMEOUT, (job.tick)(&desk, Timestamp::now())).await;
+        let error = result.unwrap_or_else(|_| Err(DeskError::Unavailable("timed out".to_owned()))).err();
+        // An outage is logged once, not at every tick.
+        let kind = error.as_ref().map(std::mem::discriminant);
+        match &error {
+            Some(error) if kind == last_error => {
+                tracing::debug!(desk = desk.address(), job = job.name, %error, "a desk job failed again")
+            }
+            Some(error @ (DeskError::Unavailable(_) | DeskError::Conflict(_))) => {
+                tracing::info!(desk = desk.address(), job = job.name, %error, "a desk job is postponed");
+            }
+            Some(error) => tracing::warn!(desk = desk.address(), job = job.name, %error, "a desk job failed"),
+            None => {}
+        }
+        last_error = kind;
+        drop(desk);
+        tokio::time::sleep(if error.is_some() { job.interval.min(RETRY_INTERVAL) } else { job.interval })
+            .await;
+    }
+}
