@@ -118,10 +118,22 @@ impl Desk {
         self.resource.metadata.namespace.as_deref().unwrap_or_default()
     }
 
-    /// The absolute URL of a console path, which starts with `/`.
+    /// Tells this desk from the others of a console: `NAMESPACE.NAME`.
+    pub fn id(&self) -> String {
+        format!("{}.{}", self.namespace(), self.resource.metadata.name.as_deref().unwrap_or_default())
+    }
+
+    /// The absolute URL of a console path, which starts with `/`. Do not append to it: the URL of a tenant's desk ends
+    /// with a parameter that names the desk, because it may share its host with others.
     pub fn url(&self, path: &str) -> String {
         let base = self.spec().url.as_deref().unwrap_or(&self.default_url);
-        format!("{}{path}", base.trim_end_matches('/'))
+        let base = base.trim_end_matches('/');
+        if self.scope == Scope::Cluster {
+            return format!("{base}{path}");
+        }
+        let (target, fragment) = path.split_at(path.find('#').unwrap_or(path.len()));
+        let separator = if target.contains('?') { '&' } else { '?' };
+        format!("{base}{target}{separator}desk={}{fragment}", self.id())
     }
 
     /// The time zone of the business hours. UTC if it is unknown, which the resource's status reports.

@@ -6,6 +6,7 @@ pub mod deleted_mailbox;
 mod desk;
 mod error;
 pub mod health;
+pub mod link;
 pub mod manifest;
 pub mod platform;
 pub mod units;
