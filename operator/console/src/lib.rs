@@ -1,1 +1,18 @@
 //! The web console: the pages of staff, and the public pages of a support desk.
+//!
+//! Pages are rendered on the server and work without JavaScript. Each feature has a module that lists its routes with
+//! the access that they require; `shell` enforces that access and holds what all pages share. The rules of the desk
+//! are in `quorumail-desk`.
+
+mod routes;
+mod shell;
+
+pub use shell::{
+    error::{PageError, PageResult},
+    guard::{Staff, Visitor},
+    page::Page,
+    pager::Pager,
+    response::{download, refused, render},
+    route::{Access, Route},
+    server::{Settings, serve},
+};
