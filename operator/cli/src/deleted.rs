@@ -7,6 +7,7 @@ use clap::Args;
 use jiff::Timestamp;
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_crds::Span;
+use quorumail_desk::deleted_mail::{self, DeletedUsage};
 use quorumail_proto::admin::{self, ListDeletedRequest, UndeleteRequest};
 use serde::Serialize;
 use tonic::Code;
@@ -18,9 +19,6 @@ use crate::{
     progress::Bar,
     undelete,
 };
-
-/// Messages asked for, or brought back, in one call.
-const AT_ONCE: usize = 500;
 
 #[derive(Debug, Args)]
 pub(super) struct DeletedArgs {
@@ -211,7 +209,7 @@ pub(super) async fn undelete(target: &Target, format: Format, args: &UndeleteArg
     }
     let (bar, total) = (Bar::new(), wanted.iter().map(|(_, bytes)| bytes).sum());
     let (mut done, mut undeleted) = (0, 0);
-    for batch in wanted.chunks(AT_ONCE) {
+    for batch in wanted.chunks(deleted_mail::BATCH) {
         bar.set(done, total, args.address.clone());
         let numbers = batch.iter().map(|(number, _)| *number).collect();
         let (address, below) = (args.address.clone(), args.below.clone().unwrap_or_default());
@@ -229,39 +227,18 @@ pub(super) async fn undelete(target: &Target, format: Format, args: &UndeleteArg
     output::print(format, &told, |told| format!("{} messages restored to {}\n", told.undeleted, told.address))
 }
 
-/// How much is kept of a mailbox, whatever was asked for.
-#[derive(Debug, Clone, Copy, Default)]
-struct DeletedUsage {
-    messages: u64,
-    bytes: u64,
-}
-
 /// Calls with each deleted message that is kept, in the order of their deletion.
 async fn each(
     client: &AdminClient,
     address: &str,
     headers: bool,
-    mut visit: impl FnMut(admin::DeletedMessage),
+    visit: impl FnMut(admin::DeletedMessage),
 ) -> Result<DeletedUsage, Failure> {
-    let mut after = 0;
-    loop {
-        let request = ListDeletedRequest {
-            address: address.to_owned(),
-            after,
-            limit: AT_ONCE as u32,
-            without_headers: !headers,
-        };
-        let page = match client.list_deleted(request).await {
-            Err(AdminError::Refused { code: Code::NotFound, message, .. }) => {
-                return Err(not_there(client, address, message).await);
-            }
-            page => page?,
-        };
-        let Some(last) = page.messages.last() else {
-            return Ok(DeletedUsage { messages: page.kept_messages, bytes: page.kept_bytes });
-        };
-        after = last.number;
-        page.messages.into_iter().for_each(&mut visit);
+    match deleted_mail::for_each(client, address, headers, visit).await {
+        Err(AdminError::Refused { code: Code::NotFound, message, .. }) => {
+            Err(not_there(client, address, message).await)
+        }
+        usage => Ok(usage?),
     }
 }
 

@@ -2,13 +2,17 @@
 //!
 //! This crate holds the rules and the background work. The console and the CLI present them.
 
+pub mod deleted_mail;
 pub mod deleted_mailbox;
 mod desk;
 mod error;
 pub mod health;
+pub mod history;
 pub mod link;
 pub mod manifest;
 pub mod platform;
+pub mod preview;
+pub mod tenant_view;
 pub mod units;
 pub mod worker;
 

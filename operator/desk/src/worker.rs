@@ -37,6 +37,7 @@ macro_rules! job {
 
 const JOBS: &[Job] = &[
     // One line per feature.
+    job!("history", 60, crate::history::tick),
     job!("resources", 60, check_resources),
 ];
 
