@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(
         [
             "proto/admin.proto",
+            "proto/desk.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/reports.proto",

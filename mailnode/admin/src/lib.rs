@@ -5,6 +5,7 @@
 mod archive;
 pub mod backup;
 mod deleted_mail;
+pub mod desk;
 mod directory;
 mod export;
 mod filter_policy;

@@ -6,10 +6,14 @@
 
 mod log;
 mod sink;
+mod totals;
 
 use std::{net::IpAddr, time::Duration};
 
-pub use crate::sink::{Event, Sink, Subscription, subscribe};
+pub use crate::{
+    sink::{Event, Sink, Subscription, subscribe},
+    totals::{OutboundTotals, outbound_totals},
+};
 
 /// The log target of every event. `RUST_LOG=info,maillog=off` turns the mail log off.
 pub const TARGET: &str = "maillog";

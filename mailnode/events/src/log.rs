@@ -147,6 +147,7 @@ impl Delivery {
     /// Writes the event to the mail log and the trace.
     pub fn record(&self) {
         publish(Event::Delivery(self));
+        crate::totals::count(self);
         tracing::info!(
             target: TARGET,
             event = "delivery",

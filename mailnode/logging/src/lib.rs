@@ -1,6 +1,8 @@
 //! What a program says: one JSON object a line on standard error, and how many of them were warnings and errors, so that
 //! somebody who does not read them knows that there is something to read.
 
+mod errors;
+
 use std::{io, sync::LazyLock};
 
 use prometheus::{IntCounterVec, Opts, Registry};
@@ -10,6 +12,8 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt as _},
     util::SubscriberInitExt as _,
 };
+
+pub use crate::errors::{LoggedError, logged_errors};
 
 /// Levels that are counted.
 const COUNTED: [(Level, &str); 2] = [(Level::WARN, "warn"), (Level::ERROR, "error")];
@@ -95,6 +99,9 @@ impl<S: Subscriber> Layer<S> for Count {
         if let Some((_, name)) = COUNTED.iter().find(|(level, _)| level == event.metadata().level()) {
             RECORDS.with_label_values(&[name]).inc();
         }
+        if *event.metadata().level() == Level::ERROR {
+            errors::remember(event);
+        }
     }
 }
 
@@ -127,6 +134,8 @@ mod tests {
         });
         let of = |name: &str| RECORDS.with_label_values(&[name]).get();
         assert_eq!((of("warn"), of("error")), (1, 1));
+        let errors: Vec<_> = logged_errors().into_iter().map(|error| (error.message, error.count)).collect();
+        assert_eq!(errors, [("of interest".to_owned(), 1)]);
         assert_eq!(registry.gather()[0].get_metric().len(), COUNTED.len(), "both, though nothing happened");
     }
 }

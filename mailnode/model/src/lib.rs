@@ -4,6 +4,7 @@
 //! reads them depends on this one instead. `docs/reference/formats.md` describes the encodings and how to change them.
 
 mod command;
+mod desk;
 mod entries;
 mod error;
 mod filter_policy;
@@ -29,6 +30,10 @@ use quorumail_message::Address;
 pub use quorumail_message::MailParameters;
 
 pub use command::{Command, CommandError, TAGGED_COMMAND_FORMAT};
+pub use desk::{
+    MAX_COMMIT_BYTES, MAX_COMMIT_WRITES, MAX_PAGE_RECORDS, MAX_RECORD_BYTES, MAX_RECORD_KEY_BYTES,
+    RecordCommit, RecordCondition, RecordPage, RecordQuery, RecordWrite, StoredRecord,
+};
 pub use entries::{StoredEntry, StoredKeys, StoredMailbox, StoredRetiredList};
 pub use error::StoreError;
 pub use filter_policy::FilterPolicy;

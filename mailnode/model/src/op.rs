@@ -351,7 +351,8 @@ pub enum Op {
         source: FolderSource,
     },
     /// An [`Op::Enqueue`] or [`Op::PostToList`] out of a backup: it has an effect once, however often it is repeated and however long
-    /// after. Refused with [`Refusal::AlreadyExists`] also when what it brought is gone since.
+    /// after. Refused with [`Refusal::AlreadyExists`] also when what it brought is gone since. A support desk
+    /// submits its mail in the same way.
     BringBack(Box<Op>),
     /// To the directory: until this instant accounts may come that the cluster had before it was lost. None: all are there.
     ExpectAccounts(Option<Timestamp>),
@@ -419,6 +420,10 @@ pub enum Op {
     AddReport(crate::StoredReport),
     /// Drops expired reports. [`Applied::More`] if some may be left.
     DropReports,
+
+    // ---- records of support desks, from level 3 ----
+    /// Writes records. Refused with [`Refusal::Conflict`], whose text is the key, if a condition does not hold.
+    CommitRecords(crate::RecordCommit),
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

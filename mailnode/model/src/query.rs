@@ -210,6 +210,13 @@ pub enum Query {
         /// End of the period.
         until: Timestamp,
     },
+    /// Reads the records of a support desk. From level 3. [`Reply::Records`].
+    Records {
+        /// The desk's address, in lower case.
+        space: String,
+        /// What to read.
+        query: crate::RecordQuery,
+    },
 }
 
 /// How much of a message's octets is wanted.
@@ -262,6 +269,8 @@ pub enum Reply {
     Greylist(Vec<crate::GreylistEntry>),
     /// A page, empty after the last.
     Reports(Vec<crate::StoredReport>),
+    /// Of [`Query::Records`].
+    Records(crate::RecordPage),
 }
 
 /// A folder as SELECT shows it.

@@ -18,6 +18,7 @@ use std::{
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure};
 use quorumail_authentication::{self as authentication, results, suspect};
+use quorumail_consensus::GroupId;
 use quorumail_message::{Address, MailParameters, Received, headers};
 use quorumail_screening::{Assessment, assessment::without_assessment};
 use quorumail_store::{
@@ -57,14 +58,16 @@ impl Pipeline {
         // Before the checks, so that their events belong to the message even if it is refused.
         let id = groups::random_queue_id();
         let mut arrival = Arrival::new(id, &envelope, &body);
-        let result = self.check_and_store(id, envelope, parameters, body, &mut arrival).await;
+        let result = self.check_and_store(id, None, envelope, parameters, body, &mut arrival).await;
         arrival.record(&result);
         result
     }
 
-    async fn check_and_store(
+    /// With `once`, the message goes through the queue of that partition, unless it has had one with this id before.
+    pub(crate) async fn check_and_store(
         &self,
         id: QueueId,
+        once: Option<GroupId>,
         mut envelope: Envelope,
         mut parameters: MailParameters,
         mut body: Bytes,
@@ -100,7 +103,7 @@ impl Pipeline {
         let results = results + &self.admit(&envelope, &assessed)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);
         let report = self.report_candidate(id, &envelope, dmarc_failed, &body);
-        let accepted = self.store(id, envelope, &parameters, results, dmarc_failed, body).await?;
+        let accepted = self.store(id, once, envelope, &parameters, results, dmarc_failed, body).await?;
         if let Some(report) = report {
             self.reports.inbox.offer(report);
         }
@@ -111,6 +114,7 @@ impl Pipeline {
     async fn store(
         &self,
         id: QueueId,
+        once: Option<GroupId>,
         mut envelope: Envelope,
         parameters: &MailParameters,
         results: String,
@@ -120,7 +124,9 @@ impl Pipeline {
         let directory = self.groups.directory();
         self.replace_recipients(&directory, &mut envelope.recipients);
         if let Some(reason) = self.exceeded_sending_limit(&envelope).await {
-            return self.enqueue(id, &envelope, parameters, &directory, &results, &body, Some(reason)).await;
+            return self
+                .enqueue(id, once, &envelope, parameters, &directory, &results, &body, Some(reason))
+                .await;
         }
         let taken =
             self.to_lists(&mut envelope, parameters, &directory, (&results, dmarc_failed), &body).await?;
@@ -131,7 +137,7 @@ impl Pipeline {
                 // From here on, a permanent failure is reported by a DSN.
                 _ => {
                     mail_log::record_post(taken, id);
-                    self.enqueue(id, &envelope, parameters, &directory, &results, &body, None).await
+                    self.enqueue(id, once, &envelope, parameters, &directory, &results, &body, None).await
                 }
             };
         }
@@ -147,13 +153,14 @@ impl Pipeline {
         match mailboxes.as_slice() {
             [mailbox]
                 if all_here
+                    && once.is_none()
                     && !wants_success_report(&envelope, parameters)
                     && !crate::probe::is_submitted(envelope.reverse_path.as_ref(), &mailbox.address)
                     && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none() =>
             {
                 self.deliver_directly(id, &envelope, parameters, mailbox, &results, &body).await
             }
-            _ => self.enqueue(id, &envelope, parameters, &directory, &results, &body, None).await,
+            _ => self.enqueue(id, once, &envelope, parameters, &directory, &results, &body, None).await,
         }
     }
 
@@ -296,6 +303,7 @@ impl Pipeline {
     async fn enqueue(
         &self,
         id: QueueId,
+        once: Option<GroupId>,
         envelope: &Envelope,
         parameters: &MailParameters,
         directory: &Directory,
@@ -324,13 +332,18 @@ impl Pipeline {
             eight_bit: envelope.eight_bit,
             parameters: parameters.clone(),
         };
-        let group = self.groups.queue_partition();
-        let op = Op::Enqueue(entry);
+        let (group, op) = match once {
+            Some(group) => (group, Op::BringBack(Box::new(Op::Enqueue(entry)))),
+            None => (self.groups.queue_partition(), Op::Enqueue(entry)),
+        };
         match self.groups.propose(group, groups::random_command(), op, body, ACCEPT_TIMEOUT).await {
             Ok(_) => {
                 if let Some(reason) = hold {
                     crate::sending_limits::record_hold(id, reason);
                 }
+                Ok(Accepted::Queued(id))
+            }
+            Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) if once.is_some() => {
                 Ok(Accepted::Queued(id))
             }
             Err(failure) => Err(refused(failure, false)),

@@ -9,7 +9,7 @@ use std::{
     net::{Ipv6Addr, SocketAddr},
     path::Path,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -25,7 +25,8 @@ use quorumail_access::{
     watch::Watchers,
 };
 use quorumail_admin::{
-    AdminService, backup::Backups, quarantine::QuarantineService, reports::ReportService, trace::TraceService,
+    AdminService, backup::Backups, desk::DeskService, quarantine::QuarantineService, reports::ReportService,
+    trace::TraceService,
 };
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
@@ -297,6 +298,9 @@ impl Node {
         let service = channels::server().add_service(service.into_server()).add_service(traces);
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
+        let desk_pipeline = Arc::default();
+        let service =
+            service.add_service(DeskService::server(Arc::clone(&groups), Arc::clone(&desk_pipeline)));
         spawn("admin", service.serve_with_incoming_shutdown(admins, rest.clone().cancelled_owned()));
 
         let mail_is_served = Arc::new(AtomicBool::new(false));
@@ -316,6 +320,7 @@ impl Node {
             filters,
             signer,
             lists,
+            desk_pipeline,
         };
         let clients = CancellationToken::new();
         let client_tasks = parts.start(mail, Arc::clone(&mail_is_served), &clients, &rest);
@@ -439,6 +444,8 @@ struct Mail {
     filters: Arc<Filters>,
     signer: Arc<Signer>,
     lists: Arc<Lists>,
+    /// Set by [`Mail::start`].
+    desk_pipeline: Arc<OnceLock<Arc<Pipeline>>>,
 }
 
 impl Mail {
@@ -492,7 +499,8 @@ impl Mail {
             verdicts,
             metrics: self.metrics.authentication.clone(),
         };
-        let smtp = SmtpAdapter { auth: Arc::clone(&self.auth), pipeline: Arc::new(pipeline) };
+        let pipeline = Arc::clone(self.desk_pipeline.get_or_init(|| Arc::new(pipeline)));
+        let smtp = SmtpAdapter { auth: Arc::clone(&self.auth), pipeline };
         let copy_observer =
             Trainer::start(&self.groups, &self.filters, self.metrics.verdicts.clone(), stop.clone());
         let mailboxes =

@@ -110,6 +110,7 @@ pub(crate) fn answer(
         Query::Reports { domain, since, until } => {
             Reply::Reports(crate::reports::page(view, domain, *since, *until)?)
         }
+        Query::Records { space, query } => Reply::Records(crate::desk::answer(view, space, query)?),
         Query::QueueCounts => Reply::QueueCounts(index.counts),
         Query::Deleted { mailbox, after, limit, prefix } => {
             let (page, kept) = vault::page(view, &bodies, *mailbox, *after, *limit, *prefix)?;
@@ -137,6 +138,7 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::QueueFrom { .. } => Reply::Queue(Vec::new()),
         Query::Greylist { .. } => Reply::Greylist(Vec::new()),
         Query::Reports { .. } => Reply::Reports(Vec::new()),
+        Query::Records { query, .. } => Reply::Records(crate::desk::nothing(query)),
         Query::ListPosts(_) => Reply::ListPosts(Vec::new()),
         Query::ListPost { .. } => Reply::ListPost(None),
         Query::Subscribers(_) | Query::Subscriber { .. } => Reply::Subscribers(Vec::new()),

@@ -206,6 +206,7 @@ fn execute(
         Op::ForgetRetiredList { address, list } => accounts::forget_list(txn, &address, list, at),
         Op::AddReport(report) => crate::reports::add(txn, &report, at),
         Op::DropReports => crate::reports::drop_expired(txn, at),
+        Op::CommitRecords(commit) => crate::desk::commit(txn, commit, at),
         Op::Found(founding) => accounts::found(txn, founding),
         Op::ExpectAccounts(until) => accounts::expect(txn, until),
         Op::PostToList(post) => lists::post(txn, group, post, arrived),

@@ -199,6 +199,16 @@ impl Iterator for Iter {
     }
 }
 
+impl DoubleEndedIterator for Iter {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        match &mut self.0 {
+            IterForm::Disk(iter) => iter.next_back().map(|guard| Ok(guard.into_inner()?)),
+            #[cfg(feature = "simulation")]
+            IterForm::Memory(iter) => iter.next_back().map(Ok),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::{

@@ -127,6 +127,11 @@ pub(crate) const SENT: u8 = 86;
 /// Report about a domain, by day of arrival (`reports.rs`).
 pub(crate) const REPORT: u8 = 90;
 
+/// Record of a support desk, by space and key (`desk.rs`).
+pub(crate) const DESK_RECORD: u8 = 100;
+/// Record space: the highest version that it has given.
+pub(crate) const DESK_SPACE: u8 = 101;
+
 /// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
@@ -141,6 +146,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
+            | DESK_RECORD..=DESK_SPACE
     )
 }
 

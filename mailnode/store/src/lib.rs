@@ -18,6 +18,7 @@ mod body_query;
 mod body_table;
 mod chunks;
 mod compaction;
+mod desk;
 mod digests;
 mod directory;
 mod display_names;

@@ -197,23 +197,33 @@ impl Drop for Reading {
     }
 }
 
-impl Iterator for Iter {
-    type Item = (UserKey, Value);
-
-    fn next(&mut self) -> Option<Self::Item> {
+impl Iter {
+    /// The first or the last pair of what is left of the range.
+    fn peek(&self, last: bool) -> Option<(UserKey, Value)> {
         let reading = &self.snapshot.0;
         let state = reading.index.0.lock();
         let from = match &self.from {
             Bound::Included(key) | Bound::Excluded(key) if *key >= self.end => return None,
             from => from.as_ref().map(Vec::as_slice),
         };
-        let range = (from, Bound::Excluded(self.end.as_slice()));
-        let mut pairs = state.map.range::<[u8], _>(range);
-        let (key, value) =
-            pairs.find_map(|(key, versions)| Some((key, visible(versions, reading.version)?)))?;
-        let pair = (UserKey::from(key.as_slice()), value.clone());
-        self.from = Bound::Excluded(key.clone());
-        Some(pair)
+        let pairs = state.map.range::<[u8], _>((from, Bound::Excluded(self.end.as_slice())));
+        let mut pairs = pairs.filter_map(|(key, versions)| Some((key, visible(versions, reading.version)?)));
+        let (key, value) = if last { pairs.next_back() } else { pairs.next() }?;
+        Some((UserKey::from(key.as_slice()), value.clone()))
+    }
+}
+
+impl Iterator for Iter {
+    type Item = (UserKey, Value);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.peek(false).inspect(|(key, _)| self.from = Bound::Excluded(key.to_vec()))
+    }
+}
+
+impl DoubleEndedIterator for Iter {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.peek(true).inspect(|(key, _)| self.end = key.to_vec())
     }
 }
 

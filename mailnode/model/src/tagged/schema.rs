@@ -17,8 +17,9 @@ use crate::{
     FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
     MailboxId, MailboxRecord, ModSeq, Op, PartitionId, Permissions, PostState, Posting, QuarantineChange,
     QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
-    Quota, RestorePlace, SpecialUse, StoreFlags, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList,
-    StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity, UploadId, UploadedMessage,
+    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, SpecialUse, StoreFlags, StoredKeys,
+    StoredMailbox, StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid,
+    UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -125,6 +126,9 @@ messages! {
         11 => size,
     }
     StoredReport { 1 => domain, 2 => kind, 3 => id, 4 => received, 5 => summary }
+    RecordCommit { 1 => space, 2 => conditions, 3 => writes }
+    RecordCondition { 1 => key, 2 => version }
+    RecordWrite { 1 => key, 2 => value, 3 => version }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
     FolderSource { 1 => uid_validity, 2 => uid_next, 3 => highest_mod_seq, 4 => keep }
 }
@@ -194,6 +198,7 @@ oneofs! {
         80 => AddReport(report),
         81 => DropReports,
         90 => WarnOfDelay { 1 => id, 2 => warning },
+        100 => CommitRecords(commit),
     }
     QuarantineChange {
         1 => Hold { 1 => message, 2 => key },

@@ -5,6 +5,7 @@
 //! [`NODE_NAME`](crate::pki::NODE_NAME), whatever address they are reached at.
 
 mod backup;
+mod desk;
 mod import;
 mod quarantine;
 mod reports;
