@@ -38,6 +38,7 @@ macro_rules! job {
 const JOBS: &[Job] = &[
     // One line per feature.
     job!("history", 60, crate::history::tick),
+    job!("outbox", 1, crate::outbox::tick),
     job!("resources", 60, check_resources),
 ];
 
