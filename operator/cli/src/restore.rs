@@ -218,6 +218,8 @@ fn text(restored: &Restored) -> String {
         (restored.posts, "list posts held"),
         (restored.queued, "queue entries held"),
         (restored.quarantined, "messages quarantined again"),
+        (restored.desk_records, "support desk records restored"),
+        (restored.desk_records_kept, "newer support desk records kept"),
     ] {
         if count > 0 {
             text += &format!(", {count} {what}");

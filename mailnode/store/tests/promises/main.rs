@@ -7,6 +7,7 @@ mod compaction;
 mod concurrency;
 mod crashes;
 mod damage;
+mod desk;
 mod determinism;
 mod digests;
 mod directory;

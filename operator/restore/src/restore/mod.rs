@@ -13,6 +13,7 @@ mod accounts;
 mod choose;
 mod cluster;
 mod damage;
+mod desk;
 pub mod files;
 mod incoming;
 mod lists;
@@ -178,6 +179,10 @@ pub struct Restored {
     pub posts: u64,
     /// Messages that were put back into the quarantine. Scope cluster only.
     pub quarantined: u64,
+    /// Records of support desks that were added or updated. Scope cluster only.
+    pub desk_records: u64,
+    /// Records of support desks that were not restored because the cluster has newer ones.
+    pub desk_records_kept: u64,
     /// Addresses that joined or left a mailing list by mail, or whose mail came back, and of which the list knew nothing.
     pub remembered: u64,
     /// Messages that were read back and are equal; none when that was not asked.
@@ -482,6 +487,10 @@ pub async fn restore(
     let opened = directory.with_groups(&groups).await?;
     // Its caches are of no use any more.
     drop(directory);
+    // A cluster that was not lost has all records, in their latest versions.
+    if was_lost {
+        desk::restore(admin, opened.store(), &groups, &opened.manifest.cluster.uid, &tally).await?;
+    }
     opened.count(&parts, &request.scope, &tally).await?;
     let ahead = Ahead::new(&opened.loaded);
     let mut mailboxes = futures::stream::iter(0..parts.mailboxes.len())
