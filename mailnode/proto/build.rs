@@ -1,11 +1,12 @@
 //! Compiles the contracts without `protoc`.
 
 /// Messages with credentials: what they print is written by hand (`src/secret.rs`).
-const SECRET: [&str; 3] = ["BackupRepository", "S3Location", "DkimKey"];
+const SECRET: &[&str] = &["BackupRepository", "S3Location", "DkimKey", "VerifyLoginRequest"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(
         [
+            "proto/accounts.proto",
             "proto/admin.proto",
             "proto/desk.proto",
             "proto/peer.proto",
@@ -17,7 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     )?;
     tonic_prost_build::configure()
         .bytes(".quorumail.peer.v1")
-        .skip_debug(SECRET.map(|name| format!(".quorumail.admin.v1.{name}")))
+        .skip_debug(SECRET.iter().map(|name| format!(".quorumail.admin.v1.{name}")))
         .compile_fds(files)?;
     println!("cargo::rerun-if-changed=proto");
     Ok(())

@@ -18,6 +18,7 @@ use quorumail_store::{MailboxId, MailboxRecord};
 use tokio::sync::Semaphore;
 
 use crate::{
+    credential::Credential,
     groups::{self, Groups},
     login_cache::LoginCache,
     password,
@@ -50,6 +51,24 @@ pub enum Purpose {
     Send,
     /// To read mail.
     Read,
+}
+
+/// Where a login happens.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Service {
+    Smtp,
+    Imap,
+    Console,
+}
+
+impl Service {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Smtp => "smtp",
+            Self::Imap => "imap",
+            Self::Console => "console",
+        }
+    }
 }
 
 /// Checks logins.
@@ -98,7 +117,7 @@ impl Drop for LogOnDrop {
     }
 }
 
-type Checked = Result<Arc<MailboxRecord>, Cause>;
+type Checked = Result<Credential, Cause>;
 
 impl Authenticator {
     /// For the accounts of this directory.
@@ -124,26 +143,48 @@ impl Authenticator {
         remote: IpAddr,
         purpose: Purpose,
     ) -> Result<Arc<MailboxRecord>, Failure> {
+        let service = match purpose {
+            Purpose::Send => Service::Smtp,
+            Purpose::Read => Service::Imap,
+        };
+        Ok(self.login_to(service, user, password, remote).await?.record)
+    }
+
+    /// As [`Self::login`], for the console. Without a quorum, this node's copy of the directory decides.
+    pub async fn console_login(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<Credential, Failure> {
+        self.login_to(Service::Console, user, password, remote).await
+    }
+
+    async fn login_to(
+        &self,
+        service: Service,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<Credential, Failure> {
         let name: Option<Address> =
             Address::parse_foreign(user).ok().filter(|name| !name.needs_foreign_syntax());
         let hosted = name.as_ref().filter(|name| self.groups.directory().domain(name.domain()).is_some());
         let mut log = LogOnDrop(Login {
-            protocol: match purpose {
-                Purpose::Send => "smtp",
-                Purpose::Read => "imap",
-            },
+            protocol: service.name(),
             client: remote,
             user: hosted.map(ToString::to_string),
             result: Cause::Unavailable.name(),
         });
-        let (checked, was_slowed) = self.throttle_and_check(user, name.as_ref(), password, remote).await;
+        let (checked, was_slowed) =
+            self.throttle_and_check(service, user, name.as_ref(), password, remote).await;
         let cause = match checked {
-            Ok(record) if record.suspended => Cause::Suspended,
-            Ok(record) if purpose == Purpose::Read && !record.permissions.login => Cause::NotPermitted,
-            Ok(record) => {
+            Ok(found) if found.record.suspended => Cause::Suspended,
+            Ok(found) if service == Service::Imap && !found.record.permissions.login => Cause::NotPermitted,
+            Ok(found) => {
                 log.0.result = "ok";
-                self.remember(record.id, remote);
-                return Ok(record);
+                self.remember(found.record.id, remote);
+                return Ok(found);
             }
             // Users must not conclude that their password is wrong while their account is being restored.
             Err(Cause::UnknownUser | Cause::WrongPassword)
@@ -167,12 +208,13 @@ impl Authenticator {
     /// password is not the cached one.
     async fn throttle_and_check(
         &self,
+        service: Service,
         user: &str,
         name: Option<&Address>,
         password: &str,
         remote: IpAddr,
     ) -> (Checked, bool) {
-        let record = self.lookup(name);
+        let record = self.credential(name).map(|found| found.record);
         // A mailbox has a name in each alias of its domain; they share one allowance.
         let canonical = record.as_ref().map(|record| &record.address).or(name);
         let key = canonical.map_or_else(|| user.to_lowercase(), Address::key);
@@ -183,26 +225,33 @@ impl Authenticator {
             false => self.throttle.attempt(remote, &key, QUEUE_TIMEOUT).await,
         };
         if let Some(attempt) = attempt {
-            return (self.check(name, password, None).await.inspect(|_| attempt.forgive()), false);
+            return (self.check(service, name, password, None).await.inspect(|_| attempt.forgive()), false);
         }
         let Some(turn) = self.slow_lane.turn(remote, &key, familiar).await else {
             return (Err(Cause::Throttled), true);
         };
         let limit = (!familiar).then_some(&self.slow_checks);
-        (self.check(name, password, limit).await.inspect(|_| turn.forgive()), true)
+        (self.check(service, name, password, limit).await.inspect(|_| turn.forgive()), true)
     }
 
-    async fn check(&self, name: Option<&Address>, password: &str, limit: Option<&Semaphore>) -> Checked {
-        let record = self.lookup(name);
+    async fn check(
+        &self,
+        service: Service,
+        name: Option<&Address>,
+        password: &str,
+        limit: Option<&Semaphore>,
+    ) -> Checked {
+        let record = self.credential(name);
         if self.verify(record.as_ref(), password, limit).await? {
             return record.ok_or(Cause::UnknownUser);
         }
         // The replica here may not have a new account or password yet.
-        self.groups.directory_is_current().await.map_err(|_| Cause::Unavailable)?;
-        let current = self.lookup(name);
-        let hash =
-            |record: &Option<Arc<MailboxRecord>>| record.as_ref().map(|record| record.password_hash.clone());
-        if hash(&current) != hash(&record) && self.verify(current.as_ref(), password, limit).await? {
+        if self.groups.directory_is_current().await.is_err() && service != Service::Console {
+            return Err(Cause::Unavailable);
+        }
+        let current = self.credential(name);
+        let has_changed = current.as_ref().map(Credential::hash) != record.as_ref().map(Credential::hash);
+        if has_changed && self.verify(current.as_ref(), password, limit).await? {
             return current.ok_or(Cause::UnknownUser);
         }
         Err(if current.is_some() { Cause::WrongPassword } else { Cause::UnknownUser })
@@ -226,24 +275,25 @@ impl Authenticator {
         }
     }
 
-    fn lookup(&self, name: Option<&Address>) -> Option<Arc<MailboxRecord>> {
-        self.groups.directory().login(name?)
+    /// The mailbox with this login name and its password, from this node's copy of the directory.
+    pub fn credential(&self, name: Option<&Address>) -> Option<Credential> {
+        Some(Credential { record: self.groups.directory().login(name?)? })
     }
 
     /// `limit` is acquired in addition to a thread, unless the password is cached.
     async fn verify(
         &self,
-        record: Option<&Arc<MailboxRecord>>,
+        credential: Option<&Credential>,
         password: &str,
         limit: Option<&Semaphore>,
     ) -> Result<bool, Cause> {
-        let record = record.filter(|record| !record.password_hash.is_empty());
-        if let Some(record) = record
-            && self.cache.lock().is_verified(record.id, &record.password_hash, password, Instant::now())
+        let credential = credential.filter(|found| !found.hash().is_empty());
+        if let Some(found) = credential
+            && self.cache.lock().is_verified(found.record.id, found.hash(), password, Instant::now())
         {
             return Ok(true);
         }
-        let hash = record.map_or(password::DUMMY_HASH, |record| &record.password_hash).to_owned();
+        let hash = credential.map_or(password::DUMMY_HASH, Credential::hash).to_owned();
         let queued = async {
             let limit = match limit {
                 Some(limit) => Some(limit.acquire().await.ok()?),
@@ -266,8 +316,8 @@ impl Authenticator {
         });
         // A check that panicked has not matched.
         let matches = check.await.unwrap_or(false);
-        let Some(record) = record.filter(|_| matches) else { return Ok(false) };
-        self.cache.lock().add_password(record.id, &record.password_hash, password, Instant::now());
+        let Some(found) = credential.filter(|_| matches) else { return Ok(false) };
+        self.cache.lock().add_password(found.record.id, found.hash(), password, Instant::now());
         Ok(true)
     }
 }

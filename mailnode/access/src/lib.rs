@@ -6,6 +6,7 @@
 //! delivering new mail is left to `quorumail-pipeline`.
 
 pub mod auth;
+pub mod credential;
 pub mod disk;
 pub mod groups;
 mod login_cache;

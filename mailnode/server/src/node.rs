@@ -25,8 +25,8 @@ use quorumail_access::{
     watch::Watchers,
 };
 use quorumail_admin::{
-    AdminService, backup::Backups, desk::DeskService, quarantine::QuarantineService, reports::ReportService,
-    trace::TraceService,
+    AdminService, accounts::AccountService, backup::Backups, desk::DeskService,
+    quarantine::QuarantineService, reports::ReportService, trace::TraceService,
 };
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
@@ -296,6 +296,7 @@ impl Node {
         );
         let admins = channels::incoming(admin, internal_tls, &[Role::Node, Role::Operator], rest.clone());
         let service = channels::server().add_service(service.into_server()).add_service(traces);
+        let service = service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let desk_pipeline = Arc::default();

@@ -4,6 +4,7 @@
 //! reached, to the others in turn. Every attempt has a deadline. Servers are verified as
 //! [`NODE_NAME`](crate::pki::NODE_NAME), whatever address they are reached at.
 
+mod accounts;
 mod backup;
 mod desk;
 mod import;
@@ -37,6 +38,7 @@ use crate::{
     probe_mailbox::is_probe,
 };
 
+pub use self::accounts::Login;
 pub use self::backup::GroupFailure;
 pub use self::{
     backup::streaming_failure,
