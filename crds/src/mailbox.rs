@@ -92,9 +92,14 @@ pub struct MailboxSpec {
 
     /// Secret with the password, in plain text or as a hash from Dovecot or /etc/shadow; prefix a password that looks like
     /// a hash with `{PLAIN}`. Changes take effect within seconds. If unset, the operator creates Secret
-    /// `<name>-credentials` with keys `address` and `password`.
+    /// `<name>-credentials` with keys `address` and `password`. A password that the user or the support desk sets holds
+    /// until the value in the Secret changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_secret_ref: Option<SecretKeyRef>,
+
+    /// Facts that the support desk checks a caller against before it resets the password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
 
     /// Quota of the mailbox. Defaults to the MailDomain's `defaultQuota`; `{}` means unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,6 +138,26 @@ pub struct MailboxSpec {
 
 fn default_grace_period() -> Span {
     "720h".parse().expect("the default grace period is a duration")
+}
+
+/// Recorded facts about the user of a mailbox. Anyone who can read the Mailbox can read them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Identity {
+    /// Postal address. Case, spacing and punctuation are ignored when it is compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub postal_address: Option<String>,
+
+    /// Phone number, in quotes. The desk may call back on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub phone: Option<String>,
+
+    /// Member or employee number, in quotes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub member_number: Option<String>,
 }
 
 /// Quota of a mailbox. Mail that would exceed it is rejected.

@@ -1,7 +1,8 @@
 //! Compiles the contracts without `protoc`.
 
 /// Messages with credentials: what they print is written by hand (`src/secret.rs`).
-const SECRET: &[&str] = &["BackupRepository", "S3Location", "DkimKey", "VerifyLoginRequest"];
+const SECRET: &[&str] =
+    &["BackupRepository", "S3Location", "DkimKey", "VerifyLoginRequest", "ResetPasswordRequest"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(

@@ -16,12 +16,15 @@ use quorumail_events::Login;
 use quorumail_message::Address;
 use quorumail_store::{MailboxId, MailboxRecord};
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     credential::Credential,
     groups::{self, Groups},
     login_cache::LoginCache,
+    login_recorder::LoginRecorder,
     password,
+    revocation::Revocations,
     slow_lane::SlowLane,
     throttle::Throttle,
 };
@@ -59,6 +62,8 @@ enum Service {
     Smtp,
     Imap,
     Console,
+    /// The page for changing a password: the only one that a one-time password opens.
+    Account,
 }
 
 impl Service {
@@ -67,6 +72,7 @@ impl Service {
             Self::Smtp => "smtp",
             Self::Imap => "imap",
             Self::Console => "console",
+            Self::Account => "account",
         }
     }
 }
@@ -82,6 +88,8 @@ pub struct Authenticator {
     waiting: Semaphore,
     cache: Mutex<LoginCache>,
     last_logins: Mutex<HashMap<MailboxId, i64>>,
+    recorder: LoginRecorder,
+    revocations: Revocations,
 }
 
 /// The cause of a failure. The mail log shows it; the client gets only a [`Failure`].
@@ -91,6 +99,7 @@ enum Cause {
     WrongPassword,
     Suspended,
     NotPermitted,
+    OneTimePassword,
     Throttled,
     Unavailable,
 }
@@ -102,6 +111,7 @@ impl Cause {
             Self::WrongPassword => "wrong_password",
             Self::Suspended => "suspended",
             Self::NotPermitted => "not_permitted",
+            Self::OneTimePassword => "one_time_password",
             Self::Throttled => "throttled",
             Self::Unavailable => "unavailable",
         }
@@ -132,6 +142,18 @@ impl Authenticator {
             waiting: Semaphore::new(QUEUE_SIZE),
             cache: Mutex::new(LoginCache::new()),
             last_logins: Mutex::default(),
+            recorder: LoginRecorder::default(),
+            revocations: Revocations::default(),
+        }
+    }
+
+    /// Ends the sessions of replaced passwords and records last logins, until `stop` is cancelled.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let directory = self.groups.directory();
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = self.revocations.run(&directory) => {}
+            () = self.recorder.run(&self.groups) => {}
         }
     }
 
@@ -143,11 +165,34 @@ impl Authenticator {
         remote: IpAddr,
         purpose: Purpose,
     ) -> Result<Arc<MailboxRecord>, Failure> {
+        Ok(self.open_session(user, password, remote, purpose).await?.0)
+    }
+
+    /// As [`Self::login`], with a token that is cancelled when the password is changed or reset.
+    pub async fn open_session(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+        purpose: Purpose,
+    ) -> Result<(Arc<MailboxRecord>, CancellationToken), Failure> {
         let service = match purpose {
             Purpose::Send => Service::Smtp,
             Purpose::Read => Service::Imap,
         };
-        Ok(self.login_to(service, user, password, remote).await?.record)
+        let login = self.login_to(service, user, password, remote).await?;
+        let revoked = self.revocations.token(&self.groups.directory(), &login);
+        Ok((login.record, revoked))
+    }
+
+    /// As [`Self::login`], for the account page. Accepts one-time passwords, also expired ones.
+    pub(crate) async fn account_login(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<Credential, Failure> {
+        self.login_to(Service::Account, user, password, remote).await
     }
 
     /// As [`Self::login`], for the console. Without a quorum, this node's copy of the directory decides.
@@ -180,6 +225,9 @@ impl Authenticator {
             self.throttle_and_check(service, user, name.as_ref(), password, remote).await;
         let cause = match checked {
             Ok(found) if found.record.suspended => Cause::Suspended,
+            Ok(found) if service != Service::Account && found.one_time_until().is_some() => {
+                Cause::OneTimePassword
+            }
             Ok(found) if service == Service::Imap && !found.record.permissions.login => Cause::NotPermitted,
             Ok(found) => {
                 log.0.result = "ok";
@@ -269,6 +317,7 @@ impl Authenticator {
 
     fn remember(&self, mailbox: MailboxId, remote: IpAddr) {
         self.cache.lock().add_client(mailbox, remote, Instant::now());
+        self.recorder.note(&self.groups, mailbox, groups::now());
         let mut logins = self.last_logins.lock();
         if logins.len() < LAST_LOGINS || logins.contains_key(&mailbox) {
             logins.insert(mailbox, groups::now().0 / 1000);
@@ -277,7 +326,8 @@ impl Authenticator {
 
     /// The mailbox with this login name and its password, from this node's copy of the directory.
     pub fn credential(&self, name: Option<&Address>) -> Option<Credential> {
-        Some(Credential { record: self.groups.directory().login(name?)? })
+        let (record, password) = self.groups.directory().login_with_password(name?)?;
+        Some(Credential { record, password })
     }
 
     /// `limit` is acquired in addition to a thread, unless the password is cached.
@@ -288,12 +338,37 @@ impl Authenticator {
         limit: Option<&Semaphore>,
     ) -> Result<bool, Cause> {
         let credential = credential.filter(|found| !found.hash().is_empty());
+        let password = credential.map_or(password.into(), |found| found.normalize(password));
+        let password: &str = &password;
         if let Some(found) = credential
             && self.cache.lock().is_verified(found.record.id, found.hash(), password, Instant::now())
         {
             return Ok(true);
         }
         let hash = credential.map_or(password::DUMMY_HASH, Credential::hash).to_owned();
+        let (memory, owned) = (password::memory(&hash), password.to_owned());
+        // A check that panicked has not matched.
+        let matches =
+            self.compute(memory, limit, move || password::matches(&owned, &hash)).await?.unwrap_or(false);
+        let Some(found) = credential.filter(|_| matches) else { return Ok(false) };
+        self.cache.lock().add_password(found.record.id, found.hash(), password, Instant::now());
+        Ok(true)
+    }
+
+    /// Hashes a new password, within the same bounds as checks. `None` if the node is too busy.
+    pub(crate) async fn hash(&self, password: &str) -> Option<String> {
+        let owned = password.to_owned();
+        let create = move || quorumail_password::create(&owned, rand::random());
+        self.compute(password::memory(password::DUMMY_HASH), None, create).await.ok()??
+    }
+
+    /// Runs a hash function on a blocking thread, with `memory` bytes reserved. `None` if it panicked.
+    async fn compute<T: Send + 'static>(
+        &self,
+        memory: usize,
+        limit: Option<&Semaphore>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<Option<T>, Cause> {
         let queued = async {
             let limit = match limit {
                 Some(limit) => Some(limit.acquire().await.ok()?),
@@ -301,23 +376,18 @@ impl Authenticator {
             };
             let _place = self.waiting.try_acquire().ok()?;
             let thread = Arc::clone(&self.checks).acquire_owned().await.ok()?;
-            let memory = self.groups.memory().verify_password(password::memory(&hash)).await.ok()?;
+            let memory = self.groups.memory().verify_password(memory).await.ok()?;
             Some((limit, thread, memory))
         };
         let Ok(Some((_limit, thread, memory))) = tokio::time::timeout(QUEUE_TIMEOUT, queued).await else {
             return Err(Cause::Unavailable);
         };
-        let owned = password.to_owned();
-        let check = tokio::task::spawn_blocking(move || {
-            let matches = password::matches(&owned, &hash);
-            // Held by the check itself: a client that disconnects does not free the thread.
+        let work = tokio::task::spawn_blocking(move || {
+            let result = work();
+            // Held by the work itself: a client that disconnects does not free the thread.
             drop((thread, memory));
-            matches
+            result
         });
-        // A check that panicked has not matched.
-        let matches = check.await.unwrap_or(false);
-        let Some(found) = credential.filter(|_| matches) else { return Ok(false) };
-        self.cache.lock().add_password(found.record.id, found.hash(), password, Instant::now());
-        Ok(true)
+        Ok(work.await.ok())
     }
 }

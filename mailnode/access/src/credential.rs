@@ -1,25 +1,38 @@
-//! The password that is in force for a mailbox.
+//! The password that is in force for a mailbox: the one that its resource declares, or one that a user or the support
+//! desk set in its place.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
-use quorumail_store::MailboxRecord;
+use quorumail_store::{MailboxRecord, PasswordOverride, Timestamp};
 
 /// A mailbox and its password, as read from the directory at one moment.
 #[derive(Clone)]
 pub struct Credential {
     /// The mailbox.
     pub record: Arc<MailboxRecord>,
+    /// Takes the place of the record's password.
+    pub password: Option<Arc<PasswordOverride>>,
 }
 
 impl Credential {
     /// The hash that logins are checked against; empty if there is none.
     pub(crate) fn hash(&self) -> &str {
-        &self.record.password_hash
+        self.password.as_ref().map_or(&self.record.password_hash, |password| &password.hash)
+    }
+
+    /// When the password expires, if it is a one-time password.
+    pub fn one_time_until(&self) -> Option<Timestamp> {
+        self.password.as_ref()?.expires
+    }
+
+    /// What the user typed, in the form that was hashed.
+    pub(crate) fn normalize<'a>(&self, typed: &'a str) -> Cow<'a, str> {
+        if self.one_time_until().is_some() { normalize_one_time(typed).into() } else { typed.into() }
     }
 
     /// Whether the right password opens a regular session.
     pub fn is_usable(&self) -> bool {
-        !self.record.suspended && !self.hash().is_empty()
+        !self.record.suspended && !self.hash().is_empty() && self.one_time_until().is_none()
     }
 
     /// Changes whenever the password does. Reveals nothing about it, because it covers the hash's salt.
@@ -28,4 +41,9 @@ impl Credential {
         hasher.update(&self.record.id.0.to_be_bytes()).update(self.hash().as_bytes());
         hasher.finalize().to_hex()[..32].to_owned()
     }
+}
+
+/// One-time passwords are read out on the phone, so case, spaces and dashes do not count.
+pub(crate) fn normalize_one_time(typed: &str) -> String {
+    typed.chars().filter(|c| c.is_alphanumeric()).map(|c| c.to_ascii_lowercase()).collect()
 }

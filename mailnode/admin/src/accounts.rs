@@ -1,29 +1,57 @@
-//! Logins and passwords of mailboxes, for the console and the CLI.
+//! Logins and passwords of mailboxes, for the operator, the console and the CLI.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
 
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _};
 use quorumail_access::{
     auth::{Authenticator, Failure},
-    groups::Groups,
+    groups::{self, DIRECTORY, Groups},
+    password_change::{ChangeError, Passwords, Reset},
 };
+use quorumail_message::Address;
 use quorumail_proto::admin::{
-    GetCredentialFingerprintRequest, GetCredentialFingerprintResponse, VerifyLoginRequest,
-    VerifyLoginResponse,
+    Account, GetCredentialFingerprintRequest, GetCredentialFingerprintResponse, GetDeclaredHashesRequest,
+    GetDeclaredHashesResponse, ListAccountsRequest, ListAccountsResponse, ResetPasswordRequest,
+    ResetPasswordResponse, ResolveRecipientsRequest, ResolveRecipientsResponse, RestoreAccountsRequest,
+    RestoreAccountsResponse, RestoredAccount, VerifyLoginRequest, VerifyLoginResponse,
     accounts_server::{Accounts, AccountsServer},
     verify_login_response::Outcome,
 };
+use quorumail_store::{
+    Directory, LoginHistory, MailboxRecord, Op, PasswordChange, PasswordOverride, Resolution, TAGGED_LEVEL,
+    Timestamp,
+};
 use tonic::{Request, Response, Status};
+
+use crate::{TIMEOUT, failed, parse_address, unreadable};
+
+/// Commands of a restore that are proposed at a time.
+const CONCURRENT_RESTORES: usize = 64;
 
 /// The service of `accounts.proto`.
 pub struct AccountService {
     groups: Arc<Groups>,
     auth: Arc<Authenticator>,
+    passwords: Arc<Passwords>,
 }
 
 impl AccountService {
     /// The tonic service.
-    pub fn server(groups: Arc<Groups>, auth: Arc<Authenticator>) -> AccountsServer<Self> {
-        AccountsServer::new(Self { groups, auth })
+    pub fn server(
+        groups: Arc<Groups>,
+        auth: Arc<Authenticator>,
+        passwords: Arc<Passwords>,
+    ) -> AccountsServer<Self> {
+        AccountsServer::new(Self { groups, auth, passwords })
+    }
+
+    async fn current_directory(&self) -> Result<Directory, Status> {
+        self.groups.directory_is_current().await.map_err(unreadable)?;
+        Ok(self.groups.directory())
     }
 
     /// A node that starts with an empty disk must not be taken to know that a mailbox does not exist.
@@ -72,4 +100,147 @@ impl Accounts for AccountService {
         let fingerprint = credential.map(|credential| credential.fingerprint()).unwrap_or_default();
         Ok(Response::new(GetCredentialFingerprintResponse { fingerprint }))
     }
+
+    async fn reset_password(
+        &self,
+        request: Request<ResetPasswordRequest>,
+    ) -> Result<Response<ResetPasswordResponse>, Status> {
+        let ResetPasswordRequest { address, password, expires, contact, id } = request.into_inner();
+        let id = id.try_into().map_err(|_| Status::invalid_argument("the id must have 16 bytes"))?;
+        let contact = (!contact.is_empty()).then(|| parse_address(&contact)).transpose()?;
+        let reset = Reset {
+            address: &parse_address(&address)?,
+            password: &password,
+            expires: Timestamp(expires),
+            contact: contact.as_ref(),
+            id: u128::from_be_bytes(id),
+        };
+        match self.passwords.reset(reset).await {
+            Ok(notified) => Ok(Response::new(ResetPasswordResponse { notified })),
+            Err(ChangeError::Denied) => Err(Status::not_found(format!("there is no mailbox {address}"))),
+            Err(ChangeError::Weak(weakness)) => Err(Status::invalid_argument(weakness.to_string())),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
+    }
+
+    async fn get_declared_hashes(
+        &self,
+        request: Request<GetDeclaredHashesRequest>,
+    ) -> Result<Response<GetDeclaredHashesResponse>, Status> {
+        let directory = self.current_directory().await?;
+        let deleted =
+            directory.deleted().into_iter().map(|deleted| (deleted.record.address.key(), deleted.record));
+        let deleted: HashMap<_, _> = deleted.collect();
+        let hashes = request.into_inner().addresses.into_iter().filter_map(|text| {
+            let address: Address = text.parse().ok()?;
+            let record = directory.login(&address).or_else(|| deleted.get(&address.key()).cloned())?;
+            Some((text, record.password_hash.clone()))
+        });
+        Ok(Response::new(GetDeclaredHashesResponse { hashes: hashes.collect() }))
+    }
+
+    async fn list_accounts(
+        &self,
+        request: Request<ListAccountsRequest>,
+    ) -> Result<Response<ListAccountsResponse>, Status> {
+        let directory = self.current_directory().await?;
+        let records = match request.into_inner().addresses.as_slice() {
+            [] => directory.mailboxes(),
+            names => names.iter().filter_map(|name| directory.login(&name.parse().ok()?)).collect(),
+        };
+        let accounts = records.iter().map(|record| account(&directory, record)).collect();
+        Ok(Response::new(ListAccountsResponse { accounts }))
+    }
+
+    async fn resolve_recipients(
+        &self,
+        request: Request<ResolveRecipientsRequest>,
+    ) -> Result<Response<ResolveRecipientsResponse>, Status> {
+        let directory = self.current_directory().await?;
+        let addresses = request.get_ref().addresses.iter().filter_map(|text| text.parse().ok()).collect();
+        let mailboxes = recipients(&directory, addresses).into_iter().collect();
+        Ok(Response::new(ResolveRecipientsResponse { mailboxes }))
+    }
+
+    async fn restore_accounts(
+        &self,
+        request: Request<RestoreAccountsRequest>,
+    ) -> Result<Response<RestoreAccountsResponse>, Status> {
+        if self.groups.consensus.level() < TAGGED_LEVEL {
+            return Err(Status::unimplemented(
+                "passwords can be restored only after every mailnode runs this version",
+            ));
+        }
+        let ops = restore_ops(&self.current_directory().await?, request.into_inner().accounts);
+        let propose =
+            |op| self.groups.propose(DIRECTORY, groups::random_command(), op, Bytes::new(), TIMEOUT);
+        let proposals: Vec<_> = ops.into_iter().map(propose).collect();
+        let outcomes = futures::stream::iter(proposals).buffer_unordered(CONCURRENT_RESTORES);
+        outcomes.try_collect::<Vec<_>>().await.map_err(failed)?;
+        Ok(Response::new(RestoreAccountsResponse {}))
+    }
+}
+
+fn account(directory: &Directory, record: &MailboxRecord) -> Account {
+    let (logins, password) = (directory.logins(record.id), directory.password(record.id));
+    let millis = |time: Option<Timestamp>| time.map_or(0, |time| time.0);
+    Account {
+        address: record.address.key(),
+        revision: record.revision.clone(),
+        display_name: record.display_name.clone(),
+        suspended: record.suspended,
+        forwards: directory.forwarding(record.id).is_some(),
+        logins_since: millis(logins.map(|logins| logins.since)),
+        last_login: millis(logins.and_then(|logins| logins.last)),
+        password_set: millis(password.as_ref().map(|password| password.set_at)),
+        password_expires: millis(password.and_then(|password| password.expires)),
+    }
+}
+
+/// Follows each mailbox and list once, so loops end.
+fn recipients(directory: &Directory, mut pending: Vec<Address>) -> BTreeSet<String> {
+    let (mut mailboxes, mut lists) = (BTreeSet::new(), HashSet::new());
+    while let Some(address) = pending.pop() {
+        match directory.resolve(&address) {
+            Resolution::Mailbox(record) if mailboxes.insert(record.address.key()) => {
+                pending.extend(
+                    directory.forwarding(record.id).iter().flat_map(|forwarding| forwarding.to.clone()),
+                );
+            }
+            Resolution::List(list, _) if lists.insert(list.id) => {
+                pending.extend(list.members.iter().map(|member| member.address.clone()));
+            }
+            _ => {}
+        }
+    }
+    mailboxes
+}
+
+fn restore_ops(directory: &Directory, accounts: Vec<RestoredAccount>) -> Vec<Op> {
+    let time = |millis: i64| (millis != 0).then_some(Timestamp(millis));
+    let (mut ops, mut histories) = (Vec::new(), Vec::new());
+    for account in accounts {
+        let Some(record) = account.address.parse().ok().and_then(|address| directory.login(&address)) else {
+            continue;
+        };
+        if !account.any_hash && account.declared_hash != record.password_hash {
+            continue;
+        }
+        if let Some(since) = time(account.logins_since) {
+            histories.push(LoginHistory { mailbox: record.id, since, last: time(account.last_login) });
+        }
+        if !account.password_hash.is_empty() {
+            let password = PasswordOverride {
+                hash: account.password_hash,
+                set_at: Timestamp(account.password_set),
+                expires: time(account.password_expires),
+                restored_over: Some(account.declared_hash),
+            };
+            ops.push(Op::SetPassword { mailbox: record.id, password, change: PasswordChange::Restore });
+        }
+    }
+    if !histories.is_empty() {
+        ops.push(Op::RecordLogins(histories));
+    }
+    ops
 }

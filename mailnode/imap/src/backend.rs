@@ -291,4 +291,8 @@ pub trait Mailbox: Send + Sync + 'static {
     async fn expunge(&self, folder: u64, uids: Option<&[u32]>) -> Result<Vec<u32>, Failure>;
     /// Returns when the folder may have changed after `since`, from whichever node, or after `at_most`.
     async fn wait(&self, folder: u64, since: u64, at_most: Duration);
+    /// A token that ends the session when it is cancelled, because the password was replaced. By default none.
+    fn revocation(&self) -> Option<tokio_util::sync::CancellationToken> {
+        None
+    }
 }

@@ -32,6 +32,8 @@ const TLS_BUFFER: usize = 16 * 1024;
 #[cfg(target_os = "linux")]
 const UNSENT_LIMIT: u32 = 64 * 1024;
 
+const REVOKED: &str = "* BYE the password was changed; log in again";
+
 /// Plain or under TLS.
 pub(crate) enum Stream {
     Plain(TcpStream),
@@ -91,6 +93,8 @@ pub(crate) struct Connection {
     /// Whether a write failed. A part of the output is lost then, so nothing may follow it.
     broken: bool,
     shutdown: CancellationToken,
+    /// Cancelled when the password of the login is replaced.
+    pub(crate) revoked: CancellationToken,
 }
 
 impl Connection {
@@ -104,7 +108,16 @@ impl Connection {
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_LIMIT);
         let framer = Framer::new(max_message as u64);
-        Self { stream: Stream::Plain(stream), framer, out: Out::default(), write, broken: false, shutdown }
+        let revoked = CancellationToken::new();
+        Self {
+            stream: Stream::Plain(stream),
+            framer,
+            out: Out::default(),
+            write,
+            broken: false,
+            shutdown,
+            revoked,
+        }
     }
 
     pub(crate) fn is_tls(&self) -> bool {
@@ -149,6 +162,11 @@ impl Connection {
     /// The next command, or why there is none. Writes what waits before it waits.
     pub(crate) async fn next_input(&mut self, until: Instant) -> Result<Next, Closed> {
         loop {
+            // Also before commands that are already buffered.
+            if self.revoked.is_cancelled() {
+                self.out.line(REVOKED);
+                return Err(Closed::Ended);
+            }
             let input = self.framer.next_input();
             if let Some(append) = self.framer.take_long_append() {
                 return Ok(Next::LongAppend(append));
@@ -193,6 +211,10 @@ impl Connection {
         tokio::select! {
             biased;
             () = self.shutdown.cancelled() => Err(Closed::Shutdown),
+            () = self.revoked.cancelled() => {
+                self.out.line(REVOKED);
+                Err(Closed::Ended)
+            }
             read = timeout_at(until, limited.read_buf(buffer)) => match read {
                 Err(_) => Err(Closed::TimedOut),
                 Ok(Ok(1..)) => Ok(()),

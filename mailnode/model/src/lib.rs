@@ -4,6 +4,7 @@
 //! reads them depends on this one instead. `docs/reference/formats.md` describes the encodings and how to change them.
 
 mod command;
+mod credentials;
 mod desk;
 mod entries;
 mod error;
@@ -30,6 +31,7 @@ use quorumail_message::Address;
 pub use quorumail_message::MailParameters;
 
 pub use command::{Command, CommandError, TAGGED_COMMAND_FORMAT};
+pub use credentials::{LoginHistory, MAX_RECORDED_LOGINS, PasswordChange, PasswordOverride};
 pub use desk::{
     MAX_COMMIT_BYTES, MAX_COMMIT_WRITES, MAX_PAGE_RECORDS, MAX_RECORD_BYTES, MAX_RECORD_KEY_BYTES,
     RecordCommit, RecordCondition, RecordPage, RecordQuery, RecordWrite, StoredRecord,

@@ -424,6 +424,19 @@ pub enum Op {
     // ---- records of support desks, from level 3 ----
     /// Writes records. Refused with [`Refusal::Conflict`], whose text is the key, if a condition does not hold.
     CommitRecords(crate::RecordCommit),
+
+    // ---- passwords and logins, in the directory, from level 3 ----
+    /// Sets a password in place of the one that the mailbox was put with.
+    SetPassword {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// The new password.
+        password: crate::PasswordOverride,
+        /// What it may replace.
+        change: crate::PasswordChange,
+    },
+    /// Merges these histories into the stored ones. Unknown mailboxes are skipped.
+    RecordLogins(Vec<crate::LoginHistory>),
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

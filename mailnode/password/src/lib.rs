@@ -1,8 +1,10 @@
 //! Password hashes in the formats of Dovecot and /etc/shadow (docs/how-to/logins.md).
 //!
 //! The operator, `quorumail dev` and the CLI [`classify`] what a user supplies; the mailnodes verify passwords against
-//! a [`Hash`]. Both use one parser, so a hash that is accepted can be verified. New hashes are not created here.
+//! a [`Hash`]. Both use one parser, so a hash that is accepted can be verified. Mailnodes [`create`] the hashes
+//! of passwords that users set.
 
+mod create;
 mod hash;
 mod scheme;
 #[cfg(test)]
@@ -10,6 +12,7 @@ mod tests;
 
 use std::fmt;
 
+pub use create::create;
 pub use hash::Hash;
 pub use scheme::{Value, classify};
 

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use crate::admin::{BackupRepository, DkimKey, S3Location, VerifyLoginRequest, backup_repository::Location};
+use crate::admin::{
+    BackupRepository, DkimKey, ResetPasswordRequest, S3Location, VerifyLoginRequest,
+    backup_repository::Location,
+};
 
 impl fmt::Debug for BackupRepository {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -37,6 +40,12 @@ impl fmt::Debug for VerifyLoginRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Users type passwords into the field of the address too.
         f.debug_struct("VerifyLoginRequest").field("client_ip", &self.client_ip).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for ResetPasswordRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ResetPasswordRequest").field("address", &self.address).finish_non_exhaustive()
     }
 }
 

@@ -14,6 +14,7 @@ use quorumail_imap::{
 };
 use quorumail_memory::Budget;
 use quorumail_store::{Flag, FoundMessage, MessageMeta, ModSeq, StoreFlags, Timestamp, Uid};
+use tokio_util::sync::CancellationToken;
 
 /// What is computed from a message once and kept with it, by whichever node has it.
 pub struct ImapDigests;
@@ -48,9 +49,10 @@ impl Backend for ImapAdapter {
         password: &str,
         remote: IpAddr,
     ) -> Result<Arc<dyn Mailbox>, LoginFailure> {
-        let account = self.auth.login(user, password, remote, Purpose::Read).await.map_err(login_failure)?;
+        let (account, revoked) =
+            self.auth.open_session(user, password, remote, Purpose::Read).await.map_err(login_failure)?;
         let mailbox = self.mailboxes.open(&account).await.map_err(|_| LoginFailure::Unavailable)?;
-        Ok(Arc::new(OpenMailbox(mailbox)))
+        Ok(Arc::new(OpenMailbox(mailbox, revoked)))
     }
 
     fn memory(&self) -> Arc<Budget> {
@@ -67,7 +69,8 @@ impl Body for OpenBody {
     }
 }
 
-struct OpenMailbox(mailbox::Mailbox);
+/// With the token that revokes its session.
+struct OpenMailbox(mailbox::Mailbox, CancellationToken);
 
 #[async_trait]
 impl Mailbox for OpenMailbox {
@@ -195,6 +198,10 @@ impl Mailbox for OpenMailbox {
 
     async fn wait(&self, folder: u64, since: u64, at_most: Duration) {
         self.0.wait(FolderKey(folder), ModSeq(since), at_most).await;
+    }
+
+    fn revocation(&self) -> Option<CancellationToken> {
+        Some(self.1.clone())
     }
 }
 

@@ -21,6 +21,7 @@ use quorumail_access::{
     disk::{Disk, Room},
     groups::Groups,
     mailbox::Mailboxes,
+    password_change::Passwords,
     signer::Signer,
     watch::Watchers,
 };
@@ -51,7 +52,7 @@ use quorumail_pipeline::{Checks, Limits, Pipeline, Verdicts, queue::DeliveryQueu
 use quorumail_quarantine::Quarantine;
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
-use quorumail_web::{discovery::Public, quarantine::ReleasePages, unsubscribe::Links};
+use quorumail_web::{account::AccountPages, discovery::Public, quarantine::ReleasePages, unsubscribe::Links};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -189,6 +190,8 @@ impl Node {
         let pages = public.routes().merge(Arc::clone(&links).routes());
         let release_pages = Arc::<ReleasePages>::default();
         let pages = pages.merge(Arc::clone(&release_pages).routes());
+        let account_pages = Arc::<AccountPages>::default();
+        let pages = pages.merge(Arc::clone(&account_pages).routes());
         let [web, https] =
             [web, https].map(|socket| Listener::new(socket, &config.proxy_protocol.trusted_networks));
         spawn("web", quorumail_web::listener::serve_listener(web, None, public.routes(), rest.clone()));
@@ -255,6 +258,10 @@ impl Node {
         tokio::spawn(scrubbing.run(rest.clone()));
         tokio::spawn(archiver.clone().run(rest.clone()));
         let auth = Arc::new(Authenticator::new(Arc::clone(&groups)));
+        tokio::spawn(Arc::clone(&auth).run(rest.clone()));
+        let passwords =
+            Arc::new(Passwords::new(Arc::clone(&groups), Arc::clone(&auth), config.hostname.clone()));
+        account_pages.open(Arc::clone(&passwords));
         let signer = Arc::<Signer>::default();
         let lists = Arc::new(Lists::new(
             Arc::clone(&groups),
@@ -296,7 +303,8 @@ impl Node {
         );
         let admins = channels::incoming(admin, internal_tls, &[Role::Node, Role::Operator], rest.clone());
         let service = channels::server().add_service(service.into_server()).add_service(traces);
-        let service = service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth)));
+        let service =
+            service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let desk_pipeline = Arc::default();

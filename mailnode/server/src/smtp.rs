@@ -9,6 +9,7 @@ use quorumail_events::{Client, Refused};
 use quorumail_message::{Address, MailParameters};
 use quorumail_pipeline::{Accepted, Inbound, Origin, Pipeline, Rejection};
 use quorumail_smtp::{AuthFailure, Backend, Envelope, Identity, Refusal, Reject, Service};
+use tokio_util::sync::CancellationToken;
 
 /// Serves SMTP sessions.
 pub struct SmtpAdapter {
@@ -26,8 +27,17 @@ impl Backend for SmtpAdapter {
         password: &str,
         remote: IpAddr,
     ) -> Result<Identity, AuthFailure> {
-        match self.auth.login(user, password, remote, Purpose::Send).await {
-            Ok(record) => Ok(Identity { address: record.address.clone() }),
+        Ok(self.open_session(user, password, remote).await?.0)
+    }
+
+    async fn open_session(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<(Identity, CancellationToken), AuthFailure> {
+        match self.auth.open_session(user, password, remote, Purpose::Send).await {
+            Ok((record, revoked)) => Ok((Identity { address: record.address.clone() }, revoked)),
             Err(auth::Failure::Denied) => Err(AuthFailure::Denied),
             Err(auth::Failure::Throttled) => Err(AuthFailure::Throttled),
             Err(auth::Failure::Unavailable) => Err(AuthFailure::Unavailable),

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_message::{Address, MailParameters};
+use tokio_util::sync::CancellationToken;
 
 /// Which listener a session came in by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -112,6 +113,17 @@ pub trait Backend: Send + Sync + 'static {
     /// Checks a user name and password.
     async fn authenticate(&self, user: &str, password: &str, remote: IpAddr)
     -> Result<Identity, AuthFailure>;
+
+    /// Called for AUTH. Override it to return a token as well, which ends the session when it is cancelled because the
+    /// password was replaced; by default it calls [`Backend::authenticate`].
+    async fn open_session(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<(Identity, CancellationToken), AuthFailure> {
+        Ok((self.authenticate(user, password, remote).await?, CancellationToken::new()))
+    }
 
     /// Whether `identity` (or anybody, without one) may send with this reverse-path.
     async fn sender(

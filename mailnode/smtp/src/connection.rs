@@ -114,7 +114,7 @@ async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
         match step {
             Step::Again => {}
             Step::Call(call) => {
-                let answer = ask(context, machine, call).await;
+                let answer = ask(context, machine, call, &mut clock.revoked).await;
                 machine.answer(answer);
             }
             Step::Read => match clock.read(context, machine, &mut stream, &mut buffer).await {
@@ -164,12 +164,21 @@ struct Clock {
     session: Instant,
     /// Set once the server stops.
     stop: Option<Instant>,
+    /// Cancelled when the password of the login is replaced.
+    revoked: CancellationToken,
 }
 
 impl Clock {
     fn new(context: &Context, machine: &Machine, session: Instant) -> Self {
         let deadline = Instant::now() + context.config.limits.idle;
-        Self { progress: machine.progress(), waiting: machine.waiting(), deadline, session, stop: None }
+        Self {
+            progress: machine.progress(),
+            waiting: machine.waiting(),
+            deadline,
+            session,
+            stop: None,
+            revoked: CancellationToken::new(),
+        }
     }
 
     /// Reads, or tells the machine that it is time to stop.
@@ -192,6 +201,10 @@ impl Clock {
         if self.waiting == Waiting::Command && now >= self.session {
             context.observer.observe(context.config.service, Event::Limited(Limit::Session));
             machine.stop("4.7.0", "Session time limit exceeded", Closed::Ended);
+            return Read::Stopped;
+        }
+        if self.revoked.is_cancelled() {
+            machine.stop("4.7.0", "The password was changed; log in again", Closed::Ended);
             return Read::Stopped;
         }
         if context.shutdown.is_cancelled() {
@@ -222,12 +235,13 @@ impl Clock {
             },
             // Looked at above, with what the machine waits for.
             () = stopping => Read::Again,
+            () = self.revoked.cancelled() => Read::Again,
         }
     }
 }
 
 /// Makes a call of the backend, in bounded time.
-async fn ask(context: &Context, machine: &Machine, call: Call) -> Answer {
+async fn ask(context: &Context, machine: &Machine, call: Call, revoked: &mut CancellationToken) -> Answer {
     let (backend, service) = (&context.backend, context.config.service);
     let bound = context.config.limits.backend;
     let late = || {
@@ -236,10 +250,14 @@ async fn ask(context: &Context, machine: &Machine, call: Call) -> Answer {
     };
     match call {
         Call::Authenticate { user, password } => {
-            let answer = timeout(bound, backend.authenticate(&user, &password, context.remote)).await;
-            Answer::Authenticate(answer.unwrap_or_else(|_| {
+            let answer = timeout(bound, backend.open_session(&user, &password, context.remote)).await;
+            let answer = answer.unwrap_or_else(|_| {
                 late();
                 Err(AuthFailure::Unavailable)
+            });
+            Answer::Authenticate(answer.map(|(identity, token)| {
+                *revoked = token;
+                identity
             }))
         }
         Call::Sender(sender) => {

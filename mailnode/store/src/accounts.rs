@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MAX_DKIM_KEYS,
     MAX_FORWARDED_TO, MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Refusal,
-    StoreError, StoredKeys, StoredMailbox, StoredRetiredList, StsMode, Timestamp,
+    StoreError, StoredKeys, StoredMailbox, StoredRetiredList, StsMode, Timestamp, credentials,
     directory::{DeletedList, DirectoryChange, address_keys},
     entries,
     error::Stop,
@@ -171,6 +171,9 @@ pub(crate) fn put_mailbox(
         (id, partition)
     };
     record.update(|record| (record.id, record.partition) = (id, partition));
+    if old.as_ref().is_some_and(|old| old.record.password_hash != record.password_hash) {
+        credentials::supersede_password(txn, id, &record.password_hash)?;
+    }
     let live = old.filter(|old| old.purge_at.is_none());
     claim_addresses(txn, &record, live.as_ref().map(|old| &*old.record))?;
     txn.remove(keys::text(keys::DELETED, &record.address.key()));
@@ -361,6 +364,7 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     }
     entries::remove(txn, key);
     add(txn, keys::partition(entry.record.partition.0), -1)?;
+    credentials::forget(txn, id)?;
     tell(txn, DirectoryChange::Mailbox(id, None));
     Ok(Applied::Done)
 }
@@ -415,6 +419,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
         let mailbox = MailboxId(u64::from_be_bytes(*id));
         all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
     }
+    credentials::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }

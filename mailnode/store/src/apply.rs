@@ -126,6 +126,8 @@ fn execute(
             | Op::Found(_)
             | Op::PutForwardingMailbox { .. }
             | Op::ExpectAccounts(_)
+            | Op::SetPassword { .. }
+            | Op::RecordLogins(_)
             | Op::RetireList { .. }
             | Op::ForgetRetiredList { .. }
     );
@@ -207,6 +209,10 @@ fn execute(
         Op::AddReport(report) => crate::reports::add(txn, &report, at),
         Op::DropReports => crate::reports::drop_expired(txn, at),
         Op::CommitRecords(commit) => crate::desk::commit(txn, commit, at),
+        Op::SetPassword { mailbox, password, change } => {
+            crate::credentials::set_password(txn, mailbox, password, &change)
+        }
+        Op::RecordLogins(histories) => crate::credentials::record_logins(txn, histories),
         Op::Found(founding) => accounts::found(txn, founding),
         Op::ExpectAccounts(until) => accounts::expect(txn, until),
         Op::PostToList(post) => lists::post(txn, group, post, arrived),

@@ -9,15 +9,20 @@ use std::{
 };
 
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use crate::{
-    Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListPart, ListRecord, MailboxId,
-    MailboxRecord, StoredMailbox, StsMode, Timestamp, display_names::DisplayNames,
+    Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListPart, ListRecord, LoginHistory,
+    MailboxId, MailboxRecord, PasswordOverride, StoredMailbox, StsMode, Timestamp,
+    display_names::DisplayNames,
 };
 
 /// Reads the directory. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Directory(Arc<RwLock<Maps>>);
+pub struct Directory(Arc<RwLock<Maps>>, Arc<PasswordsChanged>);
+
+/// Notified after each batch that may have changed a [`PasswordOverride`].
+type PasswordsChanged = Notify;
 
 /// What an address means here.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +66,8 @@ pub(crate) enum DirectoryChange {
     Mailbox(MailboxId, Option<StoredMailbox>),
     /// None: its mail is not sent on.
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
+    Password(MailboxId, Option<Arc<PasswordOverride>>),
+    Logins(MailboxId, Option<LoginHistory>),
     List(ListId, Option<Arc<ListRecord>>),
     DeletedList(ListId, Option<DeletedList>),
     /// Whether a list has an archive.
@@ -83,6 +90,11 @@ struct Maps {
     deleted: HashMap<MailboxId, DeletedMailbox>,
     /// Only of mailboxes whose mail is sent on.
     forwardings: HashMap<MailboxId, Arc<Forwarding>>,
+    /// Only those in force, also of deleted mailboxes.
+    passwords: HashMap<MailboxId, Arc<PasswordOverride>>,
+    logins: HashMap<MailboxId, LoginHistory>,
+    /// Live mailboxes that are not in `logins`.
+    without_logins: HashSet<MailboxId>,
     /// [`Address::key`] of addresses and aliases.
     addresses: HashMap<String, MailboxId>,
     display_names: DisplayNames,
@@ -115,10 +127,38 @@ impl Directory {
     /// The mailbox that logs in with this name: its address, at its domain or an alias of it. Aliases of a mailbox
     /// are no login names. Whether it may log in is for the caller to check.
     pub fn login(&self, name: &Address) -> Option<Arc<MailboxRecord>> {
+        self.0.read().login(name)
+    }
+
+    /// The same with its password override, both read at one moment.
+    pub fn login_with_password(
+        &self,
+        name: &Address,
+    ) -> Option<(Arc<MailboxRecord>, Option<Arc<PasswordOverride>>)> {
         let maps = self.0.read();
-        let domain = maps.names.get(name.domain())?;
-        let mailbox = maps.lookup(name)?;
-        (mailbox.address == name.at(domain)).then(|| Arc::clone(mailbox))
+        let mailbox = maps.login(name)?;
+        let password = maps.passwords.get(&mailbox.id).cloned();
+        Some((mailbox, password))
+    }
+
+    /// The password that a user or the support desk set, if it is in force.
+    pub fn password(&self, mailbox: MailboxId) -> Option<Arc<PasswordOverride>> {
+        self.0.read().passwords.get(&mailbox).cloned()
+    }
+
+    /// Completes once any [`Self::password`] may have changed after this call.
+    pub fn passwords_changed(&self) -> impl Future<Output = ()> + Send + '_ {
+        self.1.notified()
+    }
+
+    /// What is known of the logins to a mailbox.
+    pub fn logins(&self, mailbox: MailboxId) -> Option<LoginHistory> {
+        self.0.read().logins.get(&mailbox).copied()
+    }
+
+    /// Up to `limit` mailboxes that have no login history yet.
+    pub fn mailboxes_without_logins(&self, limit: usize) -> Vec<MailboxId> {
+        self.0.read().without_logins.iter().copied().take(limit).collect()
     }
 
     /// The mailbox that an address is one of: its own or an alias, at its domain or an alias of that. Not as a catch-all.
@@ -296,9 +336,14 @@ impl Directory {
 
     /// Brings the maps up to date with a committed batch.
     pub(crate) fn apply(&self, changes: Vec<DirectoryChange>) {
+        let has_passwords = changes.iter().any(|change| matches!(change, DirectoryChange::Password(..)));
         let mut maps = self.0.write();
         for change in changes {
             maps.apply(change);
+        }
+        drop(maps);
+        if has_passwords {
+            self.1.notify_waiters();
         }
     }
 
@@ -310,6 +355,7 @@ impl Directory {
         }
         // The old maps are dropped outside the lock.
         let _old = std::mem::replace(&mut *self.0.write(), maps);
+        self.1.notify_waiters();
     }
 }
 
@@ -329,6 +375,12 @@ impl Maps {
 
     fn lacks_accounts(&self, now: Timestamp) -> bool {
         self.domains.is_empty() || self.expected.is_some_and(|until| now < until)
+    }
+
+    fn login(&self, name: &Address) -> Option<Arc<MailboxRecord>> {
+        let domain = self.names.get(name.domain())?;
+        let mailbox = self.lookup(name)?;
+        (mailbox.address == name.at(domain)).then(|| Arc::clone(mailbox))
     }
 
     /// Without catch-alls.
@@ -379,6 +431,13 @@ impl Maps {
             DirectoryChange::Forwarding(id, Some(forwarding)) => {
                 drop(self.forwardings.insert(id, forwarding))
             }
+            DirectoryChange::Password(id, None) => drop(self.passwords.remove(&id)),
+            DirectoryChange::Password(id, Some(password)) => drop(self.passwords.insert(id, password)),
+            DirectoryChange::Logins(id, None) => drop(self.logins.remove(&id)),
+            DirectoryChange::Logins(id, Some(history)) => {
+                self.without_logins.remove(&id);
+                self.logins.insert(id, history);
+            }
             DirectoryChange::List(id, record) => self.set_list(id, record),
             DirectoryChange::DeletedList(id, None) => drop(self.deleted_lists.remove(&id)),
             DirectoryChange::DeletedList(id, Some(list)) => drop(self.deleted_lists.insert(id, list)),
@@ -405,6 +464,7 @@ impl Maps {
 
     fn set_mailbox(&mut self, id: MailboxId, entry: Option<StoredMailbox>) {
         self.deleted.remove(&id);
+        self.without_logins.remove(&id);
         if let Some(old) = self.mailboxes.remove(&id) {
             self.display_names.remove(&old);
             for key in address_keys(&old) {
@@ -419,6 +479,9 @@ impl Maps {
                 self.deleted.insert(id, DeletedMailbox { record: Arc::new(record.into_inner()), purge_at });
             }
             Some(StoredMailbox { record, purge_at: None }) => {
+                if !self.logins.contains_key(&id) {
+                    self.without_logins.insert(id);
+                }
                 self.display_names.add(&record);
                 self.addresses.extend(address_keys(&record).into_iter().map(|key| (key, id)));
                 self.mailboxes.insert(id, Arc::new(record.into_inner()));

@@ -132,6 +132,11 @@ pub(crate) const DESK_RECORD: u8 = 100;
 /// Record space: the highest version that it has given.
 pub(crate) const DESK_SPACE: u8 = 101;
 
+/// Mailbox, in the directory: the password that a user or the support desk set (`credentials.rs`).
+pub(crate) const PASSWORD: u8 = 110;
+/// Mailbox, in the directory: its login history.
+pub(crate) const LOGINS: u8 = 111;
+
 /// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
@@ -146,6 +151,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
+            | PASSWORD..=LOGINS
             | DESK_RECORD..=DESK_SPACE
     )
 }

@@ -18,6 +18,7 @@ mod body_query;
 mod body_table;
 mod chunks;
 mod compaction;
+mod credentials;
 mod desk;
 mod digests;
 mod directory;

@@ -1,9 +1,11 @@
 //! The public HTTP and HTTPS endpoints of a mailnode: MTA-STS policies (RFC 8461), autoconfiguration of mail clients,
-//! one-click unsubscription from mailing lists (RFC 8058), and the release pages of the quarantine.
+//! one-click unsubscription from mailing lists (RFC 8058), the release pages of the quarantine, and the account page.
 //!
 //! Probes and metrics are internal and are served by `quorumail-server`.
 
+pub mod account;
 pub mod discovery;
 pub mod listener;
+mod page;
 pub mod quarantine;
 pub mod unsubscribe;

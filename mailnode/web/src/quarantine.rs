@@ -19,8 +19,6 @@ use quorumail_quarantine::{
 };
 
 const STYLE_PATH: &str = "/quarantine/style.css";
-const CONTENT_SECURITY_POLICY: &str =
-    "default-src 'none'; style-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
 /// Serves the release pages.
 #[derive(Default)]
@@ -60,14 +58,8 @@ struct Page {
 
 impl Page {
     fn respond(&self, status: StatusCode) -> Response {
-        let fields = [
-            (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-            (header::CACHE_CONTROL, "no-store"),
-            (header::REFERRER_POLICY, "no-referrer"),
-            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
-        ];
-        (status, fields, self.render().expect("the template formats only strings")).into_response()
+        (status, crate::page::HEADERS, self.render().expect("the template formats only strings"))
+            .into_response()
     }
 }
 

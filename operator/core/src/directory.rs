@@ -5,7 +5,7 @@
 //! to be said, so that a resynchronisation of many accounts hashes no password twice.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
 };
 
@@ -131,6 +131,26 @@ impl Credential {
             Self::Generated(password) => hasher.argon2id(&password.0, ARGON2_LEAST),
         }
     }
+
+    /// As [`Self::hashed`], but returns the mailbox's `current` hash if that was made here of the same password.
+    fn rehashed(&self, current: Option<&str>, hasher: &mut Hasher) -> Result<String, argon2::Error> {
+        if let (Some(password), Some(current)) = (self.plaintext(), current) {
+            let is_random =
+                matches!(self, Self::Generated(_)) || crate::mailbox::is_generated(password.as_bytes());
+            let salt = current
+                .rsplit('$')
+                .nth(1)
+                .and_then(|salt| STANDARD_NO_PAD.decode(salt).ok()?.try_into().ok());
+            let mut costs = std::iter::once(ARGON2).chain(is_random.then_some(ARGON2_LEAST));
+            let cost = costs.find(|cost| current.starts_with(&phc_prefix(*cost)));
+            if let (Some(salt), Some(cost)) = (salt, cost)
+                && hasher.salted(password, cost, salt)? == current
+            {
+                return Ok(current.to_owned());
+            }
+        }
+        self.hashed(hasher)
+    }
 }
 
 /// Hashes passwords with argon2id, one after the other.
@@ -162,14 +182,19 @@ impl Hasher {
     }
 
     /// A hash in the PHC string format, with a fresh salt.
-    fn argon2id(
+    fn argon2id(&mut self, password: &str, cost: (u32, u32, u32)) -> Result<String, argon2::Error> {
+        self.salted(password, cost, rand::random())
+    }
+
+    fn salted(
         &mut self,
         password: &str,
-        (memory, passes, lanes): (u32, u32, u32),
+        cost: (u32, u32, u32),
+        salt: [u8; 16],
     ) -> Result<String, argon2::Error> {
+        let (memory, passes, lanes) = cost;
         let params = Params::new(memory, passes, lanes, None)?;
         let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
-        let salt: [u8; 16] = rand::random();
         let mut hash = [0; Params::DEFAULT_OUTPUT_LEN];
         let blocks = argon2.params().block_count();
         if self.scratch.len() < blocks {
@@ -182,8 +207,12 @@ impl Hasher {
             &mut self.scratch[..blocks],
         )?;
         let (salt, hash) = (STANDARD_NO_PAD.encode(salt), STANDARD_NO_PAD.encode(hash));
-        Ok(format!("$argon2id$v=19$m={memory},t={passes},p={lanes}${salt}${hash}"))
+        Ok(format!("{}{salt}${hash}", phc_prefix(cost)))
     }
+}
+
+fn phc_prefix((memory, passes, lanes): (u32, u32, u32)) -> String {
+    format!("$argon2id$v=19$m={memory},t={passes},p={lanes}$")
 }
 
 /// The least that Argon2 allows: a random password of 128 bits is found by nobody who tries, however cheap that is.
@@ -639,6 +668,23 @@ impl Step {
         key: &FingerprintKey,
         hasher: &mut Hasher,
     ) -> Result<DirectoryChange, argon2::Error> {
+        self.to_update(key, hasher, &HashMap::new())
+    }
+
+    /// The addresses of the mailboxes that these steps put.
+    pub fn mailboxes(steps: &[Self]) -> Vec<String> {
+        let puts = steps.iter().filter(|step| matches!(step, Self::PutMailbox(_)));
+        puts.map(|step| step.subject().to_owned()).collect()
+    }
+
+    /// As [`Self::to_change`], given the `hashes` that the mailnodes hold by address. An unchanged password keeps its
+    /// hash, because another hash ends a password that the user or the support desk has set.
+    pub fn to_update(
+        &self,
+        key: &FingerprintKey,
+        hasher: &mut Hasher,
+        hashes: &HashMap<String, String>,
+    ) -> Result<DirectoryChange, argon2::Error> {
         let change = match self {
             Self::PutDomain(domain) => Change::PutDomain(admin::Domain {
                 domain: domain.domain.clone(),
@@ -658,7 +704,9 @@ impl Step {
                 address: mailbox.address.clone(),
                 display_name: mailbox.display_name.clone(),
                 aliases: mailbox.aliases.clone(),
-                password_hash: mailbox.credential.hashed(hasher)?,
+                password_hash: mailbox
+                    .credential
+                    .rehashed(hashes.get(&mailbox.address).map(String::as_str), hasher)?,
                 quota_bytes: mailbox.quota_bytes,
                 quota_messages: mailbox.quota_messages,
                 recipients_per_hour: mailbox.recipients_per_hour,

@@ -72,6 +72,7 @@ impl Session {
         let outcome = tokio::time::timeout(limit, shared.backend.login(user, password, remote)).await;
         match outcome.unwrap_or(Err(LoginFailure::Unavailable)) {
             Ok(mailbox) => {
+                self.connection.revoked = mailbox.revocation().unwrap_or_default();
                 self.mailbox = Some(mailbox);
                 self.connection.framer.authenticated();
                 self.shared.observer.observe(Event::Authenticated);

@@ -15,11 +15,11 @@ use super::{
 use crate::{
     Command, CommandError, CommandId, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
     FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
-    MailboxId, MailboxRecord, ModSeq, Op, PartitionId, Permissions, PostState, Posting, QuarantineChange,
-    QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
-    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, SpecialUse, StoreFlags, StoredKeys,
-    StoredMailbox, StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid,
-    UidValidity, UploadId, UploadedMessage,
+    LoginHistory, MailboxId, MailboxRecord, ModSeq, Op, PartitionId, PasswordChange, PasswordOverride,
+    Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage,
+    QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite,
+    RestorePlace, SpecialUse, StoreFlags, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList,
+    StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -77,6 +77,12 @@ messages! {
     StoredMailbox { 1 => record, 2 => purge_at }
     StoredRetiredList { 1 => record, 2 => purge_at }
     StoredKeys { 1 => keys }
+}
+
+// Directory entries beside a mailbox's record. Replicas skip their unknown fields.
+messages! {
+    PasswordOverride { 1 => hash, 2 => set_at, 3 => expires, 4 => restored_over }
+    LoginHistory { 1 => mailbox, 2 => since, 3 => last }
 }
 
 // Arguments of partition commands. Replicas skip their unknown fields.
@@ -199,6 +205,13 @@ oneofs! {
         81 => DropReports,
         90 => WarnOfDelay { 1 => id, 2 => warning },
         100 => CommitRecords(commit),
+        110 => SetPassword { 1 => mailbox, 2 => password, 3 => change },
+        111 => RecordLogins(histories),
+    }
+    PasswordChange {
+        1 => Reset,
+        2 => Replace(hash),
+        3 => Restore,
     }
     QuarantineChange {
         1 => Hold { 1 => message, 2 => key },

@@ -1,15 +1,21 @@
 //! Calls for the logins and passwords of mailboxes.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::HashMap, net::IpAddr, time::Duration};
 
+use jiff::Timestamp;
 use quorumail_proto::admin::{
-    GetCredentialFingerprintRequest, VerifyLoginRequest, accounts_client::AccountsClient,
-    verify_login_response::Outcome,
+    Account, GetCredentialFingerprintRequest, GetDeclaredHashesRequest, ListAccountsRequest,
+    ResetPasswordRequest, ResolveRecipientsRequest, RestoreAccountsRequest, RestoredAccount,
+    VerifyLoginRequest, accounts_client::AccountsClient, verify_login_response::Outcome,
 };
-use tonic::transport::Channel;
+use rand::Rng as _;
+use tonic::{Code, transport::Channel};
 
-use super::{AdminClient, AdminError, MAX_ANSWER, Node, timed};
+use super::{AdminClient, AdminError, MAX_ANSWER, Node, READ_DEADLINE, WRITE_DEADLINE, timed};
+use crate::probe_mailbox::is_made_by_probe;
 
+/// Letters and digits that are not mistaken for one another. Twelve of them are 58 bits.
+const ONE_TIME_ALPHABET: &[u8] = b"abcdefghjkmnpqrtuvwxyz2346789";
 /// A throttled login waits up to 20 s for its turn, and then for a thread.
 const LOGIN_DEADLINE: Duration = Duration::from_secs(35);
 /// For a call that a node answers from memory while a page waits.
@@ -29,6 +35,16 @@ pub enum Login {
     Refused,
     /// Refused after too many failures for this user or from this client.
     Throttled,
+}
+
+/// The result of a reset. Not `Debug`, so that it cannot reach a log.
+pub struct OneTimePassword {
+    /// Good only for choosing a new password at `/account/`.
+    pub password: String,
+    /// When it expires.
+    pub expires: Timestamp,
+    /// Whether the notice is in the user's mailbox.
+    pub notified: bool,
 }
 
 fn accounts(node: &Node) -> AccountsClient<Channel> {
@@ -73,4 +89,92 @@ impl AdminClient {
             .await?;
         Ok(Some(answer.fingerprint).filter(|fingerprint| !fingerprint.is_empty()))
     }
+
+    /// Replaces a mailbox's password with a new one-time password, ends its sessions and notifies it. `contact` is the
+    /// support desk's address.
+    pub async fn reset_password(
+        &self,
+        address: &str,
+        expires: Timestamp,
+        contact: Option<&str>,
+    ) -> Result<OneTimePassword, AdminError> {
+        let request = ResetPasswordRequest {
+            address: address.to_owned(),
+            password: one_time_password(),
+            expires: expires.as_millisecond(),
+            contact: contact.unwrap_or_default().to_owned(),
+            id: rand::random::<[u8; 16]>().into(),
+        };
+        let (_, answer) = self
+            .any_node(WRITE_DEADLINE, |node, deadline| {
+                let (mut node, request) = (accounts(node), timed(request.clone(), deadline));
+                async move { node.reset_password(request).await }
+            })
+            .await?;
+        Ok(OneTimePassword { password: request.password, expires, notified: answer.notified })
+    }
+
+    /// The hashes that these mailboxes were last put with, by address. Mailnodes of 0.1.0 report none.
+    pub async fn declared_hashes(
+        &self,
+        addresses: Vec<String>,
+    ) -> Result<HashMap<String, String>, AdminError> {
+        if addresses.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let request = GetDeclaredHashesRequest { addresses };
+        let answer = self
+            .any_node(READ_DEADLINE, |node, deadline| {
+                let (mut node, request) = (accounts(node), timed(request.clone(), deadline));
+                async move { node.get_declared_hashes(request).await }
+            })
+            .await;
+        match answer {
+            Err(AdminError::Refused { code: Code::Unimplemented, .. }) => Ok(HashMap::new()),
+            answer => Ok(answer?.1.hashes),
+        }
+    }
+
+    /// Last logins and password states: of the named mailboxes, or of all if none is named. Probes' are left out.
+    pub async fn accounts(&self, addresses: Vec<String>) -> Result<Vec<Account>, AdminError> {
+        let request = ListAccountsRequest { addresses };
+        let (_, mut answer) = self
+            .any_node(READ_DEADLINE, |node, deadline| {
+                let (mut node, request) = (accounts(node), timed(request.clone(), deadline));
+                async move { node.list_accounts(request).await }
+            })
+            .await?;
+        answer.accounts.retain(|account| !is_made_by_probe(&account.address, &account.revision));
+        Ok(answer.accounts)
+    }
+
+    /// The mailboxes that get mail for any of these addresses, directly or by forwarding or list membership.
+    pub async fn resolve_recipients(&self, addresses: Vec<String>) -> Result<Vec<String>, AdminError> {
+        let request = ResolveRecipientsRequest { addresses };
+        let (_, answer) = self
+            .any_node(READ_DEADLINE, |node, deadline| {
+                let (mut node, request) = (accounts(node), timed(request.clone(), deadline));
+                async move { node.resolve_recipients(request).await }
+            })
+            .await?;
+        Ok(answer.mailboxes)
+    }
+
+    /// Puts the passwords and login histories of at most 1,000 mailboxes back.
+    pub async fn restore_accounts(&self, restored: Vec<RestoredAccount>) -> Result<(), AdminError> {
+        let request = RestoreAccountsRequest { accounts: restored };
+        self.any_node(WRITE_DEADLINE, |node, deadline| {
+            let (mut node, request) = (accounts(node), timed(request.clone(), deadline));
+            async move { node.restore_accounts(request).await }
+        })
+        .await
+        .map(drop)
+    }
+}
+
+/// Three groups of four characters, such as `k7mq-x3vd-9hpt`.
+fn one_time_password() -> String {
+    let mut rng = rand::rng();
+    let mut character = || char::from(ONE_TIME_ALPHABET[rng.random_range(0..ONE_TIME_ALPHABET.len())]);
+    [(); 3].map(|()| (0..4).map(|_| character()).collect::<String>()).join("-")
 }

@@ -38,7 +38,7 @@ use crate::{
     probe_mailbox::is_probe,
 };
 
-pub use self::accounts::Login;
+pub use self::accounts::{Login, OneTimePassword};
 pub use self::backup::GroupFailure;
 pub use self::{
     backup::streaming_failure,

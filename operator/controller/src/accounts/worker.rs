@@ -607,10 +607,11 @@ async fn hash(
     steps: Vec<Step>,
     connection: Arc<Connection>,
 ) -> Result<(Vec<Step>, Vec<DirectoryChange>), SyncError> {
+    let hashes = connection.admin.declared_hashes(Step::mailboxes(&steps)).await?;
     let hashed = tokio::task::spawn_blocking(move || {
         let key = &connection.fingerprints;
         let changes = with_hasher(|hasher| {
-            steps.iter().map(|step| step.to_change(key, hasher)).collect::<Result<_, _>>()
+            steps.iter().map(|step| step.to_update(key, hasher, &hashes)).collect::<Result<_, _>>()
         });
         changes.map(|changes| (steps, changes))
     });

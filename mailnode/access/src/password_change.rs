@@ -1,0 +1,288 @@
+//! Password changes by users, and resets by the support desk (docs/how-to/passwords.md).
+//!
+//! Both store a [`PasswordOverride`] in the directory, which ends the mailbox's sessions on every node, and then put a
+//! notice into its INBOX.
+
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use quorumail_events::{Generated, Stored};
+use quorumail_message::{Address, Domain, rfc5322_date};
+use quorumail_store::{
+    CommandId, Flags, MailboxRecord, Op, PasswordChange, PasswordOverride, QueueId, Quota, Refusal,
+    TAGGED_LEVEL, Timestamp,
+};
+
+use crate::{
+    auth::{Authenticator, Failure},
+    credential::normalize_one_time,
+    groups::{self, CommandFailure, DIRECTORY, Groups, INBOX},
+    throttle::Throttle,
+};
+
+/// Fewest characters of a password that a user chooses.
+pub const MIN_LENGTH: usize = 12;
+/// Most characters: 256 characters of UTF-8 are within [`MAX_PASSWORD`](crate::password::MAX_PASSWORD).
+pub const MAX_LENGTH: usize = 256;
+const MIN_DIFFERENT_CHARACTERS: usize = 5;
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How far notices may take a full mailbox over its quota.
+const NOTICE_ALLOWANCE: Quota = Quota { bytes: 1 << 20, messages: 100 };
+
+/// Why a new password is not accepted. The messages are for the user who chose it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Weakness {
+    /// Fewer than [`MIN_LENGTH`] characters.
+    #[error("The new password is too short. Use at least {MIN_LENGTH} characters.")]
+    TooShort,
+    /// More than [`MAX_LENGTH`] characters.
+    #[error("The new password is too long. Use at most {MAX_LENGTH} characters.")]
+    TooLong,
+    /// Mail programs could not send it.
+    #[error("The new password contains a tab or another control character.")]
+    ControlCharacter,
+    /// A few repeated characters, or the address.
+    #[error("The new password is too easy to guess. Try a few unrelated words.")]
+    Guessable,
+    /// It is the password that it would replace.
+    #[error("The new password must differ from the current one.")]
+    Unchanged,
+}
+
+/// Why a password was not set.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ChangeError {
+    /// The new password is not acceptable.
+    #[error(transparent)]
+    Weak(#[from] Weakness),
+    /// No such mailbox. For a change also: wrong current password, or suspended mailbox.
+    #[error("unknown mailbox or wrong password")]
+    Denied,
+    /// The one-time password is right, but has expired.
+    #[error("the one-time password has expired")]
+    Expired,
+    /// Too many failed attempts, or too many changes.
+    #[error("too many attempts")]
+    Throttled,
+    /// Nothing was changed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The command was proposed, and may still take effect.
+    #[error("the cluster did not confirm the new password: {0}")]
+    Unconfirmed(String),
+}
+
+/// A reset by the support desk or an administrator.
+pub struct Reset<'a> {
+    /// The mailbox.
+    pub address: &'a Address,
+    /// The one-time password.
+    pub password: &'a str,
+    /// When it expires.
+    pub expires: Timestamp,
+    /// Where the user can object; named in the notice.
+    pub contact: Option<&'a Address>,
+    /// Random. A reset that is repeated with the same id is applied once.
+    pub id: u128,
+}
+
+/// Changes and resets passwords.
+pub struct Passwords {
+    groups: Arc<Groups>,
+    auth: Arc<Authenticator>,
+    hostname: Domain,
+    /// Counts successful changes, since each is a write to the directory.
+    changes: Throttle,
+}
+
+impl Passwords {
+    /// Notices are from the postmaster of `hostname`.
+    pub fn new(groups: Arc<Groups>, auth: Arc<Authenticator>, hostname: Domain) -> Self {
+        Self { groups, auth, hostname, changes: Throttle::default() }
+    }
+
+    /// Replaces a user's password or one-time password with one that the user chose.
+    pub async fn change(
+        &self,
+        user: &str,
+        current: &str,
+        new: &str,
+        client: IpAddr,
+    ) -> Result<(), ChangeError> {
+        check_strength(user, new)?;
+        self.require_current_directory().await?;
+        let login =
+            self.auth.account_login(user, current, client).await.map_err(|failure| match failure {
+                Failure::Denied => ChangeError::Denied,
+                Failure::Throttled => ChangeError::Throttled,
+                Failure::Unavailable => busy(),
+            })?;
+        if login.one_time_until().is_some_and(|expires| expires <= groups::now()) {
+            return Err(ChangeError::Expired);
+        }
+        if login.normalize(current) == login.normalize(new) {
+            return Err(Weakness::Unchanged.into());
+        }
+        let key = login.record.address.key();
+        drop(self.changes.attempt(client, &key, Duration::ZERO).await.ok_or(ChangeError::Throttled)?);
+        // Conditional, so that a one-time password works once and a reset is not undone with the old password.
+        let change = PasswordChange::Replace(login.hash().to_owned());
+        let id = rand::random();
+        self.set(&login.record, new, None, change, id).await?;
+        let text = format!(
+            "The password of your mailbox {} was changed on the account page\r\n\
+             from the address {client}.\r\n\r\n\
+             Enter the new password in each of your mail programs.\r\n\r\n\
+             If you did not change it, contact your mail administrator at once.\r\n",
+            login.record.address,
+        );
+        self.notify(&login.record, id, "Your password was changed", &text, None).await;
+        Ok(())
+    }
+
+    /// Replaces a mailbox's password with a one-time password. Returns whether the notice was delivered.
+    pub async fn reset(&self, reset: Reset<'_>) -> Result<bool, ChangeError> {
+        self.require_current_directory().await?;
+        let record = self.groups.directory().login(reset.address).ok_or(ChangeError::Denied)?;
+        let password = normalize_one_time(reset.password);
+        if password.len() < MIN_LENGTH {
+            return Err(Weakness::TooShort.into());
+        }
+        self.set(&record, &password, Some(reset.expires), PasswordChange::Reset, reset.id).await?;
+        let (by, contact) = match reset.contact {
+            Some(contact) => ("the support desk", contact.to_string()),
+            None => ("an administrator", "your mail administrator".to_owned()),
+        };
+        let text = format!(
+            "The password of your mailbox {} was reset by {by}.\r\n\
+             The old password no longer works, and your mail programs were disconnected.\r\n\r\n\
+             The one-time password that was issued is only good for choosing a new password,\r\n\
+             until {}.\r\n\r\n\
+             If you did not ask for this, contact {contact} at once.\r\n",
+            record.address,
+            rfc5322_date(reset.expires.0),
+        );
+        Ok(self.notify(&record, reset.id, "Your password was reset", &text, reset.contact).await)
+    }
+
+    async fn require_current_directory(&self) -> Result<(), ChangeError> {
+        if self.groups.consensus.level() < TAGGED_LEVEL {
+            let text = "passwords can be set only after every mailnode runs this version; `quorumail status` \
+                        shows which one does not";
+            return Err(ChangeError::Unavailable(text.to_owned()));
+        }
+        self.groups.directory_is_current().await.map_err(|error| ChangeError::Unavailable(error.to_string()))
+    }
+
+    async fn set(
+        &self,
+        record: &MailboxRecord,
+        password: &str,
+        expires: Option<Timestamp>,
+        change: PasswordChange,
+        id: u128,
+    ) -> Result<(), ChangeError> {
+        let hash = self.auth.hash(password).await.ok_or_else(busy)?;
+        let password = PasswordOverride { hash, set_at: groups::now(), expires, restored_over: None };
+        let op = Op::SetPassword { mailbox: record.id, password, change };
+        match self.groups.propose(DIRECTORY, CommandId(id), op, Bytes::new(), WRITE_TIMEOUT).await {
+            Ok(_) => {
+                tracing::info!(mailbox = %record.address, one_time = expires.is_some(), "password set");
+                Ok(())
+            }
+            Err(CommandFailure::Refused(Refusal::Conflict(_) | Refusal::NotFound(_))) => {
+                Err(ChangeError::Denied)
+            }
+            Err(CommandFailure::Refused(refusal)) => Err(ChangeError::Unavailable(refusal.to_string())),
+            Err(CommandFailure::Unavailable(reason)) => Err(ChangeError::Unconfirmed(reason)),
+        }
+    }
+
+    /// Appends a notice to the INBOX, past filters and forwarding. Returns whether it is there.
+    async fn notify(
+        &self,
+        record: &MailboxRecord,
+        id: u128,
+        subject: &str,
+        text: &str,
+        reply_to: Option<&Address>,
+    ) -> bool {
+        let (host, now, message_id) = (&self.hostname, groups::now(), QueueId(id));
+        let reply_to = reply_to.map(|address| format!("Reply-To: <{address}>\r\n")).unwrap_or_default();
+        let message = format!(
+            "Return-Path: <>\r\nFrom: Mail account <postmaster@{host}>\r\nTo: <{}>\r\n{reply_to}Subject: {subject}\r\n\
+             Date: {}\r\nMessage-ID: <{message_id}@{host}>\r\nAuto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n\
+             Content-Type: text/plain; charset=utf-8\r\n\r\n{text}",
+            record.address,
+            rfc5322_date(now.0),
+        );
+        let raised = |limit: u64, by: u64| if limit == 0 { 0 } else { limit.saturating_add(by) };
+        let op = Op::Append {
+            mailbox: record.id,
+            folder: INBOX.to_owned(),
+            flags: Flags::default(),
+            internal_date: now,
+            quota: Quota {
+                bytes: raised(record.quota.bytes, NOTICE_ALLOWANCE.bytes),
+                messages: raised(record.quota.messages, NOTICE_ALLOWANCE.messages),
+            },
+        };
+        let group = Groups::group(record.partition);
+        if let Err(error) = self.groups.propose(group, CommandId(id), op, message.into(), WRITE_TIMEOUT).await
+        {
+            tracing::warn!(mailbox = %record.address, %error, "failed to deliver the notice of a new password");
+            return false;
+        }
+        let (id, mailbox) = (message_id.to_string(), record.address.to_string());
+        Generated { id: id.clone(), parent: None, cause: "password", to: vec![mailbox.clone()] }.record();
+        Stored { id, mailbox, folder: INBOX.to_owned(), reason: String::new() }.record();
+        true
+    }
+}
+
+fn busy() -> ChangeError {
+    ChangeError::Unavailable("passwords cannot be checked right now".to_owned())
+}
+
+/// NIST SP 800-63B 3.1.1.2: a minimum length and no rules of composition.
+fn check_strength(user: &str, password: &str) -> Result<(), Weakness> {
+    let length = password.chars().count();
+    let (user, lower) = (user.to_lowercase(), password.to_lowercase());
+    let is_own_name = lower == user || user.split('@').any(|part| part == lower);
+    if length < MIN_LENGTH {
+        Err(Weakness::TooShort)
+    } else if length > MAX_LENGTH {
+        Err(Weakness::TooLong)
+    } else if password.chars().any(char::is_control) {
+        Err(Weakness::ControlCharacter)
+    } else if is_own_name || lower.chars().collect::<BTreeSet<_>>().len() < MIN_DIFFERENT_CHARACTERS {
+        Err(Weakness::Guessable)
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_password_is_judged_by_its_characters_not_its_bytes() {
+        let longest: String = "🙂🙃😀😁😂".chars().cycle().take(MAX_LENGTH).collect();
+        assert!(longest.len() <= crate::password::MAX_PASSWORD);
+        for (password, expected) in [
+            ("plum kettle orbit", Ok(())),
+            ("äöüßéèàçñøåæ", Ok(())),
+            (&longest, Ok(())),
+            (&format!("{longest}x"), Err(Weakness::TooLong)),
+            ("äöüßéèàçñøå", Err(Weakness::TooShort)),
+            ("", Err(Weakness::TooShort)),
+            ("plum\tkettle orbit", Err(Weakness::ControlCharacter)),
+            ("abababababababab", Err(Weakness::Guessable)),
+            ("Alice.Example@example.org", Err(Weakness::Guessable)),
+            ("alice.example", Err(Weakness::Guessable)),
+        ] {
+            assert_eq!(check_strength("alice.example@example.org", password), expected, "{password}");
+        }
+    }
+}
