@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use parking_lot::Mutex;
 use quorumail_sim::{Reached, Report, run};
+use rustix::time::{ClockId, clock_gettime};
 
 /// Simulates clusters, each from its seed.
 #[derive(Debug, Parser)]
@@ -30,8 +31,10 @@ struct Arguments {
 
 /// Seeds between two lines of progress.
 const PROGRESS: u64 = 500;
-/// A history takes less than a second of a free core.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// CPU time per thread after which a history counts as endless. A history takes less than a second.
+const CPU_TIMEOUT: Duration = Duration::from_secs(120);
+/// For a history that hangs without using the CPU. Long, because on a busy machine the simulation may get almost none.
+const WALL_CLOCK_TIMEOUT: Duration = Duration::from_secs(1800);
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
@@ -51,7 +54,7 @@ fn main() -> ExitCode {
     let running = Arc::new(Mutex::new(BTreeMap::new()));
     std::thread::spawn({
         let running = running.clone();
-        move || watch(&running)
+        move || watch(&running, threads)
     });
     let started = Instant::now();
     let failed: Vec<Report> = std::thread::scope(|scope| {
@@ -63,7 +66,7 @@ fn main() -> ExitCode {
                     return failed;
                 }
                 let seed = arguments.from + number;
-                running.lock().insert(seed, Instant::now());
+                running.lock().insert(seed, (Instant::now(), cpu_time()));
                 let report = run(seed, None);
                 running.lock().remove(&seed);
                 answered.fetch_add(report.answered, Ordering::Relaxed);
@@ -115,16 +118,25 @@ fn main() -> ExitCode {
 }
 
 /// Ends the process when a history makes no progress: nodes that are busy without end stop the simulated clock.
-fn watch(running: &Mutex<BTreeMap<u64, Instant>>) {
+fn watch(running: &Mutex<BTreeMap<u64, (Instant, Duration)>>, threads: usize) {
     loop {
-        std::thread::sleep(PATIENCE / 10);
-        let oldest = running.lock().iter().map(|(seed, begun)| (begun.elapsed(), *seed)).max();
-        if let Some((lasted, seed)) = oldest.filter(|(lasted, _)| *lasted > PATIENCE) {
+        std::thread::sleep(CPU_TIMEOUT / 10);
+        let Some((seed, (begun, cpu))) = running.lock().clone().into_iter().min_by_key(|(_, start)| *start)
+        else {
+            continue;
+        };
+        let lasted = begun.elapsed();
+        if cpu_time().saturating_sub(cpu) > CPU_TIMEOUT * threads as u32 || lasted > WALL_CLOCK_TIMEOUT {
             println!("seed {seed} is wrong: it has no end after {lasted:.0?}");
             println!("repeat it: make sim SEED={seed}");
             std::process::exit(1);
         }
     }
+}
+
+/// CPU time that all threads of the process have used.
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).expect("CPU time is not negative")
 }
 
 fn tell(report: &Report, events: usize) {
