@@ -135,6 +135,10 @@ pub mod reason {
     pub const NO_CERT_MANAGER: &str = "CertManagerNotFound";
     /// The spec is invalid.
     pub const INVALID_SPEC: &str = "InvalidSpec";
+    /// A new account or a change of rights waits for an approver of the SupportDesk.
+    pub const AWAITING_APPROVAL: &str = "AwaitingApproval";
+    /// An approver rejected the change, or staff withdrew its request.
+    pub const APPROVAL_REFUSED: &str = "ApprovalRefused";
     /// By annotation.
     pub const BY_ANNOTATION: &str = "Annotation";
     /// More than 90 % of the quota is used.

@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/accounts.proto",
             "proto/admin.proto",
             "proto/desk.proto",
+            "proto/inspect.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/reports.proto",

@@ -305,6 +305,11 @@ impl Authenticator {
         Err(if current.is_some() { Cause::WrongPassword } else { Cause::UnknownUser })
     }
 
+    /// Whether this node has recently seen so many wrong passwords for a mailbox that it slows its logins down.
+    pub fn is_throttled(&self, mailbox: &Address) -> bool {
+        self.throttle.is_exhausted(&mailbox.key(), Instant::now())
+    }
+
     fn may_come(&self, name: &Address) -> bool {
         let (_, may_come) = self.groups.directory().resolve_at(name, groups::now());
         may_come

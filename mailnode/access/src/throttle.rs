@@ -97,6 +97,15 @@ impl Throttle {
         self.wait(patience, take).await
     }
 
+    /// Whether the user's failures have used up the allowance for unfamiliar addresses, or nearly so: a client that
+    /// keeps failing regains one attempt at a time.
+    pub(crate) fn is_exhausted(&self, user: &str, now: Instant) -> bool {
+        self.users.lock().spent.get(&user_key(user)).is_some_and(|bucket| {
+            let refilled = now.saturating_duration_since(bucket.at).as_secs_f64() / REFILL.as_secs_f64();
+            bucket.tokens + refilled + f64::from(bucket.pending) < USER_BURST / 2.0
+        })
+    }
+
     async fn wait<'a>(
         &self,
         patience: Duration,

@@ -102,7 +102,8 @@ pub(crate) async fn mailboxes(
     Ok(deleted)
 }
 
-fn as_it_was(record: &MailboxRecord) -> admin::Mailbox {
+/// A mailbox's settings, without its password hash, revision and forwarding.
+pub(crate) fn as_it_was(record: &MailboxRecord) -> admin::Mailbox {
     admin::Mailbox {
         address: record.address.to_string(),
         display_name: record.display_name.clone(),

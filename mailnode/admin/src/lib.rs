@@ -11,6 +11,7 @@ mod directory;
 mod export;
 mod filter_policy;
 mod import;
+pub mod inspect;
 mod lists;
 mod mailbox;
 pub mod metrics;

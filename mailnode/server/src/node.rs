@@ -26,7 +26,7 @@ use quorumail_access::{
     watch::Watchers,
 };
 use quorumail_admin::{
-    AdminService, accounts::AccountService, backup::Backups, desk::DeskService,
+    AdminService, accounts::AccountService, backup::Backups, desk::DeskService, inspect::InspectService,
     quarantine::QuarantineService, reports::ReportService, trace::TraceService,
 };
 use quorumail_authentication::Checker;
@@ -305,6 +305,7 @@ impl Node {
         let service = channels::server().add_service(service.into_server()).add_service(traces);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
+        let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let desk_pipeline = Arc::default();

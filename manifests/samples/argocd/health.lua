@@ -35,6 +35,9 @@ end
 local ready, waiting
 for _, condition in ipairs(status.conditions or {}) do
   if condition.status == wrong[condition.type] and not heals[condition.reason] then
+    if condition.reason == "AwaitingApproval" then
+      return { status = "Suspended", message = condition.message }
+    end
     if not waits[condition.reason] then
       return { status = "Degraded", message = condition.message }
     end

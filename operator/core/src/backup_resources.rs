@@ -17,12 +17,13 @@ use std::{
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use quorumail_crds::{
-    AWAITS_RESTORE_ANNOTATION, BackupPolicy, MailCluster, MailDomain, Mailbox, MailingList,
+    AWAITS_RESTORE_ANNOTATION, BackupPolicy, MailCluster, MailDomain, Mailbox, MailingList, condition::reason,
 };
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
+    accounts::gate::UNAPPROVED_ANNOTATION,
     directory::Listing,
     mailbox::{ADDRESS_KEY, PASSWORD_KEY, credentials_name, is_generated},
     names::{Key, dkim_secret_name, public_secret},
@@ -232,14 +233,25 @@ fn cleaned<K: Serialize>(object: &K) -> Value {
     clean(serde_json::to_value(object).expect("resources are plain JSON"))
 }
 
+/// Whether a status says that the spec has not been approved. A recovery must not apply such a spec.
+fn is_unapproved(status: &Value) -> bool {
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    conditions
+        .any(|one| one["reason"] == reason::AWAITING_APPROVAL || one["reason"] == reason::APPROVAL_REFUSED)
+}
+
 /// An object as a person would apply it: without its status and what the API server, kubectl and controllers add.
 fn clean(mut object: Value) -> Value {
     let Some(fields) = object.as_object_mut() else { return object };
-    fields.remove("status");
+    let is_unapproved = fields.remove("status").is_some_and(|status| is_unapproved(&status));
     let mut metadata = Map::new();
     if let Some(Value::Object(mut found)) = fields.remove("metadata") {
         if let Some(annotations) = found.get_mut("annotations").and_then(Value::as_object_mut) {
             annotations.remove(LAST_APPLIED);
+            annotations.remove(UNAPPROVED_ANNOTATION);
+        }
+        if is_unapproved {
+            found.entry("annotations").or_insert_with(|| json!({}))[UNAPPROVED_ANNOTATION] = "true".into();
         }
         for key in ["name", "namespace", "labels", "annotations"] {
             let is_empty = |value: &Value| value.is_null() || value.as_object().is_some_and(Map::is_empty);

@@ -5,6 +5,7 @@
 pub mod deleted_mail;
 pub mod deleted_mailbox;
 mod desk;
+pub mod diagnose;
 mod error;
 pub mod health;
 pub mod history;

@@ -8,6 +8,7 @@ mod accounts;
 mod backup;
 mod desk;
 mod import;
+mod inspect;
 mod quarantine;
 mod reports;
 mod trace;

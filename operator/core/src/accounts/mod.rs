@@ -1,5 +1,7 @@
 //! Plans the directory of one MailCluster from its MailDomains, Mailboxes and MailingLists. No I/O.
 
+pub mod change;
+pub mod gate;
 mod lists;
 pub mod plan;
 mod unresolved;

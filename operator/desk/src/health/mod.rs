@@ -39,7 +39,7 @@ const OF_CLUSTERS: [&str; 4] =
     [kind::READY, kind::CERTIFICATE_READY, kind::REPLICAS_APART, kind::FILTERS_READY];
 
 /// Reasons for which a condition is False and nothing is wrong: as asked, and as good as it may get.
-const AS_EXPECTED: [&str; 2] = [reason::NOT_SIGNED, reason::ONE_NODE];
+const AS_EXPECTED: [&str; 3] = [reason::NOT_SIGNED, reason::ONE_NODE, reason::AWAITING_APPROVAL];
 
 /// How bad it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -1,0 +1,139 @@
+//! A change in plain words, for pages, mail and the CLI.
+
+use std::collections::BTreeSet;
+
+use quorumail_crds::mailinglist::{ListMember, ListRole, Posting, Subscription};
+
+use super::{Change, Request, Rights};
+
+/// One line of a change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Detail {
+    /// What it is about.
+    pub label: &'static str,
+    /// The value that it replaces, if any.
+    pub before: Option<String>,
+    /// The value afterwards.
+    pub after: String,
+}
+
+impl std::fmt::Display for Detail {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.label, self.after)?;
+        self.before.iter().try_for_each(|before| write!(f, " (before: {before})"))
+    }
+}
+
+/// Who may post, in words.
+pub fn posting_label(posting: Posting) -> &'static str {
+    match posting {
+        Posting::Members => "members",
+        Posting::Moderated => "moderators and owners; other posts are moderated",
+        Posting::Owners => "only owners",
+        Posting::Anyone => "anyone",
+    }
+}
+
+/// Who may join, in words.
+pub fn subscription_label(subscription: Subscription) -> &'static str {
+    match subscription {
+        Subscription::Closed => "nobody",
+        Subscription::Approve => "anyone whom a moderator admits",
+        Subscription::Confirm => "anyone who confirms by mail",
+        Subscription::Open => "anyone",
+    }
+}
+
+/// Text that cannot start a line of its own, or reorder its neighbours (Unicode UAX 9).
+pub(super) fn one_line(text: &str) -> String {
+    let is_layout = |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars().map(|c| if is_layout(c) { ' ' } else { c }).collect()
+}
+
+fn rights(rights: &Rights) -> [(&'static str, String); 6] {
+    let flag = |allowed: bool| if allowed { "yes" } else { "no" }.to_owned();
+    let all = |addresses: &BTreeSet<String>| match addresses.is_empty() {
+        true => "none".to_owned(),
+        false => addresses.iter().map(String::as_str).collect::<Vec<_>>().join(", "),
+    };
+    [
+        ("May send", flag(rights.send)),
+        ("May receive", flag(rights.receive)),
+        ("May log in", flag(rights.login)),
+        ("Aliases", all(&rights.aliases)),
+        ("May also send as", all(&rights.send_as)),
+        ("Forwards to", all(&rights.forward_to)),
+    ]
+}
+
+fn members(named: &[ListMember], count: usize) -> String {
+    let name = |member: &ListMember| match member.role {
+        ListRole::Member => member.address.clone(),
+        ListRole::Moderator => format!("{} (moderator)", member.address),
+        ListRole::Owner => format!("{} (owner)", member.address),
+    };
+    let text = named.iter().map(name).collect::<Vec<_>>().join(", ");
+    match count.saturating_sub(named.len()) {
+        _ if count == 0 => "none".to_owned(),
+        0 => text,
+        more => format!("{text} and {more} more"),
+    }
+}
+
+impl Request {
+    /// What kind of change it is.
+    pub fn kind_label(&self) -> &'static str {
+        match self.proposal.change {
+            Change::NewMailbox { .. } => "New mailbox",
+            Change::NewList { .. } => "New mailing list",
+            Change::Rights { .. } => "Change of rights",
+            Change::Posting { .. } => "Change of who may post",
+        }
+    }
+
+    /// The kind of change and its address.
+    pub fn title(&self) -> String {
+        match self.proposal.change {
+            Change::NewMailbox { .. } | Change::NewList { .. } => format!("{} {}", self.kind_label(), self.address()),
+            Change::Rights { .. } => format!("{} of {}", self.kind_label(), self.address()),
+            Change::Posting { .. } => format!("{} to {}", self.kind_label(), self.address()),
+        }
+    }
+
+    /// Everything that the approval covers. Of a change of rights, only what differs.
+    pub fn details(&self) -> Vec<Detail> {
+        let new = |(label, after): (&'static str, String)| Detail { label, before: None, after: one_line(&after) };
+        let mut details: Vec<_> = self.proposal.tenant.iter().map(|tenant| new(("Namespace", tenant.clone()))).collect();
+        match &self.proposal.change {
+            Change::NewMailbox { display_name, rights: asked } => {
+                details.extend((!display_name.is_empty()).then(|| new(("Name", display_name.clone()))));
+                details.extend(rights(asked).map(new));
+            }
+            Change::NewList { posting, subscription, members: named, member_count, member_selector, .. } => {
+                details.push(new(("Who may post", posting_label(*posting).to_owned())));
+                details.push(new(("Who may join", subscription_label(*subscription).to_owned())));
+                details.push(new(("Members", members(named, *member_count))));
+                details.extend(member_selector.iter().map(|selector| match selector.is_empty() {
+                    true => new(("Further members", "all mailboxes".to_owned())),
+                    false => new(("Further members", format!("the mailboxes with the labels {selector}"))),
+                }));
+            }
+            Change::Rights { before, after } => {
+                let changed = rights(before).into_iter().zip(rights(after)).filter(|(before, after)| before != after);
+                details.extend(changed.map(|((_, before), after)| Detail { before: Some(before), ..new(after) }));
+            }
+            Change::Posting { before, after } => {
+                let after = new(("Who may post", posting_label(*after).to_owned()));
+                details.push(Detail { before: Some(posting_label(*before).to_owned()), ..after });
+            }
+        }
+        details
+    }
+
+    /// The change in one line, for the audit trail.
+    pub(super) fn summary(&self) -> String {
+        let mut parts = vec![self.kind_label().to_lowercase()];
+        parts.extend(self.details().iter().filter(|detail| detail.before.is_some()).map(ToString::to_string));
+        parts.join("; ")
+    }
+}

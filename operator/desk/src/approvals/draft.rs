@@ -1,0 +1,257 @@
+//! Requests from the console's forms: their validation, and the resources that they would create.
+
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use quorumail_client::ownership::domain_of;
+use quorumail_core::accounts::change::Proposal;
+use quorumail_crds::{
+    MAX_LIST_LOCAL, MailDomain, MailboxSpec, MailingListSpec, mailinglist::Posting,
+};
+use quorumail_message::Address;
+use quorumail_proto::admin::address_state::Kind;
+use serde_json::{Value, json};
+
+use super::{
+    Action, Change, Event, InForce, Origin, Request, Rights, SYSTEM, State, check_comment, fulfil,
+    store::{self, Stored},
+};
+use crate::{
+    Desk, DeskError,
+    platform::Resources,
+    records::{Batch, Scan},
+};
+
+/// Requests of the console that may be under way at one time.
+pub(super) const MAX_UNDER_WAY: usize = 100;
+/// Members that a new list may start with.
+const MAX_MEMBERS: usize = 500;
+/// The limits of the Mailbox resource.
+const MAX_DISPLAY_NAME: usize = 256;
+const MAX_ADDRESSES: usize = 64;
+const MAX_FORWARDING: usize = 20;
+
+/// What a form asks for.
+#[derive(Debug, Clone)]
+pub enum Draft {
+    /// A new mailbox, by the JSON of its spec.
+    Mailbox(Value),
+    /// A new mailing list, by the JSON of its spec.
+    List(Value),
+    /// These rights for the mailbox with this address.
+    Rights(String, Rights),
+    /// This posting policy for the list with this address.
+    Posting(String, Posting),
+}
+
+fn invalid<T>(text: String) -> Result<T, DeskError> {
+    Err(DeskError::Invalid(text))
+}
+
+/// The rights or the posting policy in force for a mailbox or list of the desk.
+pub async fn in_force(desk: &Desk, address: &str) -> Result<InForce, DeskError> {
+    let resources = desk.platform.resources().await?;
+    let missing = || DeskError::NotFound(format!("there is no mailbox or mailing list {address:?}"));
+    if !desk.covers(address) || (resources.mailbox(address).is_none() && resources.list(address).is_none()) {
+        return Err(missing());
+    }
+    let states = desk.admin.addresses(&[address.to_owned()]).await?.addresses;
+    states.first().and_then(|state| InForce::of(address, state)).ok_or_else(missing)
+}
+
+/// Files a request. If it needs no approval of this desk, it is carried out at once.
+pub async fn submit(desk: &Desk, actor: &str, draft: Draft, reason: &str) -> Result<Request, DeskError> {
+    let reason = check_comment(reason)?;
+    let resources = desk.platform.resources().await?;
+    let (proposal, manifest) = propose(desk, &resources, draft).await?;
+    let is_gated = !matches!(&proposal.change, Change::Rights { before, after } if Change::rights(before, after).is_none());
+    let needs_approval = is_gated && !proposal.change.topic().approvers(&desk.spec().approvers).is_empty();
+    let now = Timestamp::now();
+    let request = Request { manifest, open: needs_approval, ..Request::new(proposal, Origin::Console, now, 0) };
+    check_unique(desk, &request).await?;
+
+    let (mut stored, mut batch) = (Stored::new(request), Batch::new());
+    let requested = Event::new(now, actor, Action::Requested, &reason);
+    if needs_approval {
+        stored.record(&mut batch, requested);
+    } else {
+        stored.note(&mut batch, requested);
+        stored.record(&mut batch, Event::new(now, SYSTEM, Action::Approved, "This desk requires no approval for it."));
+    }
+    desk.records().commit(batch).await?;
+    if needs_approval {
+        return Ok(stored.request);
+    }
+    // After a temporary failure the background work carries it out.
+    let request = fulfil::now(desk, &stored.request.id).await.unwrap_or(stored.request);
+    match request.last(Action::Failed) {
+        Some(failure) => invalid(failure.comment.clone()),
+        None => Ok(request),
+    }
+}
+
+/// Refuses a second request for the same change, or for the same new address.
+async fn check_unique(desk: &Desk, request: &Request) -> Result<(), DeskError> {
+    let same_change = store::repair_indexed(desk, Scan::prefix(format!("{}{}", store::OPEN, request.digest))).await?;
+    let under_way = store::indexed(desk, Scan::prefix(store::CONSOLE).limit(MAX_UNDER_WAY)).await?.requests;
+    let is_rival = |other: &&Stored| {
+        other.request.digest == request.digest || (request.manifest.is_some() && other.request.address() == request.address())
+    };
+    if let Some(Stored { request: other, .. }) = same_change.requests.iter().chain(&under_way).find(is_rival) {
+        let advice = if other.state == State::Approved { "apply or withdraw it" } else { "send it again or withdraw it" };
+        return invalid(format!("request {} already asks for this and is {}; {advice}", other.id, other.state.label()));
+    }
+    if under_way.len() >= MAX_UNDER_WAY {
+        return invalid(format!("{MAX_UNDER_WAY} requests are already under way; withdraw some, or wait for their decisions"));
+    }
+    Ok(())
+}
+
+/// The change that a draft means, and the resource that it would create.
+async fn propose(desk: &Desk, resources: &Resources, draft: Draft) -> Result<(Proposal, Option<Value>), DeskError> {
+    let unreadable = |error: serde_json::Error| DeskError::Invalid(error.to_string());
+    let (address, change, spec) = match draft {
+        Draft::Mailbox(json) => {
+            let spec: MailboxSpec = serde_json::from_value(json.clone()).map_err(unreadable)?;
+            check_mailbox(&spec)?;
+            check_free(desk, resources, &spec.address, None).await?;
+            check_rights(desk, resources, &spec.address, &Rights::of_spec(&spec), None).await?;
+            (spec.address.clone(), Change::new_mailbox(&spec), Some(json))
+        }
+        Draft::List(json) => {
+            let spec: MailingListSpec = serde_json::from_value(json.clone()).map_err(unreadable)?;
+            check_list(&spec)?;
+            check_free(desk, resources, &spec.address, None).await?;
+            (spec.address.clone(), Change::new_list(&spec), Some(json))
+        }
+        Draft::Rights(address, after) => {
+            let InForce::Mailbox(before) = in_force(desk, &address).await? else {
+                return invalid(format!("{address} is a mailing list"));
+            };
+            if before == after {
+                return invalid(format!("{address} already has these rights"));
+            }
+            check_rights(desk, resources, &address, &after, Some(&before)).await?;
+            (address, Change::rights(&before, &after).unwrap_or(Change::Rights { before, after }), None)
+        }
+        Draft::Posting(address, after) => match in_force(desk, &address).await? {
+            InForce::List(before) if before != after => (address, Change::Posting { before, after }, None),
+            InForce::List(_) => return invalid(format!("{address} already has this posting policy")),
+            InForce::Mailbox(_) => return invalid(format!("{address} is a mailbox")),
+        },
+    };
+    let domain = domain(resources, &address);
+    let own = resources.mailbox(&address).map(|one| one.namespace()).or(resources.list(&address).map(|one| one.namespace()));
+    let namespace = own.flatten().or(domain.and_then(|domain| domain.namespace())).unwrap_or_else(|| desk.namespace().to_owned());
+    let manifest = spec.map(|mut spec| {
+        if let Some(cluster) = domain.and_then(|domain| domain.spec.cluster_ref.as_ref()) {
+            spec["clusterRef"] = json!(cluster);
+        }
+        let metadata = json!({"name": free_name(resources, &namespace, &address), "namespace": namespace});
+        json!({"apiVersion": "quorumail.io/v1alpha1", "kind": change.resource_kind(), "metadata": metadata, "spec": spec})
+    });
+    let tenant = tenant(resources, &namespace);
+    Ok((Proposal { tenant, address, change }, manifest))
+}
+
+/// The namespace as the gate names it.
+fn tenant(resources: &Resources, namespace: &str) -> Option<String> {
+    let home = resources.cluster.namespace().unwrap_or_default();
+    let has_tenants = !resources.cluster.spec.allowed_namespaces.is_empty();
+    (has_tenants && namespace != home).then(|| namespace.to_owned())
+}
+
+/// The MailDomain that an address is in. Of several that claim its domain, one that is served.
+fn domain<'a>(resources: &'a Resources, address: &str) -> Option<&'a MailDomain> {
+    let claimants = resources.domains.iter().filter(|domain| domain.spec.domain == domain_of(address));
+    claimants.min_by_key(|domain| !quorumail_core::maildomain::is_served(domain)).map(|domain| &**domain)
+}
+
+/// A resource name that shows the address and is the same for no other.
+fn free_name(resources: &Resources, namespace: &str, address: &str) -> String {
+    let words = address.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let mut name: String = words.collect::<Vec<_>>().join("-").chars().take(200).collect();
+    name.truncate(name.trim_end_matches('-').len());
+    let is_it = |metadata: &kube::api::ObjectMeta| {
+        metadata.name.as_ref() == Some(&name) && metadata.namespace.as_deref().unwrap_or_default() == namespace
+    };
+    let mailboxes = resources.mailboxes.iter().map(|one| &one.metadata);
+    let lists = resources.lists.iter().map(|one| &one.metadata);
+    match mailboxes.chain(lists).any(is_it) {
+        true => format!("{name}-{}", &blake3::hash(address.as_bytes()).to_hex()[..6]),
+        false => name,
+    }
+}
+
+/// The form that the resources accept: an unquoted local part and a domain name, in lower-case ASCII.
+fn check_address(text: &str) -> Result<(), DeskError> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && !b"\"[".contains(&byte);
+    match text.bytes().all(is_plain) && domain_of(text).contains('.') && text.parse::<Address>().is_ok() {
+        true => Ok(()),
+        false => invalid(format!("{text:?} is not an address of the form alice@example.org")),
+    }
+}
+
+fn check_mailbox(spec: &MailboxSpec) -> Result<(), DeskError> {
+    let name = spec.display_name.as_deref().unwrap_or_default();
+    if name.chars().count() > MAX_DISPLAY_NAME || name.contains(char::is_control) {
+        return invalid(format!("the name must be one line of at most {MAX_DISPLAY_NAME} characters"));
+    }
+    if spec.quota.as_ref().and_then(|quota| quota.storage.as_ref()).is_some_and(|size| size.bytes() == 0) {
+        return invalid("the quota must be greater than zero".to_owned());
+    }
+    Ok(())
+}
+
+fn check_list(spec: &MailingListSpec) -> Result<(), DeskError> {
+    if spec.address.find('@').is_some_and(|at| at > MAX_LIST_LOCAL) {
+        return invalid(format!("the address of a list may have at most {MAX_LIST_LOCAL} characters before the @"));
+    }
+    if spec.members.len() > MAX_MEMBERS {
+        return invalid(format!("a new list may start with at most {MAX_MEMBERS} members"));
+    }
+    if spec.members.iter().any(|member| member.address == spec.address) {
+        return invalid("a list cannot be its own member".to_owned());
+    }
+    spec.members.iter().try_for_each(|member| check_address(&member.address))
+}
+
+/// Refuses an address that is taken, or in no domain of the desk. `owner` is the mailbox that wants it as an alias.
+async fn check_free(desk: &Desk, resources: &Resources, address: &str, owner: Option<&str>) -> Result<(), DeskError> {
+    check_address(address)?;
+    let namespace = |address| domain(resources, address).map(|domain| domain.namespace());
+    if !desk.covers(address) || namespace(address).is_none() || owner.is_some_and(|owner| namespace(owner) != namespace(address)) {
+        return invalid(format!("the domain {} is not available for this address", domain_of(address)));
+    }
+    let states = desk.admin.addresses(&[address.to_owned()]).await?.addresses;
+    let is_taken = states.iter().any(|state| matches!(state.kind(), Kind::Mailbox | Kind::List));
+    match is_taken || resources.mailbox(address).is_some() || resources.list(address).is_some() {
+        true => invalid(format!("the address {address} is already in use")),
+        false => Ok(()),
+    }
+}
+
+async fn check_rights(
+    desk: &Desk,
+    resources: &Resources,
+    address: &str,
+    rights: &Rights,
+    before: Option<&Rights>,
+) -> Result<(), DeskError> {
+    if rights.aliases.len() > MAX_ADDRESSES || rights.send_as.len() > MAX_ADDRESSES {
+        return invalid(format!("a mailbox may have at most {MAX_ADDRESSES} aliases, and send as at most as many addresses"));
+    }
+    if rights.forward_to.len() > MAX_FORWARDING {
+        return invalid(format!("a mailbox may forward to at most {MAX_FORWARDING} addresses"));
+    }
+    if rights.aliases.contains(address) || rights.forward_to.contains(address) {
+        return invalid("a mailbox cannot be its own alias, or forward to itself".to_owned());
+    }
+    rights.send_as.iter().chain(&rights.forward_to).try_for_each(|address| check_address(address))?;
+    if let Some(foreign) = rights.send_as.iter().find(|address| !desk.covers(address)) {
+        return invalid(format!("the domain {} is not available for sending", domain_of(foreign)));
+    }
+    for alias in rights.aliases.iter().filter(|alias| before.is_none_or(|before| !before.aliases.contains(*alias))) {
+        check_free(desk, resources, alias, Some(address)).await?;
+    }
+    Ok(())
+}

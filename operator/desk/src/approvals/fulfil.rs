@@ -1,0 +1,142 @@
+//! Carries out the approved requests of the console, and follows them until they are in force.
+
+use jiff::{SignedDuration, Timestamp};
+use kube::{Resource, ResourceExt as _};
+use quorumail_core::accounts::change::Progress;
+use quorumail_crds::mailbox::Forwarding;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    Action, CONSOLE_LIFETIME, Change, Event, Request, SYSTEM, State,
+    draft::MAX_UNDER_WAY,
+    gatekeeper::in_force,
+    mailing,
+    store::{self, Stored},
+};
+use crate::{
+    Desk, DeskError, manifest,
+    platform::Resources,
+    records::{Batch, Scan},
+};
+
+/// A resource that another process has just created shows up within this time.
+const MAX_LAG: SignedDuration = SignedDuration::from_secs(30);
+
+/// Advances every request of the console that is under way.
+pub(super) async fn follow_up(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
+    let scan = Scan::prefix(store::CONSOLE).limit(2 * MAX_UNDER_WAY);
+    advance(desk, store::repair_indexed(desk, scan).await?.requests, now).await
+}
+
+/// Advances one request without waiting for the background work, and returns it as it then is.
+pub(super) async fn now(desk: &Desk, id: &str) -> Result<Request, DeskError> {
+    advance(desk, vec![store::get(desk, id).await?], Timestamp::now()).await?;
+    super::get(desk, id).await
+}
+
+/// One request that fails does not keep the others from advancing.
+async fn advance(desk: &Desk, mut requests: Vec<Stored>, now: Timestamp) -> Result<(), DeskError> {
+    requests.retain(|stored| matches!(stored.request.state, State::Pending | State::Approved));
+    let addresses = requests.iter().map(|stored| stored.request.address().to_owned()).collect();
+    let (held, _) = in_force(&desk.admin, addresses).await?;
+    let mut result = Ok(());
+    for stored in requests {
+        let progress = stored.request.proposal.change.progress(held.get(stored.request.address()));
+        result = result.and(step(desk, stored, progress, now).await);
+    }
+    result
+}
+
+async fn step(desk: &Desk, mut stored: Stored, progress: Progress, now: Timestamp) -> Result<(), DeskError> {
+    let request = &stored.request;
+    let age = now.duration_since(request.changed_at());
+    let (action, comment) = match progress {
+        Progress::InForce if request.state == State::Approved => (Action::Applied, String::new()),
+        Progress::InForce | Progress::Overtaken => (Action::Closed, "The account was changed in the meantime.".to_owned()),
+        Progress::Outstanding if age > CONSOLE_LIFETIME => (Action::Closed, "Nothing happened for 30 days.".to_owned()),
+        Progress::Outstanding if !request.is_to_be_applied() || desk.spec().managed_by_git => return Ok(()),
+        Progress::Outstanding => match write(desk, request).await {
+            Ok(()) => (Action::Submitted, String::new()),
+            Err(error @ DeskError::Unavailable(_)) => return Err(error),
+            Err(error @ (DeskError::Conflict(_) | DeskError::Failed(_))) if age < MAX_LAG => return Err(error),
+            Err(error) => (Action::Failed, error.to_string()),
+        },
+    };
+    let (mut batch, event) = (Batch::new(), Event::new(now, SYSTEM, action, &comment));
+    // Without an approval, the form itself shows the failure.
+    if action == Action::Failed && request.open {
+        mailing::notify_requester(&mut batch, desk, request, "not carried out", &event);
+    }
+    stored.record(&mut batch, event);
+    desk.records().commit(batch).await
+}
+
+/// Creates or patches the resource. Repeating it does no harm.
+async fn write(desk: &Desk, request: &Request) -> Result<(), DeskError> {
+    let resources = desk.platform.resources().await?;
+    let (address, change) = (request.address(), &request.proposal.change);
+    if let Some(manifest) = &request.manifest {
+        let mailbox = resources.mailbox(address).map(|one| Change::new_mailbox(&one.spec));
+        return match mailbox.or(resources.list(address).map(|one| Change::new_list(&one.spec))) {
+            None => desk.platform.create(manifest.clone()).await,
+            Some(existing) if existing == *change => Ok(()),
+            Some(_) => Err(DeskError::Invalid(format!("another resource has the address {address} by now"))),
+        };
+    }
+    let edited = edited(&resources, request)?;
+    let spec = &edited["spec"];
+    // In a merge patch, null removes a field that the edited resource omits.
+    let patch = match change {
+        Change::Posting { .. } => json!({"posting": spec["posting"]}),
+        _ => {
+            let mut permissions = spec["permissions"].clone();
+            permissions["sendAs"] = spec["permissions"]["sendAs"].clone();
+            json!({"aliases": spec["aliases"], "forwarding": spec["forwarding"], "permissions": permissions})
+        }
+    };
+    let [namespace, name] = ["namespace", "name"].map(|key| edited["metadata"][key].as_str().unwrap_or_default());
+    desk.platform.patch(change.resource_kind(), namespace, name, json!({"spec": patch})).await
+}
+
+/// The existing resource with the change made to it.
+fn edited(resources: &Resources, request: &Request) -> Result<Value, DeskError> {
+    let address = request.address();
+    let edited = match &request.proposal.change {
+        Change::Rights { after, .. } => resources.mailbox(address).map(|mailbox| {
+            let mut spec = mailbox.spec.clone();
+            let permissions = &mut spec.permissions;
+            (permissions.send, permissions.receive, permissions.login) = (after.send, after.receive, after.login);
+            permissions.send_as = after.send_as.iter().cloned().collect();
+            spec.aliases = after.aliases.iter().cloned().collect();
+            let keep_copy = spec.forwarding.is_none_or(|forwarding| forwarding.keep_copy);
+            let to: Vec<_> = after.forward_to.iter().cloned().collect();
+            spec.forwarding = (!to.is_empty()).then_some(Forwarding { to, keep_copy });
+            with_spec(&**mailbox, &spec)
+        }),
+        Change::Posting { after, .. } => resources.list(address).map(|list| {
+            let mut spec = list.spec.clone();
+            spec.posting = *after;
+            with_spec(&**list, &spec)
+        }),
+        Change::NewMailbox { .. } | Change::NewList { .. } => request.manifest.clone(),
+    };
+    edited.ok_or_else(|| DeskError::NotFound(format!("the resource of {address} no longer exists")))
+}
+
+fn with_spec<K: Resource<DynamicType = ()>>(object: &K, spec: &impl Serialize) -> Value {
+    let mut metadata = json!({"name": object.name_any(), "namespace": object.namespace()});
+    if !object.labels().is_empty() {
+        metadata["labels"] = json!(object.labels());
+    }
+    json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()), "metadata": metadata, "spec": spec})
+}
+
+/// The YAML to commit for an approved request, where Git manages the resources. It may hold identity facts.
+pub async fn yaml(desk: &Desk, request: &Request) -> Result<Option<String>, DeskError> {
+    if !desk.spec().managed_by_git || !request.is_to_be_applied() {
+        return Ok(None);
+    }
+    let resources = desk.platform.resources().await?;
+    Ok(edited(&resources, request).ok().map(|object| manifest::documents(&[object])))
+}

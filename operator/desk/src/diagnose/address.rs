@@ -1,0 +1,366 @@
+//! Findings about one address, from the directory, its usage, the queue, the quarantine and the trace.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use quorumail_client::{
+    admin::{AdminClient, AdminError},
+    ownership::domain_of,
+    trace::{Event, Message},
+};
+use quorumail_crds::condition::reason;
+use quorumail_proto::{
+    admin::{
+        self, AddressState, ClusterStatus, ListQuarantinedRequest, ListQueueRequest, QueueClass,
+        address_state::Kind,
+    },
+    trace::SearchRequest,
+};
+
+use super::{Affected, Cause, Finding, cluster};
+use crate::{health, units};
+
+/// For each question to the mailnodes. Those that need a quorum stay unanswered without one.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// How far back the trace is searched.
+const RECENT: SignedDuration = SignedDuration::from_hours(24);
+/// Messages of the trace and of the quarantine that are examined.
+const MESSAGES: u32 = 100;
+/// Held queue entries that are examined.
+const HELD_ENTRIES: u32 = 2_000;
+/// A mailbox with less free space than this, and than a hundredth of its quota, refuses ordinary mail.
+const ORDINARY_MESSAGE: u64 = 100 << 10;
+
+/// What the mailnodes report about an address. What they did not report is empty.
+#[derive(Debug, Default)]
+pub(super) struct AddressFacts {
+    pub(super) address: String,
+    pub(super) state: Option<AddressState>,
+    /// Nodes that delay its logins.
+    pub(super) throttling_nodes: usize,
+    pub(super) usage: Option<admin::Usage>,
+    /// Until when a deleted mailbox of this address is kept.
+    pub(super) kept_until: Option<Timestamp>,
+    /// Messages that its sending limit holds.
+    pub(super) held_by_limit: usize,
+    pub(super) quarantined: usize,
+    /// Recent events of mail to it and from it.
+    pub(super) incoming: Vec<Event>,
+    pub(super) outgoing: Vec<Event>,
+}
+
+async fn in_time<T>(call: impl Future<Output = Result<T, AdminError>>) -> Option<T> {
+    tokio::time::timeout(TIMEOUT, call).await.ok()?.ok()
+}
+
+impl AddressFacts {
+    pub(super) async fn gather(admin: &AdminClient, address: &str, now: Timestamp) -> Self {
+        let states = admin.address_on_each_node(address, TIMEOUT).await;
+        let throttling_nodes = states.iter().filter(|(_, state)| state.logins_throttled).count();
+        // A node that has just started may not know the account yet.
+        let state = states.into_iter().map(|(_, state)| state).min_by_key(|state| state.owner.is_empty());
+        let mut facts = Self { address: address.to_owned(), state, throttling_nodes, ..Self::default() };
+        let kind = facts.state.as_ref().map_or(Kind::Unspecified, AddressState::kind);
+        if kind == Kind::Invalid || !address.contains('@') {
+            return facts;
+        }
+        let owner =
+            facts.state.as_ref().filter(|_| kind == Kind::Mailbox).map(|state| state.owner.to_lowercase());
+        let since = (now - RECENT).as_microsecond();
+        let search = SearchRequest { since, limit: MESSAGES, ..SearchRequest::default() };
+        let to = SearchRequest { to: address.to_owned(), ..search.clone() };
+        let from = SearchRequest { from: owner.as_deref().unwrap_or(address).to_owned(), ..search };
+        let of_mailbox = async { Some(mailbox_facts(admin, owner.as_deref()?).await) };
+        let deleted = async {
+            let is_unknown = matches!(kind, Kind::Unknown | Kind::CatchAll);
+            if is_unknown { in_time(admin.deleted_mailbox(address)).await.flatten() } else { None }
+        };
+        let (incoming, outgoing, of_mailbox, deleted) =
+            tokio::join!(in_time(admin.trace(to)), in_time(admin.trace(from)), of_mailbox, deleted);
+        (facts.usage, facts.held_by_limit, facts.quarantined) = of_mailbox.unwrap_or_default();
+        facts.kept_until = deleted.and_then(|deleted| units::instant(deleted.purge_at));
+        let events = |messages: Vec<Message>| messages.into_iter().flat_map(|message| message.events);
+        // A message for several recipients also has events that concern only the others.
+        let concerns = |event: &Event| {
+            let is_it =
+                |to: &String| to.eq_ignore_ascii_case(address) || owner.as_ref() == Some(&to.to_lowercase());
+            event.to.iter().any(is_it)
+        };
+        facts.incoming =
+            incoming.into_iter().flat_map(|trace| events(trace.messages)).filter(concerns).collect();
+        // The copies that lists and forwarding make of its mail reveal others' addresses.
+        let own = |mut message: Message| {
+            message.events.retain(|event| event.id == message.id.as_deref().unwrap_or_default());
+            message
+        };
+        let sent = outgoing.into_iter().flat_map(|trace| trace.messages).map(own).collect();
+        facts.outgoing = events(sent).collect();
+        facts
+    }
+}
+
+/// Usage, messages held by the sending limit, and quarantined messages.
+async fn mailbox_facts(admin: &AdminClient, owner: &str) -> (Option<admin::Usage>, usize, usize) {
+    let held = ListQueueRequest {
+        class: QueueClass::Held.into(),
+        limit: HELD_ENTRIES,
+        ..ListQueueRequest::default()
+    };
+    let quarantine = ListQuarantinedRequest {
+        mailbox: owner.to_owned(),
+        limit: MESSAGES,
+        ..ListQuarantinedRequest::default()
+    };
+    let (usage, held, quarantined) = tokio::join!(
+        in_time(admin.usage(vec![owner.to_owned()])),
+        in_time(admin.list_queue(held)),
+        in_time(admin.list_quarantined(&quarantine)),
+    );
+    let by_limit = format!("sending limit exceeded by {owner} (");
+    let is_limited = |entry: &&admin::QueueEntry| {
+        entry.recipients.iter().any(|recipient| recipient.last_error.to_lowercase().starts_with(&by_limit))
+    };
+    (
+        usage.and_then(|mut usage| usage.pop()),
+        held.unwrap_or_default().iter().filter(is_limited).count(),
+        quarantined.map_or(0, |page| page.messages.len()),
+    )
+}
+
+fn fault(cause: Cause, text: String, advice: &str) -> Finding {
+    Finding::fault(cause, Affected::OneUser, text, advice)
+}
+
+fn messages(count: usize) -> String {
+    match count {
+        1 => "1 message".to_owned(),
+        _ if count >= MESSAGES as usize => format!("at least {count} messages"),
+        _ => format!("{count} messages"),
+    }
+}
+
+/// Judges the facts. `ready` is the resource with the address, and its condition Ready. Pure.
+pub(super) fn findings(
+    facts: &AddressFacts,
+    status: Option<&ClusterStatus>,
+    ready: Option<(&health::Resource, &Condition)>,
+) -> Vec<Finding> {
+    let address = &facts.address;
+    let kind = facts.state.as_ref().map_or(Kind::Unspecified, AddressState::kind);
+    let exists = matches!(kind, Kind::Mailbox | Kind::List);
+    let unready = ready.filter(|(_, ready)| ready.status == "False");
+    let mut found: Vec<_> =
+        unready.map(|(resource, ready)| of_resource(resource, ready, exists)).into_iter().collect();
+    let Some(state) = &facts.state else {
+        if status.is_some() {
+            let text = format!(
+                "the mailnodes did not report the account of {address}; they may run an older version"
+            );
+            found.push(Finding::warning(Cause::Other, text, ""));
+        }
+        found.extend(of_trace(facts));
+        return found;
+    };
+    let deleted = facts
+        .kept_until
+        .map(|until| format!("; it was deleted, and its mail is kept until {}", until.strftime("%F")));
+    let deleted = deleted.unwrap_or_default();
+    match kind {
+        Kind::Unspecified | Kind::Invalid => {
+            let text = format!("{address} is not a mail address");
+            found.push(fault(Cause::InvalidAddress, text, "Enter it in the form alice@example.org."));
+        }
+        Kind::NotLocal => {
+            let text = format!("the domain {} is not served here", domain_of(address));
+            let advice = "Check the spelling. If the domain should be served here, create its MailDomain.";
+            found.push(fault(Cause::DomainNotServed, text, advice));
+        }
+        // The resource has said why.
+        Kind::Unknown if unready.is_some() => {}
+        Kind::Unknown => {
+            let text = format!("there is no mailbox, alias or list {address}{deleted}");
+            let advice = "Check the spelling. If the address should exist, create or restore its mailbox.";
+            found.push(fault(Cause::UnknownAddress, text, advice));
+        }
+        Kind::CatchAll => {
+            let text = format!(
+                "there is no mailbox {address}{deleted}; its mail goes to the catch-all {}",
+                state.owner
+            );
+            found.push(Finding::warning(Cause::UnknownAddress, text, "Nobody can log in with this address."));
+        }
+        Kind::List => found.push(Finding::note(
+            Cause::Resolves,
+            format!("{address} belongs to the mailing list {}", state.owner),
+        )),
+        Kind::Mailbox => {
+            found.extend(state.mailbox.iter().flat_map(|mailbox| of_mailbox(facts, state, mailbox)))
+        }
+    }
+    found.extend(status.filter(|_| exists).and_then(|status| of_partition(address, state.partition, status)));
+    found.extend(of_trace(facts));
+    found
+}
+
+fn of_resource(resource: &health::Resource, ready: &Condition, exists: bool) -> Finding {
+    let (cause, advice) = match ready.reason.as_str() {
+        reason::AWAITING_APPROVAL => {
+            (Cause::AwaitingApproval, "Ask an approver to decide, or send the request again.")
+        }
+        reason::APPROVAL_REFUSED => (Cause::AwaitingApproval, "Ask the approver why."),
+        _ => (Cause::ResourceNotReady, "Correct the resource."),
+    };
+    let text = format!("{} {}: {}", resource.kind, resource.name, ready.message);
+    if exists { Finding::warning(cause, text, advice) } else { fault(cause, text, advice) }
+}
+
+/// Whether a partial outage includes this account.
+fn of_partition(address: &str, partition: u32, status: &ClusterStatus) -> Option<Finding> {
+    let (serving, stopped): (Vec<_>, Vec<_>) = status
+        .groups
+        .iter()
+        .filter(|group| group.group != 0)
+        .partition(|group| cluster::is_serving(status, group));
+    if serving.is_empty() || stopped.is_empty() {
+        return None;
+    }
+    Some(match stopped.iter().any(|group| group.group == partition) {
+        true => fault(
+            Cause::PartitionLeaderless,
+            format!("{address} is stored in partition {partition}, which has no leader"),
+            "",
+        ),
+        false => Finding::note(
+            Cause::Resolves,
+            format!("{address} is stored in partition {partition}, which works"),
+        ),
+    })
+}
+
+fn of_mailbox(facts: &AddressFacts, state: &AddressState, mailbox: &admin::Mailbox) -> Vec<Finding> {
+    let owner = &state.owner;
+    let mut found = Vec::new();
+    if !owner.eq_ignore_ascii_case(&facts.address) {
+        let text = format!(
+            "mail for {} goes to the mailbox {owner}, which is the name to log in with",
+            facts.address
+        );
+        found.push(Finding::note(Cause::Resolves, text));
+    }
+    if mailbox.suspended {
+        let text = format!("{owner} is suspended: it receives mail, but cannot log in or send");
+        found.push(fault(
+            Cause::Suspended,
+            text,
+            "Find out why it was suspended before you lift the suspension.",
+        ));
+    }
+    let rights =
+        [(mailbox.may_send, "send"), (mailbox.may_receive, "receive"), (mailbox.may_login, "log in")];
+    let denied: Vec<_> = rights.iter().filter(|(allowed, _)| !allowed).map(|(_, what)| *what).collect();
+    if !denied.is_empty() {
+        let text = format!("{owner} has no permission to {}", denied.join(" or "));
+        found.push(fault(
+            Cause::PermissionDenied,
+            text,
+            "If that is not intended, request a change of its rights.",
+        ));
+    } else if !state.has_password && !mailbox.suspended {
+        found.push(fault(Cause::PermissionDenied, format!("{owner} has no password"), "Reset its password."));
+    }
+    found.extend(facts.usage.as_ref().and_then(|usage| of_quota(facts, mailbox, usage)));
+    if facts.held_by_limit > 0 {
+        let text = format!(
+            "{owner} has exceeded its sending limit, which holds {} in the queue",
+            messages(facts.held_by_limit)
+        );
+        let advice = "If the user wrote this mail, release it from the held queue. If not, reset the password and delete it.";
+        found.push(fault(Cause::SendingLimit, text, advice).runbook("SendingLimitExceeded"));
+    }
+    if facts.throttling_nodes > 0 {
+        let text = format!("logins of {owner} are slowed down after many wrong passwords");
+        let advice =
+            "Look for a device that still has an old password. The right password works, after a delay.";
+        found.push(Finding::warning(Cause::LoginsThrottled, text, advice));
+    }
+    if facts.quarantined > 0 {
+        let text = format!("the quarantine holds {} for {owner}", messages(facts.quarantined));
+        found.push(Finding::warning(
+            Cause::Quarantined,
+            text,
+            "Release a message that was filtered by mistake.",
+        ));
+    }
+    if !mailbox.forward_to.is_empty() {
+        let text = format!("mail for {owner} is forwarded to {}", mailbox.forward_to.join(", "));
+        found.push(match mailbox.keep_forwarded {
+            true => Finding::note(Cause::Forwarding, text),
+            false => Finding::warning(
+                Cause::Forwarding,
+                text + ", and no copy is kept",
+                "Look for missing mail there.",
+            ),
+        });
+    }
+    found
+}
+
+fn of_quota(facts: &AddressFacts, mailbox: &admin::Mailbox, usage: &admin::Usage) -> Option<Finding> {
+    let is_near = |used: u64, limit: u64| limit > 0 && used > limit - limit / 10;
+    let bytes = format!("{} of {}", units::bytes(usage.bytes), units::bytes(mailbox.quota_bytes));
+    let count = format!("{} of {} messages", usage.messages, mailbox.quota_messages);
+    let free = mailbox.quota_bytes.saturating_sub(usage.bytes);
+    // RFC 3463 3.3: X.2.2 is "mailbox full".
+    let was_refused = facts.incoming.iter().any(|event| event.detail.contains(".2.2 "));
+    let (is_full, used) = if mailbox.quota_messages > 0 && usage.messages >= mailbox.quota_messages {
+        (true, count)
+    } else if is_near(usage.bytes, mailbox.quota_bytes) {
+        (was_refused || free <= ORDINARY_MESSAGE.min(mailbox.quota_bytes / 100), bytes)
+    } else if is_near(usage.messages, mailbox.quota_messages) {
+        (false, count)
+    } else {
+        return None;
+    };
+    let (owner, advice) =
+        (&mailbox.address, "Have the user delete mail and empty the trash, or raise the quota.");
+    Some(match is_full {
+        true => fault(
+            Cause::OverQuota,
+            format!("{owner} is over quota ({used}) and receives no new mail"),
+            advice,
+        ),
+        false => Finding::warning(Cause::OverQuota, format!("{owner} is near its quota ({used})"), advice),
+    })
+}
+
+/// Refusals, delivery problems and junk of the last day, each with its latest example.
+fn of_trace(facts: &AddressFacts) -> Vec<Finding> {
+    let is_refusal: fn(&Event) -> bool = |event| event.kind == "refused";
+    let is_failure: fn(&Event) -> bool = |event| event.kind == "delivery" && event.result != "delivered";
+    let is_junk: fn(&Event) -> bool = |event| event.kind == "stored" && event.place == "Junk";
+    let advice = "Trace the message to see every step.";
+    let rules = [
+        (Cause::RecentRefusals, &facts.incoming, is_refusal, "to", "refused"),
+        (Cause::RecentRefusals, &facts.outgoing, is_refusal, "from", "refused"),
+        (Cause::DeliveryProblems, &facts.incoming, is_failure, "to", "deferred or returned"),
+        (Cause::DeliveryProblems, &facts.outgoing, is_failure, "from", "deferred or returned"),
+        (Cause::FiledAsJunk, &facts.incoming, is_junk, "to", "filed as junk"),
+    ];
+    let mut found = Vec::new();
+    for (cause, events, matches, direction, what) in rules {
+        let matching = || events.iter().filter(|event| matches(event));
+        let Some(latest) = matching().max_by_key(|event| event.at) else { continue };
+        let times = match matching().count() {
+            1 => "once".to_owned(),
+            count => format!("{count} times"),
+        };
+        let detail = if latest.detail.is_empty() { String::new() } else { format!(": {}", latest.detail) };
+        let (address, at) = (&facts.address, latest.at.strftime("%H:%M UTC"));
+        let text = format!(
+            "mail {direction} {address} was {what} {times} in the last 24 hours, last at {at}{detail}"
+        );
+        found.push(Finding::warning(cause, text, advice));
+    }
+    found
+}
