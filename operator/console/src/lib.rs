@@ -4,6 +4,7 @@
 //! the access that they require; `shell` enforces that access and holds what all pages share. The rules of the desk
 //! are in `quorumail-desk`.
 
+mod audit;
 mod routes;
 mod shell;
 

@@ -6,6 +6,7 @@ pub(crate) fn all() -> Vec<Route> {
     let features = [
         // One line for each feature.
         crate::shell::routes(),
+        crate::audit::routes(),
     ];
     features.into_iter().flatten().collect()
 }

@@ -37,6 +37,7 @@ macro_rules! job {
 
 const JOBS: &[Job] = &[
     // One line per feature.
+    job!("audit", 10, crate::audit::tick),
     job!("history", 60, crate::history::tick),
     job!("outbox", 1, crate::outbox::tick),
     job!("resources", 60, check_resources),

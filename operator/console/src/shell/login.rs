@@ -1,18 +1,41 @@
-//! The login page.
+//! Login with a staff member's mailbox password, and logout.
+//!
+//! The desk is the one that lists the address, whatever the host. If several do, the user chooses before the password
+//! is sent to any cluster, so that no tenant can collect passwords by listing other desks' staff.
+
+use std::{
+    net::Ipv4Addr,
+    time::{Duration, Instant},
+};
 
 use askama::Template;
 use axum::{
+    Form,
     http::{HeaderMap, Method, StatusCode, request::Parts},
-    response::{IntoResponse, Redirect},
+    response::{Html, IntoResponse, Redirect},
 };
+use jiff::Timestamp;
+use quorumail_client::admin::Login;
+use quorumail_crds::supportdesk::Role;
+use quorumail_desk::{
+    Desk,
+    audit::{self, Entry},
+};
+use serde::Deserialize;
 
-use super::guard::Context;
-use crate::{Access, Page, PageError, PageResult, Route, render};
+use super::{cookies, guard::Context, page::local_path, session};
+use crate::{Access, Page, PageError, PageResult, Route, Staff, render};
 
 pub(super) const PATH: &str = "/login";
+/// Every refusal takes at least this long, so that its timing does not reveal who is staff.
+const REFUSAL_TIME: Duration = Duration::from_millis(500);
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::get(PATH, Access::Public, show).without_desk()]
+    vec![
+        Route::get(PATH, Access::Public, show).without_desk(),
+        Route::post(PATH, Access::Public, log_in).without_desk(),
+        Route::post("/logout", Access::Staff(Role::Viewer), log_out),
+    ]
 }
 
 #[derive(Template)]
@@ -61,4 +84,101 @@ async fn show(context: Context, headers: HeaderMap) -> PageResult {
     }
     let page = context.page.titled("Log in");
     render(LoginPage { page, address: String::new(), next, choices: Vec::new(), error: None })
+}
+
+#[derive(Deserialize)]
+struct Credentials {
+    address: String,
+    password: String,
+    #[serde(default)]
+    next: String,
+    choice: Option<String>,
+}
+
+async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
+    let (console, client, started) = (&context.console, context.client, Instant::now());
+    let address = form.address.trim();
+    let mut desks: Vec<&Desk> = context.desks.iter().filter(|desk| desk.role_of(address).is_some()).collect();
+    let choices: Vec<_> = match desks.len() {
+        0 | 1 => Vec::new(),
+        _ => desks.iter().map(|desk| (desk.id(), desk.name().to_owned())).collect(),
+    };
+    let again = |status: StatusCode, error: &str| {
+        let page = LoginPage {
+            page: context.page.titled("Log in"),
+            address: address.to_owned(),
+            next: local_path(&form.next).to_owned(),
+            choices: choices.clone(),
+            error: Some(error.to_owned()),
+        };
+        Ok((status, Html(page.render()?)).into_response())
+    };
+    if let Err(error) = console.logins.take(client, started) {
+        return again(error.status(), &error.to_string());
+    }
+    desks.retain(|desk| form.choice.as_ref().is_none_or(|id| desk.id() == *id));
+    let outcome = match desks[..] {
+        [] => Ok(Login::Refused),
+        [desk] => desk.admin.verify_login(address, &form.password, client).await,
+        _ => return again(StatusCode::UNPROCESSABLE_ENTITY, "Choose a desk, and enter your password again."),
+    };
+    match (outcome, desks.first()) {
+        // An alias logs in as its mailbox, which must be staff itself.
+        (Ok(Login::Accepted { address, fingerprint }), Some(desk)) if desk.role_of(&address).is_some() => {
+            console.logins.refund(client);
+            audit::log_or_defer(
+                desk,
+                Entry::new(&address, "login", &address).detail(format!("from {client}")),
+            )
+            .await;
+            let mut response = context.page.redirect(&form.next, "");
+            cookies::set(
+                &mut response,
+                cookies::SESSION,
+                &session::start(desk, address, fingerprint, Timestamp::now()),
+            );
+            Ok(response)
+        }
+        (Ok(Login::Throttled), _) => again(
+            StatusCode::TOO_MANY_REQUESTS,
+            "There were too many failed logins. Wait a few minutes and try again.",
+        ),
+        (Ok(_), desk) => {
+            tracing::info!(%client, "console login refused");
+            if let Some(desk) = desk
+                && console.audited_refusals.take(Ipv4Addr::UNSPECIFIED.into(), started).is_ok()
+            {
+                let entry = Entry::new("anonymous", "login.refused", address.to_lowercase());
+                let _ = tokio::time::timeout(
+                    REFUSAL_TIME,
+                    audit::log(desk, entry.detail(format!("from {client}"))),
+                )
+                .await;
+            }
+            tokio::time::sleep_until((started + REFUSAL_TIME).into()).await;
+            again(
+                StatusCode::FORBIDDEN,
+                "The address or the password is wrong, or this mailbox is not on the staff list.",
+            )
+        }
+        (Err(error), _) => {
+            console.logins.refund(client);
+            tracing::warn!(%error, "failed to verify a console login");
+            again(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "No mail server can check your password at the moment. Staff who are logged in can keep working.",
+            )
+        }
+    }
+}
+
+async fn log_out(staff: Staff, context: Context, headers: HeaderMap) -> PageResult {
+    let entry = Entry::new(&staff.address, "logout", &staff.address);
+    tokio::join!(
+        context.console.sessions.end(&context.desks, &headers),
+        audit::log_or_defer(&staff.desk, entry)
+    );
+    let mut response = staff.page.redirect(PATH, "You are logged out.");
+    cookies::remove(&mut response, cookies::SESSION);
+    Ok(response)
 }
