@@ -5,6 +5,7 @@
 //! are in `quorumail-desk`.
 
 mod audit;
+mod operations;
 mod routes;
 mod shell;
 

@@ -5,6 +5,7 @@ use crate::Route;
 pub(crate) fn all() -> Vec<Route> {
     let features = [
         // One line for each feature.
+        crate::operations::routes(),
         crate::shell::routes(),
         crate::audit::routes(),
     ];

@@ -1,0 +1,129 @@
+//! The backup policies with their rehearsals, and the recent backups.
+
+use std::cmp::Reverse;
+
+use askama::Template;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt as _;
+use quorumail_crds::{
+    BackupPolicy, MailBackup,
+    backuppolicy::RehearsalRecord,
+    condition::{find, kind},
+};
+
+use super::{PAGE_ROWS, badge::Badge};
+use crate::{Page, PageResult, Pager, Staff, render};
+
+#[derive(Template)]
+#[template(path = "operations/backups.html")]
+struct Backups {
+    page: Page,
+    policies: Vec<Policy>,
+    runs: Vec<Run>,
+    pager: Pager,
+}
+
+struct Policy {
+    name: String,
+    badge: Badge,
+    /// The messages of the conditions that are False.
+    problems: Vec<String>,
+    facts: Vec<(&'static str, String)>,
+    rehearsal: Option<(Badge, String)>,
+    next_rehearsal: Option<String>,
+}
+
+struct Run {
+    name: String,
+    badge: Badge,
+    started: String,
+    messages: String,
+    size: String,
+    error: Option<String>,
+}
+
+pub(super) async fn show(staff: Staff) -> PageResult {
+    let resources = staff.desk.platform.resources().await?;
+    let page = staff.page.titled("Backups");
+    let mut runs: Vec<&MailBackup> = resources.backups.iter().map(|backup| &**backup).collect();
+    runs.sort_by_key(|backup| Reverse(backup.creation_timestamp()));
+    let (runs, pager) = Pager::slice(&page, runs, PAGE_ROWS);
+    render(Backups {
+        policies: resources.policies.iter().map(|policy| Policy::new(&page, policy)).collect(),
+        runs: runs.into_iter().map(|backup| Run::new(&page, backup)).collect(),
+        pager,
+        page,
+    })
+}
+
+fn when(page: &Page, time: &Time) -> String {
+    format!("{} ({})", page.time(time.0), page.relative(time.0))
+}
+
+impl Policy {
+    fn new(page: &Page, policy: &BackupPolicy) -> Self {
+        let status = policy.status.clone().unwrap_or_default();
+        let watched = [kind::READY, kind::LAST_BACKUP_SUCCEEDED, kind::ARCHIVING_HEALTHY];
+        let conditions = watched.iter().filter_map(|kind| find(&status.conditions, kind));
+        let mut problems: Vec<_> =
+            conditions.filter(|one| one.status == "False").map(|one| one.message.clone()).collect();
+        problems.dedup();
+        let badge = match status.last_successful_time {
+            _ if policy.spec.suspend => Badge("warn", "Suspended"),
+            _ if !problems.is_empty() => Badge("bad", "Needs attention"),
+            None => Badge("muted", "No backup yet"),
+            Some(_) => Badge("ok", "Working"),
+        };
+        let window = status.recovery_window.as_ref();
+        let stored = status.backups.zip(status.stored_bytes);
+        let facts = [
+            ("Last good backup", status.last_successful_time.as_ref().map(|time| when(page, time))),
+            ("Next backup", status.next_schedule_time.as_ref().map(|time| when(page, time))),
+            (
+                "Can restore",
+                window.map(|w| format!("from {} to {}", page.time(w.earliest.0), page.time(w.latest.0))),
+            ),
+            ("Archive is behind by", status.archive_lag.clone()),
+            ("Backups kept", stored.map(|(count, bytes)| format!("{count}, taking {}", page.bytes(bytes)))),
+            ("Schedule", Some(format!("{} ({})", policy.spec.schedule, policy.spec.time_zone))),
+        ];
+        Self {
+            name: policy.name_any(),
+            badge,
+            problems,
+            facts: facts.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+            rehearsal: status
+                .rehearsal
+                .as_ref()
+                .map(|record| (record.result.into(), rehearsal(page, record))),
+            next_rehearsal: status.next_rehearsal_time.as_ref().map(|time| when(page, time)),
+        }
+    }
+}
+
+fn rehearsal(page: &Page, record: &RehearsalRecord) -> String {
+    let time = record.finished.as_ref().or(record.started.as_ref()).map(|time| page.time(time.0) + ": ");
+    let figures = || {
+        let took = record.duration.as_ref().map(|duration| format!(" in {duration}")).unwrap_or_default();
+        format!(
+            "restored {} messages of {} mailboxes{took}",
+            page.count(record.messages),
+            page.count(record.mailboxes)
+        )
+    };
+    time.unwrap_or_default() + &record.error.clone().unwrap_or_else(figures)
+}
+
+impl Run {
+    fn new(page: &Page, backup: &MailBackup) -> Self {
+        let status = backup.status.clone().unwrap_or_default();
+        Self {
+            name: backup.name_any(),
+            badge: status.phase.into(),
+            started: status.started.map(|time| page.time(time.0)).unwrap_or_default(),
+            messages: status.messages.map(|count| page.count(count)).unwrap_or_default(),
+            size: status.bytes.map(|bytes| page.bytes(bytes)).unwrap_or_default(),
+            error: status.error,
+        }
+    }
+}

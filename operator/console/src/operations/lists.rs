@@ -1,0 +1,187 @@
+//! The mailing lists and their members.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::{Form, extract::Path};
+use quorumail_client::admin::AdminError;
+use quorumail_crds::{
+    MailingList,
+    mailinglist::{Posting, Subscription},
+};
+use quorumail_desk::{Desk, audit};
+use quorumail_proto::admin::{
+    ActOnListRequest, ListMemberState, ListState, act_on_list_request::Action, list_member::Role,
+};
+
+use super::{
+    PAGE_ROWS,
+    badge::Badge,
+    confirm::{Confirm, Fields},
+    counted, entry, extra, parameter, read,
+};
+use crate::{Page, PageError, PageResult, Pager, Staff, render};
+
+#[derive(Template)]
+#[template(path = "operations/lists.html")]
+struct List {
+    page: Page,
+    search: String,
+    rows: Vec<Row>,
+    pager: Pager,
+}
+
+#[derive(Template)]
+#[template(path = "operations/list.html")]
+struct Detail {
+    page: Page,
+    row: Row,
+    problem: Option<String>,
+    subscription: &'static str,
+    search: String,
+    members: Vec<Member>,
+    pager: Pager,
+}
+
+struct Row {
+    address: String,
+    badge: Badge,
+    posting: &'static str,
+    /// Members, and what waits for a moderator; `None` while unknown.
+    counts: Option<(u32, usize)>,
+}
+
+struct Member {
+    address: String,
+    role: &'static str,
+    badge: Badge,
+}
+
+pub(super) async fn list(staff: Staff) -> PageResult {
+    let resources = staff.desk.platform.resources().await?;
+    let page = staff.page.titled("Mailing lists");
+    let search = parameter(&page, "q").to_lowercase();
+    let found = resources.lists.iter().filter(|list| list.spec.address.contains(&search)).collect();
+    let (shown, pager): (Vec<&Arc<MailingList>>, _) = Pager::slice(&page, found, PAGE_ROWS);
+    let addresses = shown.iter().map(|list| list.spec.address.clone()).collect();
+    let states = extra(states(&staff.desk, addresses, false)).await.unwrap_or_default();
+    render(List { page, search, rows: shown.iter().map(|list| Row::new(list, &states)).collect(), pager })
+}
+
+pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResult {
+    let list = find(&staff.desk, &address).await?;
+    let states = read(states(&staff.desk, vec![list.spec.address.clone()], true)).await?;
+    let page = staff.page.titled(list.spec.address.clone());
+    let search = parameter(&page, "q").to_lowercase();
+    let all = states.iter().flat_map(|state| &state.all);
+    let found = all.filter(|member| member.address.to_lowercase().contains(&search)).collect();
+    let (shown, pager) = Pager::slice(&page, found, PAGE_ROWS);
+    let subscription = match list.spec.subscription {
+        Subscription::Open => "Anyone, by mail",
+        Subscription::Confirm => "Anyone, by mail and after confirming",
+        Subscription::Approve => "Anyone whom a moderator approves",
+        Subscription::Closed => "Only those whom an administrator adds",
+    };
+    render(Detail {
+        row: Row::new(&list, &states),
+        problem: unready(&list).map(|(_, message)| message.to_owned()),
+        subscription,
+        search,
+        members: shown.into_iter().map(Member::new).collect(),
+        pager,
+        page,
+    })
+}
+
+pub(super) async fn act(staff: Staff, Path(address): Path<String>, Form(fields): Form<Fields>) -> PageResult {
+    let (list, members) = (covered(&staff.desk, &address).await?, fields.ids()?);
+    let path = format!("/lists/{}", staff.page.encode(&list));
+    let (action, name, done) = match fields.get("action") {
+        "reinstate" => (Action::Resume, "list.reinstate", "reinstated"),
+        "remove" => (Action::Remove, "list.remove", "removed"),
+        _ => return Err(PageError::invalid("Choose Reinstate or Remove.")),
+    };
+    if action == Action::Remove && !fields.is_confirmed() {
+        let confirm = Confirm {
+            title: format!("Remove {} from {list}?", counted(members.len(), "member")),
+            text: "They get no more posts, as if they had unsubscribed. Nobody is notified.".to_owned(),
+            items: members,
+            button: "Remove",
+            action: format!("{path}/members"),
+            cancel: path,
+            retype: None,
+        };
+        return confirm.ask(staff.page, &fields);
+    }
+    audit::log(&staff.desk, entry(&staff, name, &list).detail(members.join(", "))).await?;
+    let request = ActOnListRequest { list, action: action.into(), subjects: members };
+    let changed = staff.desk.admin.act_on_list(request).await?;
+    Ok(staff.page.redirect(&path, format!("{} {done}.", counted(changed as usize, "member"))))
+}
+
+/// The states of those lists that are within the desk's scope, in one call.
+pub(super) async fn states(
+    desk: &Desk,
+    mut addresses: Vec<String>,
+    members: bool,
+) -> Result<Vec<ListState>, AdminError> {
+    addresses.retain(|address| desk.covers(address));
+    addresses.dedup();
+    // To the admin API, no addresses mean all.
+    if addresses.is_empty() { Ok(Vec::new()) } else { desk.admin.lists(addresses, members).await }
+}
+
+/// The address of a list that the desk may act on. A MailingList may claim an address of another tenant.
+pub(super) async fn covered(desk: &Desk, address: &str) -> Result<String, PageError> {
+    let address = find(desk, address).await?.spec.address.clone();
+    if desk.covers(&address) { Ok(address) } else { Err(not_found(&address)) }
+}
+
+async fn find(desk: &Desk, address: &str) -> Result<Arc<MailingList>, PageError> {
+    let resources = desk.platform.resources().await?;
+    let claims = resources.lists.iter().filter(|list| list.spec.address.eq_ignore_ascii_case(address));
+    claims.min_by_key(|list| unready(list).is_some()).cloned().ok_or_else(|| not_found(address))
+}
+
+fn not_found(address: &str) -> PageError {
+    PageError::not_found(format!("There is no mailing list {address}."))
+}
+
+fn unready(list: &MailingList) -> Option<(Badge, &str)> {
+    Badge::unready(list.status.as_ref().map(|status| &status.conditions))
+}
+
+impl Row {
+    fn new(list: &MailingList, states: &[ListState]) -> Self {
+        let state = states.iter().find(|state| state.address.eq_ignore_ascii_case(&list.spec.address));
+        Self {
+            address: list.spec.address.clone(),
+            badge: unready(list).map_or(Badge::ACTIVE, |(badge, _)| badge),
+            posting: match list.spec.posting {
+                Posting::Members => "Members",
+                Posting::Moderated => "After moderation",
+                Posting::Anyone => "Anyone",
+                Posting::Owners => "Owners",
+            },
+            counts: state.map(|state| (state.members, state.held.len() + state.asking.len())),
+        }
+    }
+}
+
+impl Member {
+    fn new(member: &ListMemberState) -> Self {
+        let role = match member.role() {
+            Role::Owner => "Owner",
+            Role::Moderator => "Moderator",
+            Role::Member | Role::Unspecified => "Member",
+        };
+        let badge = match member {
+            ListMemberState { left: true, .. } => Badge("muted", "Unsubscribed"),
+            ListMemberState { suspended: true, .. } => Badge("bad", "Suspended: mail bounces"),
+            ListMemberState { bounces: 1.., .. } => Badge("warn", "Mail has bounced"),
+            ListMemberState { joined: true, .. } => Badge("ok", "Subscribed by mail"),
+            _ => Badge::ACTIVE,
+        };
+        Self { address: member.address.clone(), role, badge }
+    }
+}

@@ -1,0 +1,130 @@
+//! Suspending, resuming and deleting a mailbox, by changing its resource.
+
+use std::sync::Arc;
+
+use axum::{Form, extract::Path};
+use kube::ResourceExt as _;
+use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, VERSION};
+use quorumail_desk::audit;
+use serde_json::{Value, json};
+
+use super::{
+    confirm::{Confirm, Fields, show_for_git},
+    entry, mailboxes,
+};
+use crate::{PageError, PageResult, Staff};
+
+pub(super) async fn suspend(
+    staff: Staff,
+    Path(address): Path<String>,
+    Form(fields): Form<Fields>,
+) -> PageResult {
+    let (mailbox, path) = target(&staff, &address).await?;
+    check_dispensable(&staff, &mailbox)?;
+    if !fields.is_confirmed() && !staff.desk.spec().managed_by_git {
+        let confirm = Confirm {
+            title: format!("Suspend {}?", mailbox.spec.address),
+            text: "Nobody can log in to this mailbox or send from it until it is resumed. It keeps its mail, and \
+                   still receives new mail."
+                .to_owned(),
+            button: "Suspend",
+            action: format!("{path}/suspend"),
+            cancel: path,
+            ..Confirm::default()
+        };
+        return confirm.ask(staff.page, &fields);
+    }
+    set_suspended(staff, &mailbox, &path, true).await
+}
+
+pub(super) async fn resume(staff: Staff, Path(address): Path<String>) -> PageResult {
+    let (mailbox, path) = target(&staff, &address).await?;
+    set_suspended(staff, &mailbox, &path, false).await
+}
+
+pub(super) async fn delete(
+    staff: Staff,
+    Path(address): Path<String>,
+    Form(fields): Form<Fields>,
+) -> PageResult {
+    let (mailbox, path) = target(&staff, &address).await?;
+    check_dispensable(&staff, &mailbox)?;
+    let (desk, address) = (&staff.desk, &mailbox.spec.address);
+    let fate = match mailbox.spec.deletion_policy {
+        DeletionPolicy::Delete => "Its mail is erased at once. Only a backup can bring it back.".to_owned(),
+        DeletionPolicy::Retain => format!(
+            "Its mail is kept for {}; until then, the Restore page can bring the mailbox back.",
+            staff
+                .page
+                .duration(i64::try_from(mailbox.spec.grace_period.duration().as_secs()).unwrap_or(i64::MAX))
+        ),
+    };
+    if desk.spec().managed_by_git {
+        let instruction = format!("To delete {address}, remove this Mailbox from the repository. {fate}");
+        return show_for_git(
+            staff.page,
+            &instruction,
+            excerpt(&mailbox, json!({ "address": address })),
+            &path,
+        );
+    }
+    if !fields.is_confirmed_with(address) {
+        let confirm = Confirm {
+            title: format!("Delete {address}?"),
+            text: format!(
+                "Nobody can log in to this mailbox any more, and new mail for it is refused. {fate}"
+            ),
+            button: "Delete mailbox",
+            action: format!("{path}/delete"),
+            cancel: path,
+            retype: Some(address.clone()),
+            ..Confirm::default()
+        };
+        return confirm.ask(staff.page, &fields);
+    }
+    audit::log_or_defer(desk, entry(&staff, "mailbox.delete", address)).await;
+    desk.platform.delete("Mailbox", &mailbox.namespace().unwrap_or_default(), &mailbox.name_any()).await?;
+    Ok(staff.page.redirect("/mailboxes/", format!("{address} is being deleted.")))
+}
+
+/// The mailbox, and the path of its page.
+async fn target(staff: &Staff, address: &str) -> Result<(Arc<Mailbox>, String), PageError> {
+    let resources = staff.desk.platform.resources().await?;
+    let mailbox = Arc::clone(mailboxes::find(&resources, address)?);
+    let path = format!("/mailboxes/{}", staff.page.encode(&mailbox.spec.address));
+    Ok((mailbox, path))
+}
+
+fn check_dispensable(staff: &Staff, mailbox: &Mailbox) -> Result<(), PageError> {
+    match &mailbox.spec.address {
+        address if *address == staff.address => Err(PageError::invalid(
+            "This is your own mailbox: you would be locked out. Ask another administrator.",
+        )),
+        address if address == staff.desk.address() => Err(PageError::invalid(
+            "This is the mailbox of the support desk, which holds the mail of all tickets.",
+        )),
+        _ => Ok(()),
+    }
+}
+
+async fn set_suspended(staff: Staff, mailbox: &Mailbox, path: &str, suspended: bool) -> PageResult {
+    let (desk, address) = (&staff.desk, &mailbox.spec.address);
+    let (verb, done) = if suspended { ("suspend", "suspended") } else { ("resume", "resumed") };
+    if desk.spec().managed_by_git {
+        let instruction =
+            format!("To {verb} {address}, set spec.suspended in this Mailbox and keep its other fields.");
+        let object = excerpt(mailbox, json!({ "address": address, "suspended": suspended }));
+        return show_for_git(staff.page, &instruction, object, path);
+    }
+    audit::log_or_defer(desk, entry(&staff, &format!("mailbox.{verb}"), address)).await;
+    let (namespace, patch) =
+        (mailbox.namespace().unwrap_or_default(), json!({ "spec": { "suspended": suspended } }));
+    desk.platform.patch("Mailbox", &namespace, &mailbox.name_any(), patch).await?;
+    Ok(staff.page.redirect(path, format!("{address} is {done}. This takes effect within moments.")))
+}
+
+/// Enough of a Mailbox to find it in a repository.
+fn excerpt(mailbox: &Mailbox, spec: Value) -> Value {
+    let metadata = json!({ "name": mailbox.name_any(), "namespace": mailbox.namespace() });
+    json!({ "apiVersion": format!("{GROUP}/{VERSION}"), "kind": "Mailbox", "metadata": metadata, "spec": spec })
+}

@@ -1,0 +1,232 @@
+//! The quarantine: list, read as text, release and delete.
+
+use askama::Template;
+use axum::Form;
+use quorumail_crds::supportdesk::Role;
+use quorumail_desk::{
+    Desk, DeskError, Scope, audit,
+    preview::{PREVIEW_BYTES, Preview},
+};
+use quorumail_proto::admin::{ListQuarantinedRequest, QuarantineReason, QuarantinedMessage};
+
+use super::{
+    PAGE_ROWS,
+    badge::Badge,
+    confirm::{Confirm, Fields},
+    counted, entry, log_all, mailboxes, outcome, parameter, relative,
+};
+use crate::{Page, PageError, PageResult, Pager, Staff, refused, render};
+
+/// A tenant's messages are picked from those of all: so many in one call, and so many calls for one page.
+const SCAN_BATCH: u32 = 1000;
+const SCAN_CALLS: usize = 10;
+
+/// The value of `?reason=`, the reason, and its badge.
+const REASONS: [(&str, QuarantineReason, Badge); 4] = [
+    ("spam", QuarantineReason::Spam, Badge("warn", "Spam")),
+    ("policy", QuarantineReason::Policy, Badge("warn", "Policy")),
+    ("malware", QuarantineReason::Malware, Badge("bad", "Malware")),
+    ("attachment", QuarantineReason::BlockedAttachment, Badge("bad", "Blocked attachment")),
+];
+
+#[derive(Template)]
+#[template(path = "operations/quarantine.html")]
+struct List {
+    page: Page,
+    mailbox: String,
+    reason: String,
+    reasons: [(&'static str, QuarantineReason, Badge); 4],
+    error: Option<String>,
+    rows: Vec<Row>,
+    more: bool,
+    pager: Pager,
+}
+
+#[derive(Template)]
+#[template(path = "operations/quarantined.html")]
+struct Detail {
+    page: Page,
+    row: Row,
+    preview: Preview,
+}
+
+struct Row {
+    message: QuarantinedMessage,
+    badge: Badge,
+    received: String,
+    expires: String,
+}
+
+pub(super) async fn list(staff: Staff) -> PageResult {
+    let (desk, page) = (&staff.desk, staff.page.titled("Quarantine"));
+    let (mailbox, reason) = (parameter(&page, "mailbox"), parameter(&page, "reason"));
+    let selected = REASONS.iter().find(|(key, ..)| *key == reason).map(|(_, reason, _)| *reason);
+    let pager = Pager::cursor(&page, None);
+    let mut list =
+        List { page, mailbox, reason, reasons: REASONS, error: None, rows: Vec::new(), more: false, pager };
+    let mailbox = match list.mailbox.as_str() {
+        "" => String::new(),
+        typed => match mailboxes::covered(desk, typed).await {
+            Ok(address) => address,
+            Err(DeskError::NotFound(error)) => return refused(List { error: Some(error), ..list }),
+            Err(error) => return Err(error.into()),
+        },
+    };
+    let limit =
+        if desk.scope == Scope::Cluster || !mailbox.is_empty() { PAGE_ROWS as u32 } else { SCAN_BATCH };
+    let after = parameter(&list.page, "after");
+    let request =
+        ListQuarantinedRequest { mailbox, reason: selected.unwrap_or_default().into(), after, limit };
+    let (messages, next) = super::read(scan(desk, request)).await?;
+    list.rows = messages.into_iter().map(|message| Row::new(&list.page, message)).collect();
+    (list.more, list.pager) = (next.is_some(), Pager::cursor(&list.page, next));
+    render(list)
+}
+
+/// Shows a message as text. It is a POST because it is written to the audit trail.
+pub(super) async fn read(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
+    let (message, body) = get(&staff.desk, fields.get("read"), PREVIEW_BYTES).await?.ok_or_else(not_found)?;
+    audit::log(&staff.desk, record(&staff, "quarantine.read", &message)).await?;
+    let (preview, page) = (Preview::of(&body, message.size.into()), staff.page.titled("Quarantined message"));
+    render(Detail { row: Row::new(&page, message), preview, page })
+}
+
+pub(super) async fn act(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
+    let (desk, ids) = (&staff.desk, fields.ids()?);
+    let is_release = match fields.get("action") {
+        "release" => true,
+        "delete" => false,
+        _ => return Err(PageError::invalid("Choose Release or Delete.")),
+    };
+    let mut messages = Vec::new();
+    for id in &ids {
+        messages.extend(get(desk, id, 0).await?.map(|(message, _)| message));
+    }
+    if messages.is_empty() {
+        return Err(not_found());
+    }
+    let force = is_release && messages.iter().any(is_dangerous);
+    if force && staff.role < Role::Admin {
+        return Err(PageError::forbidden(
+            "Only an administrator can release malware or a blocked attachment.",
+        ));
+    }
+    if (force || !is_release) && !fields.is_confirmed() {
+        let (button, text) = match is_release {
+            true => (
+                "Release",
+                "This includes malware or a blocked attachment, which can harm the recipient's computer.",
+            ),
+            false => ("Delete", "The mail is lost permanently. Neither sender nor recipient is notified."),
+        };
+        let item =
+            |one: &QuarantinedMessage| format!("From {} to {}: {}", one.from, one.mailbox, one.subject);
+        let confirm = Confirm {
+            title: format!("{button} {}?", counted(messages.len(), "quarantined message")),
+            text: text.to_owned(),
+            items: messages.iter().map(item).collect(),
+            button,
+            action: "/quarantine/".to_owned(),
+            cancel: "/quarantine/".to_owned(),
+            retype: None,
+        };
+        return confirm.ask(staff.page, &fields);
+    }
+    let name = if is_release { "quarantine.release" } else { "quarantine.delete" };
+    log_all(desk, messages.iter().map(|message| record(&staff, name, message)).collect()).await?;
+    let result = match is_release {
+        true => release(desk, &messages, ids.len()).await?,
+        false => {
+            let deleted =
+                desk.admin.delete_quarantined(messages.into_iter().map(|one| one.id).collect()).await?;
+            outcome(deleted.len(), ids.len(), "deleted")
+        }
+    };
+    Ok(staff.page.redirect("/quarantine/", result))
+}
+
+/// A full mailbox does not keep the other messages back.
+async fn release(desk: &Desk, messages: &[QuarantinedMessage], asked: usize) -> Result<String, DeskError> {
+    let (mut released, mut refusals) = (0, Vec::new());
+    for message in messages {
+        match desk
+            .admin
+            .release_quarantined(&message.id, is_dangerous(message))
+            .await
+            .map_err(DeskError::from)
+        {
+            Ok(()) => released += 1,
+            Err(DeskError::NotFound(_)) => {}
+            Err(DeskError::Invalid(why)) => refusals.push(format!("{}: {why}", message.mailbox)),
+            Err(error) => return Err(error),
+        }
+    }
+    let done = outcome(released, asked - refusals.len(), "released to the inbox");
+    match refusals.first() {
+        None => Ok(done),
+        Some(first) => {
+            Err(DeskError::Invalid(format!("{done} {} could not be released ({first}).", refusals.len())))
+        }
+    }
+}
+
+/// One page of the messages within the desk's scope, and the id after which the next page starts.
+async fn scan(
+    desk: &Desk,
+    mut request: ListQuarantinedRequest,
+) -> Result<(Vec<QuarantinedMessage>, Option<String>), DeskError> {
+    let mut found = Vec::new();
+    for _ in 0..SCAN_CALLS {
+        let batch = desk.admin.list_quarantined(&request).await?;
+        for message in batch.messages {
+            let is_covered = desk.covers(&message.mailbox);
+            if is_covered && found.len() == PAGE_ROWS {
+                return Ok((found, Some(request.after)));
+            }
+            request.after.clone_from(&message.id);
+            found.extend(is_covered.then_some(message));
+        }
+        if !batch.more {
+            return Ok((found, None));
+        }
+        if found.len() == PAGE_ROWS {
+            break;
+        }
+    }
+    Ok((found, Some(request.after)))
+}
+
+/// A message with the start of its body. Another tenant's message is like one that is gone.
+async fn get(desk: &Desk, id: &str, bytes: u32) -> Result<Option<(QuarantinedMessage, Vec<u8>)>, DeskError> {
+    match super::read(desk.admin.get_quarantined(id, bytes)).await {
+        Err(DeskError::NotFound(_)) => Ok(None),
+        found => Ok(Some(found?).filter(|(message, _)| desk.covers(&message.mailbox))),
+    }
+}
+
+fn not_found() -> PageError {
+    PageError::not_found("This mail is not in the quarantine. It may have been released or deleted.")
+}
+
+fn is_dangerous(message: &QuarantinedMessage) -> bool {
+    matches!(message.reason(), QuarantineReason::Malware | QuarantineReason::BlockedAttachment)
+}
+
+fn record(staff: &Staff, action: &str, message: &QuarantinedMessage) -> audit::Entry {
+    entry(staff, action, &message.mailbox).detail(format!("message {} from {}", message.id, message.from))
+}
+
+impl Row {
+    fn new(page: &Page, mut message: QuarantinedMessage) -> Self {
+        if message.subject.is_empty() {
+            message.subject = "(no subject)".to_owned();
+        }
+        let known = REASONS.iter().find(|(_, reason, _)| *reason == message.reason());
+        Self {
+            badge: known.map_or(Badge("muted", "Other"), |(.., badge)| *badge),
+            received: relative(page, message.received_at),
+            expires: relative(page, message.expires_at),
+            message,
+        }
+    }
+}
