@@ -4,8 +4,10 @@
 //! the access that they require; `shell` enforces that access and holds what all pages share. The rules of the desk
 //! are in `quorumail-desk`.
 
+mod approvals;
 mod audit;
 mod operations;
+mod diagnose;
 mod routes;
 mod shell;
 

@@ -8,6 +8,8 @@ pub(crate) fn all() -> Vec<Route> {
         crate::operations::routes(),
         crate::shell::routes(),
         crate::audit::routes(),
+        crate::approvals::routes(),
+        crate::diagnose::routes(),
     ];
     features.into_iter().flatten().collect()
 }

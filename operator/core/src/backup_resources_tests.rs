@@ -205,6 +205,18 @@ fn an_object_is_kept_as_a_person_would_apply_it() {
 }
 
 #[test]
+fn only_an_object_that_is_still_unapproved_is_marked_so() {
+    for (reason, was_marked, is_marked) in
+        [("AwaitingApproval", false, true), ("ApprovalRefused", false, true), ("Synced", true, false)]
+    {
+        let metadata =
+            if was_marked { json!({"annotations": {UNAPPROVED_ANNOTATION: "true"}}) } else { json!({}) };
+        let kept = clean(json!({"metadata": metadata, "status": {"conditions": [{"reason": reason}]}}));
+        assert_eq!(kept["metadata"]["annotations"][UNAPPROVED_ANNOTATION] == "true", is_marked, "{reason}");
+    }
+}
+
+#[test]
 fn the_secrets_that_something_refers_to_are_wanted_and_no_more_of_them() {
     let wanted = |members: &Members| -> Vec<String> {
         members

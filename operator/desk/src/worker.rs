@@ -38,6 +38,8 @@ macro_rules! job {
 const JOBS: &[Job] = &[
     // One line per feature.
     job!("audit", 10, crate::audit::tick),
+    job!("approvals", 1, crate::approvals::tick),
+    job!("approval sweep", 60, crate::approvals::sweep),
     job!("history", 60, crate::history::tick),
     job!("outbox", 1, crate::outbox::tick),
     job!("resources", 60, check_resources),

@@ -46,7 +46,8 @@ pub fn subscription_label(subscription: Subscription) -> &'static str {
 
 /// Text that cannot start a line of its own, or reorder its neighbours (Unicode UAX 9).
 pub(super) fn one_line(text: &str) -> String {
-    let is_layout = |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_layout =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.chars().map(|c| if is_layout(c) { ' ' } else { c }).collect()
 }
 
@@ -94,7 +95,9 @@ impl Request {
     /// The kind of change and its address.
     pub fn title(&self) -> String {
         match self.proposal.change {
-            Change::NewMailbox { .. } | Change::NewList { .. } => format!("{} {}", self.kind_label(), self.address()),
+            Change::NewMailbox { .. } | Change::NewList { .. } => {
+                format!("{} {}", self.kind_label(), self.address())
+            }
             Change::Rights { .. } => format!("{} of {}", self.kind_label(), self.address()),
             Change::Posting { .. } => format!("{} to {}", self.kind_label(), self.address()),
         }
@@ -102,14 +105,18 @@ impl Request {
 
     /// Everything that the approval covers. Of a change of rights, only what differs.
     pub fn details(&self) -> Vec<Detail> {
-        let new = |(label, after): (&'static str, String)| Detail { label, before: None, after: one_line(&after) };
-        let mut details: Vec<_> = self.proposal.tenant.iter().map(|tenant| new(("Namespace", tenant.clone()))).collect();
+        let new =
+            |(label, after): (&'static str, String)| Detail { label, before: None, after: one_line(&after) };
+        let mut details: Vec<_> =
+            self.proposal.tenant.iter().map(|tenant| new(("Namespace", tenant.clone()))).collect();
         match &self.proposal.change {
             Change::NewMailbox { display_name, rights: asked } => {
                 details.extend((!display_name.is_empty()).then(|| new(("Name", display_name.clone()))));
                 details.extend(rights(asked).map(new));
             }
-            Change::NewList { posting, subscription, members: named, member_count, member_selector, .. } => {
+            Change::NewList {
+                posting, subscription, members: named, member_count, member_selector, ..
+            } => {
                 details.push(new(("Who may post", posting_label(*posting).to_owned())));
                 details.push(new(("Who may join", subscription_label(*subscription).to_owned())));
                 details.push(new(("Members", members(named, *member_count))));
@@ -119,8 +126,11 @@ impl Request {
                 }));
             }
             Change::Rights { before, after } => {
-                let changed = rights(before).into_iter().zip(rights(after)).filter(|(before, after)| before != after);
-                details.extend(changed.map(|((_, before), after)| Detail { before: Some(before), ..new(after) }));
+                let changed =
+                    rights(before).into_iter().zip(rights(after)).filter(|(before, after)| before != after);
+                details.extend(
+                    changed.map(|((_, before), after)| Detail { before: Some(before), ..new(after) }),
+                );
             }
             Change::Posting { before, after } => {
                 let after = new(("Who may post", posting_label(*after).to_owned()));

@@ -4,9 +4,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_client::ownership::domain_of;
 use quorumail_core::accounts::change::Proposal;
-use quorumail_crds::{
-    MAX_LIST_LOCAL, MailDomain, MailboxSpec, MailingListSpec, mailinglist::Posting,
-};
+use quorumail_crds::{MAX_LIST_LOCAL, MailDomain, MailboxSpec, MailingListSpec, mailinglist::Posting};
 use quorumail_message::Address;
 use quorumail_proto::admin::address_state::Kind;
 use serde_json::{Value, json};
@@ -66,7 +64,8 @@ pub async fn submit(desk: &Desk, actor: &str, draft: Draft, reason: &str) -> Res
     let is_gated = !matches!(&proposal.change, Change::Rights { before, after } if Change::rights(before, after).is_none());
     let needs_approval = is_gated && !proposal.change.topic().approvers(&desk.spec().approvers).is_empty();
     let now = Timestamp::now();
-    let request = Request { manifest, open: needs_approval, ..Request::new(proposal, Origin::Console, now, 0) };
+    let request =
+        Request { manifest, open: needs_approval, ..Request::new(proposal, Origin::Console, now, 0) };
     check_unique(desk, &request).await?;
 
     let (mut stored, mut batch) = (Stored::new(request), Batch::new());
@@ -75,7 +74,10 @@ pub async fn submit(desk: &Desk, actor: &str, draft: Draft, reason: &str) -> Res
         stored.record(&mut batch, requested);
     } else {
         stored.note(&mut batch, requested);
-        stored.record(&mut batch, Event::new(now, SYSTEM, Action::Approved, "This desk requires no approval for it."));
+        stored.record(
+            &mut batch,
+            Event::new(now, SYSTEM, Action::Approved, "This desk requires no approval for it."),
+        );
     }
     desk.records().commit(batch).await?;
     if needs_approval {
@@ -91,23 +93,40 @@ pub async fn submit(desk: &Desk, actor: &str, draft: Draft, reason: &str) -> Res
 
 /// Refuses a second request for the same change, or for the same new address.
 async fn check_unique(desk: &Desk, request: &Request) -> Result<(), DeskError> {
-    let same_change = store::repair_indexed(desk, Scan::prefix(format!("{}{}", store::OPEN, request.digest))).await?;
+    let same_change =
+        store::repair_indexed(desk, Scan::prefix(format!("{}{}", store::OPEN, request.digest))).await?;
     let under_way = store::indexed(desk, Scan::prefix(store::CONSOLE).limit(MAX_UNDER_WAY)).await?.requests;
     let is_rival = |other: &&Stored| {
-        other.request.digest == request.digest || (request.manifest.is_some() && other.request.address() == request.address())
+        other.request.digest == request.digest
+            || (request.manifest.is_some() && other.request.address() == request.address())
     };
-    if let Some(Stored { request: other, .. }) = same_change.requests.iter().chain(&under_way).find(is_rival) {
-        let advice = if other.state == State::Approved { "apply or withdraw it" } else { "send it again or withdraw it" };
-        return invalid(format!("request {} already asks for this and is {}; {advice}", other.id, other.state.label()));
+    if let Some(Stored { request: other, .. }) = same_change.requests.iter().chain(&under_way).find(is_rival)
+    {
+        let advice = if other.state == State::Approved {
+            "apply or withdraw it"
+        } else {
+            "send it again or withdraw it"
+        };
+        return invalid(format!(
+            "request {} already asks for this and is {}; {advice}",
+            other.id,
+            other.state.label()
+        ));
     }
     if under_way.len() >= MAX_UNDER_WAY {
-        return invalid(format!("{MAX_UNDER_WAY} requests are already under way; withdraw some, or wait for their decisions"));
+        return invalid(format!(
+            "{MAX_UNDER_WAY} requests are already under way; withdraw some, or wait for their decisions"
+        ));
     }
     Ok(())
 }
 
 /// The change that a draft means, and the resource that it would create.
-async fn propose(desk: &Desk, resources: &Resources, draft: Draft) -> Result<(Proposal, Option<Value>), DeskError> {
+async fn propose(
+    desk: &Desk,
+    resources: &Resources,
+    draft: Draft,
+) -> Result<(Proposal, Option<Value>), DeskError> {
     let unreadable = |error: serde_json::Error| DeskError::Invalid(error.to_string());
     let (address, change, spec) = match draft {
         Draft::Mailbox(json) => {
@@ -140,8 +159,14 @@ async fn propose(desk: &Desk, resources: &Resources, draft: Draft) -> Result<(Pr
         },
     };
     let domain = domain(resources, &address);
-    let own = resources.mailbox(&address).map(|one| one.namespace()).or(resources.list(&address).map(|one| one.namespace()));
-    let namespace = own.flatten().or(domain.and_then(|domain| domain.namespace())).unwrap_or_else(|| desk.namespace().to_owned());
+    let own = resources
+        .mailbox(&address)
+        .map(|one| one.namespace())
+        .or(resources.list(&address).map(|one| one.namespace()));
+    let namespace = own
+        .flatten()
+        .or(domain.and_then(|domain| domain.namespace()))
+        .unwrap_or_else(|| desk.namespace().to_owned());
     let manifest = spec.map(|mut spec| {
         if let Some(cluster) = domain.and_then(|domain| domain.spec.cluster_ref.as_ref()) {
             spec["clusterRef"] = json!(cluster);
@@ -172,7 +197,8 @@ fn free_name(resources: &Resources, namespace: &str, address: &str) -> String {
     let mut name: String = words.collect::<Vec<_>>().join("-").chars().take(200).collect();
     name.truncate(name.trim_end_matches('-').len());
     let is_it = |metadata: &kube::api::ObjectMeta| {
-        metadata.name.as_ref() == Some(&name) && metadata.namespace.as_deref().unwrap_or_default() == namespace
+        metadata.name.as_ref() == Some(&name)
+            && metadata.namespace.as_deref().unwrap_or_default() == namespace
     };
     let mailboxes = resources.mailboxes.iter().map(|one| &one.metadata);
     let lists = resources.lists.iter().map(|one| &one.metadata);
@@ -184,7 +210,8 @@ fn free_name(resources: &Resources, namespace: &str, address: &str) -> String {
 
 /// The form that the resources accept: an unquoted local part and a domain name, in lower-case ASCII.
 fn check_address(text: &str) -> Result<(), DeskError> {
-    let is_plain = |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && !b"\"[".contains(&byte);
+    let is_plain =
+        |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && !b"\"[".contains(&byte);
     match text.bytes().all(is_plain) && domain_of(text).contains('.') && text.parse::<Address>().is_ok() {
         true => Ok(()),
         false => invalid(format!("{text:?} is not an address of the form alice@example.org")),
@@ -204,7 +231,9 @@ fn check_mailbox(spec: &MailboxSpec) -> Result<(), DeskError> {
 
 fn check_list(spec: &MailingListSpec) -> Result<(), DeskError> {
     if spec.address.find('@').is_some_and(|at| at > MAX_LIST_LOCAL) {
-        return invalid(format!("the address of a list may have at most {MAX_LIST_LOCAL} characters before the @"));
+        return invalid(format!(
+            "the address of a list may have at most {MAX_LIST_LOCAL} characters before the @"
+        ));
     }
     if spec.members.len() > MAX_MEMBERS {
         return invalid(format!("a new list may start with at most {MAX_MEMBERS} members"));
@@ -216,10 +245,18 @@ fn check_list(spec: &MailingListSpec) -> Result<(), DeskError> {
 }
 
 /// Refuses an address that is taken, or in no domain of the desk. `owner` is the mailbox that wants it as an alias.
-async fn check_free(desk: &Desk, resources: &Resources, address: &str, owner: Option<&str>) -> Result<(), DeskError> {
+async fn check_free(
+    desk: &Desk,
+    resources: &Resources,
+    address: &str,
+    owner: Option<&str>,
+) -> Result<(), DeskError> {
     check_address(address)?;
     let namespace = |address| domain(resources, address).map(|domain| domain.namespace());
-    if !desk.covers(address) || namespace(address).is_none() || owner.is_some_and(|owner| namespace(owner) != namespace(address)) {
+    if !desk.covers(address)
+        || namespace(address).is_none()
+        || owner.is_some_and(|owner| namespace(owner) != namespace(address))
+    {
         return invalid(format!("the domain {} is not available for this address", domain_of(address)));
     }
     let states = desk.admin.addresses(&[address.to_owned()]).await?.addresses;
@@ -238,7 +275,9 @@ async fn check_rights(
     before: Option<&Rights>,
 ) -> Result<(), DeskError> {
     if rights.aliases.len() > MAX_ADDRESSES || rights.send_as.len() > MAX_ADDRESSES {
-        return invalid(format!("a mailbox may have at most {MAX_ADDRESSES} aliases, and send as at most as many addresses"));
+        return invalid(format!(
+            "a mailbox may have at most {MAX_ADDRESSES} aliases, and send as at most as many addresses"
+        ));
     }
     if rights.forward_to.len() > MAX_FORWARDING {
         return invalid(format!("a mailbox may forward to at most {MAX_FORWARDING} addresses"));
@@ -250,7 +289,9 @@ async fn check_rights(
     if let Some(foreign) = rights.send_as.iter().find(|address| !desk.covers(address)) {
         return invalid(format!("the domain {} is not available for sending", domain_of(foreign)));
     }
-    for alias in rights.aliases.iter().filter(|alias| before.is_none_or(|before| !before.aliases.contains(*alias))) {
+    for alias in
+        rights.aliases.iter().filter(|alias| before.is_none_or(|before| !before.aliases.contains(*alias)))
+    {
         check_free(desk, resources, alias, Some(address)).await?;
     }
     Ok(())

@@ -53,13 +53,19 @@ async fn step(desk: &Desk, mut stored: Stored, progress: Progress, now: Timestam
     let age = now.duration_since(request.changed_at());
     let (action, comment) = match progress {
         Progress::InForce if request.state == State::Approved => (Action::Applied, String::new()),
-        Progress::InForce | Progress::Overtaken => (Action::Closed, "The account was changed in the meantime.".to_owned()),
-        Progress::Outstanding if age > CONSOLE_LIFETIME => (Action::Closed, "Nothing happened for 30 days.".to_owned()),
+        Progress::InForce | Progress::Overtaken => {
+            (Action::Closed, "The account was changed in the meantime.".to_owned())
+        }
+        Progress::Outstanding if age > CONSOLE_LIFETIME => {
+            (Action::Closed, "Nothing happened for 30 days.".to_owned())
+        }
         Progress::Outstanding if !request.is_to_be_applied() || desk.spec().managed_by_git => return Ok(()),
         Progress::Outstanding => match write(desk, request).await {
             Ok(()) => (Action::Submitted, String::new()),
             Err(error @ DeskError::Unavailable(_)) => return Err(error),
-            Err(error @ (DeskError::Conflict(_) | DeskError::Failed(_))) if age < MAX_LAG => return Err(error),
+            Err(error @ (DeskError::Conflict(_) | DeskError::Failed(_))) if age < MAX_LAG => {
+                return Err(error);
+            }
             Err(error) => (Action::Failed, error.to_string()),
         },
     };
@@ -95,7 +101,8 @@ async fn write(desk: &Desk, request: &Request) -> Result<(), DeskError> {
             json!({"aliases": spec["aliases"], "forwarding": spec["forwarding"], "permissions": permissions})
         }
     };
-    let [namespace, name] = ["namespace", "name"].map(|key| edited["metadata"][key].as_str().unwrap_or_default());
+    let [namespace, name] =
+        ["namespace", "name"].map(|key| edited["metadata"][key].as_str().unwrap_or_default());
     desk.platform.patch(change.resource_kind(), namespace, name, json!({"spec": patch})).await
 }
 
@@ -106,7 +113,8 @@ fn edited(resources: &Resources, request: &Request) -> Result<Value, DeskError> 
         Change::Rights { after, .. } => resources.mailbox(address).map(|mailbox| {
             let mut spec = mailbox.spec.clone();
             let permissions = &mut spec.permissions;
-            (permissions.send, permissions.receive, permissions.login) = (after.send, after.receive, after.login);
+            (permissions.send, permissions.receive, permissions.login) =
+                (after.send, after.receive, after.login);
             permissions.send_as = after.send_as.iter().cloned().collect();
             spec.aliases = after.aliases.iter().cloned().collect();
             let keep_copy = spec.forwarding.is_none_or(|forwarding| forwarding.keep_copy);

@@ -72,7 +72,9 @@ fn realm(desk: &Desk) -> Realm {
 async fn attempt<T>(what: &str, step: impl Future<Output = Result<T, DeskError>>) -> Option<T> {
     let result = tokio::time::timeout(TIMEOUT, step).await;
     let result = result.unwrap_or_else(|_| Err(DeskError::Unavailable("timed out".to_owned())));
-    result.inspect_err(|error| tracing::info!(%error, "failed to {what}; changes that need approval wait")).ok()
+    result
+        .inspect_err(|error| tracing::info!(%error, "failed to {what}; changes that need approval wait"))
+        .ok()
 }
 
 async fn signal(desk: &Desk) -> Result<Option<u64>, DeskError> {
@@ -100,7 +102,8 @@ impl Gatekeeper {
             return;
         }
         let mut ledgers = BTreeMap::new();
-        for wanted in gate.policy.realms_with_approvers() {
+        let realms: Vec<&Realm> = gate.policy.realms_with_approvers().collect();
+        for wanted in realms {
             let Some(desk) = desks.iter().find(|desk| realm(desk) == *wanted) else { continue };
             let read = async {
                 let signal = signal(desk).await?;
@@ -110,11 +113,18 @@ impl Gatekeeper {
         }
         let candidates = gate.candidates(plan);
         let mut addresses = candidates.clone();
-        addresses.extend(ledgers.values().flat_map(|ledger| &ledger.open).map(|one| one.request.address().to_owned()));
-        let answer = attempt("read the rights in force", in_force(admin, addresses.into_iter().collect())).await;
+        addresses.extend(
+            ledgers.values().flat_map(|ledger| &ledger.open).map(|one| one.request.address().to_owned()),
+        );
+        let answer =
+            attempt("read the rights in force", in_force(admin, addresses.into_iter().collect())).await;
         let expects_accounts = answer.as_ref().is_some_and(|(_, expects)| *expects);
         let decisions = |ledger: &Ledger<'_>| {
-            ledger.open.iter().map(|Stored { request, .. }| (request.digest.clone(), request.decision())).collect()
+            ledger
+                .open
+                .iter()
+                .map(|Stored { request, .. }| (request.digest.clone(), request.decision()))
+                .collect()
         };
         let evidence = Evidence {
             in_force: answer.map(|(held, _)| held),
@@ -124,7 +134,8 @@ impl Gatekeeper {
         let undecided = unplanned(gate, plan);
         let Outcome { mut proposals, held, mut unsettled } = gate.apply(plan, &candidates, &evidence);
         // A change that was held without a decision has no proposal, and is still asked for.
-        let proposed: BTreeSet<&String> = proposals.values().flat_map(BTreeMap::values).map(|one| &one.address).collect();
+        let proposed: BTreeSet<&String> =
+            proposals.values().flat_map(BTreeMap::values).map(|one| &one.address).collect();
         let unproposed = held.iter().filter(|address| !proposed.contains(address));
         let undecided: BTreeSet<String> = unproposed.cloned().chain(undecided).collect();
         let is_kept = |address: &str| !review.sees_all || evidence.recovering || undecided.contains(address);
@@ -185,7 +196,9 @@ fn unplanned(gate: &Gate<'_>, plan: &Plan) -> Vec<String> {
     let mailboxes = gate.mailboxes.iter().map(|one| (&one.metadata, &one.spec.address));
     let lists = gate.lists.iter().map(|one| (&one.metadata, &one.spec.address));
     let staying = mailboxes.chain(lists).filter(|(metadata, _)| metadata.deletion_timestamp.is_none());
-    let is_planned = |address: &str| plan.desired.mailboxes.contains_key(address) || plan.desired.lists.contains_key(address);
+    let is_planned = |address: &str| {
+        plan.desired.mailboxes.contains_key(address) || plan.desired.lists.contains_key(address)
+    };
     staying.map(|(_, address)| address.to_lowercase()).filter(|address| !is_planned(address)).collect()
 }
 
@@ -205,10 +218,14 @@ fn bookkeeping(
         let is_asked = proposals.remove(&request.digest).is_some();
         let Some(in_force) = in_force.filter(|_| !is_asked) else { continue };
         let event = match request.proposal.change.progress(in_force.get(request.address())) {
-            Progress::InForce if request.state == State::Approved => Event::new(now, SYSTEM, Action::Applied, ""),
+            Progress::InForce if request.state == State::Approved => {
+                Event::new(now, SYSTEM, Action::Applied, "")
+            }
             // The desk's own work follows up on these.
             _ if request.origin == Origin::Console => continue,
-            Progress::InForce => Event::new(now, SYSTEM, Action::Closed, "The change no longer needs this approval."),
+            Progress::InForce => {
+                Event::new(now, SYSTEM, Action::Closed, "The change no longer needs this approval.")
+            }
             _ if is_kept(request.address()) => continue,
             _ => Event::new(now, SYSTEM, Action::Closed, "The resource was edited or deleted."),
         };

@@ -38,23 +38,37 @@ fn digest(requests: &[&Request]) -> String {
     hasher.finalize().to_hex()[..32].to_owned()
 }
 
-pub(super) fn url(desk: &Desk, mailing: &str, requests: &[&Request], approver: &str, expires: Timestamp) -> String {
+pub(super) fn url(
+    desk: &Desk,
+    mailing: &str,
+    requests: &[&Request],
+    approver: &str,
+    expires: Timestamp,
+) -> String {
     let token = link::sign(desk, PURPOSE, &format!("{mailing} {} {approver}", digest(requests)), expires);
     desk.url(&format!("/approve/{token}"))
 }
 
 /// The approver, the requests that the link can still decide, and how many it was made for.
-async fn resolve(desk: &Desk, token: &str, now: Timestamp) -> Result<(String, Vec<Stored>, usize), DeskError> {
+async fn resolve(
+    desk: &Desk,
+    token: &str,
+    now: Timestamp,
+) -> Result<(String, Vec<Stored>, usize), DeskError> {
     let payload = link::verify(desk, PURPOSE, token, now)?;
     let [id, signed_digest, approver] = payload.splitn(3, ' ').collect::<Vec<_>>()[..] else {
         return Err(LinkError::Invalid.into());
     };
-    let mailing = desk.records().get::<Mailing>(&format!("{MAILINGS}{id}")).await?.ok_or(LinkError::Expired)?;
-    let all: Vec<Stored> = store::get_many(desk, &mailing.value.requests).await?.into_iter().flatten().collect();
+    let mailing =
+        desk.records().get::<Mailing>(&format!("{MAILINGS}{id}")).await?.ok_or(LinkError::Expired)?;
+    let all: Vec<Stored> =
+        store::get_many(desk, &mailing.value.requests).await?.into_iter().flatten().collect();
     if digest(&all.iter().map(|stored| &stored.request).collect::<Vec<_>>()) != signed_digest {
         return Err(LinkError::Invalid.into());
     }
-    let is_approver = |stored: &Stored| stored.request.topic().approvers(&desk.spec().approvers).iter().any(|one| one == approver);
+    let is_approver = |stored: &Stored| {
+        stored.request.topic().approvers(&desk.spec().approvers).iter().any(|one| one == approver)
+    };
     if !all.iter().all(is_approver) {
         return Err(DeskError::Forbidden(format!("{approver} is no longer an approver of such changes")));
     }
@@ -65,7 +79,9 @@ async fn resolve(desk: &Desk, token: &str, now: Timestamp) -> Result<(String, Ve
     match spent.as_slice() {
         _ if !usable.is_empty() => Ok((approver.to_owned(), usable, count)),
         [one] => Err(DeskError::Forbidden(format!("this link no longer works: {}", why_spent(&one.request)))),
-        _ => Err(DeskError::Forbidden("this link no longer works: none of its changes awaits a decision".to_owned())),
+        _ => Err(DeskError::Forbidden(
+            "this link no longer works: none of its changes awaits a decision".to_owned(),
+        )),
     }
 }
 
@@ -73,7 +89,9 @@ fn why_spent(request: &Request) -> String {
     let by = |action| request.last(action).map(|event| format!(" by {}", event.actor)).unwrap_or_default();
     match request.state {
         State::Pending => "the request was sent again, with a new link".to_owned(),
-        State::Approved | State::Applied | State::Failed => format!("the change was already approved{}", by(Action::Approved)),
+        State::Approved | State::Applied | State::Failed => {
+            format!("the change was already approved{}", by(Action::Approved))
+        }
         State::Rejected => format!("the change was already rejected{}", by(Action::Rejected)),
         State::Withdrawn => "the request was withdrawn".to_owned(),
         State::Obsolete => "the change has since been edited or is no longer needed".to_owned(),
@@ -97,7 +115,8 @@ pub async fn decide(
     now: Timestamp,
 ) -> Result<Vec<Request>, DeskError> {
     let comment = check_comment(comment)?;
-    let (action, outcome) = if approves { (Action::Approved, "approved") } else { (Action::Rejected, "rejected") };
+    let (action, outcome) =
+        if approves { (Action::Approved, "approved") } else { (Action::Rejected, "rejected") };
     let decided: Vec<Request> = records::retry(|| async {
         let (approver, mut requests, _) = resolve(desk, token, now).await?;
         requests.retain(|stored| ids.contains(&stored.request.id));

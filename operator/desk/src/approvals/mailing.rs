@@ -69,7 +69,9 @@ pub(super) async fn send_due(desk: &Desk, now: Timestamp) -> Result<(), DeskErro
     }
     let mut unsent = store::repair_indexed(desk, Scan::prefix(store::UNSENT)).await?.requests;
     if !unsent.is_empty() && !has_url(desk) {
-        return Err(DeskError::Failed("approval links cannot be mailed: set spec.url of the SupportDesk".to_owned()));
+        return Err(DeskError::Failed(
+            "approval links cannot be mailed: set spec.url of the SupportDesk".to_owned(),
+        ));
     }
     // The smallest group goes first, so that a single request does not wait behind a bulk of another topic.
     let mut groups = Topic::ALL.map(|topic| {
@@ -127,8 +129,10 @@ async fn reachable(desk: &Desk, topic: Topic, waited: SignedDuration) -> Result<
     if states.pop().is_none_or(|own| own.kind() != Kind::Mailbox) {
         return Ok(Vec::new());
     }
-    let (present, missing): (Vec<_>, Vec<_>) =
-        addresses.into_iter().zip(states).partition(|(_, state)| !matches!(state.kind(), Kind::Unknown | Kind::CatchAll));
+    let (present, missing): (Vec<_>, Vec<_>) = addresses
+        .into_iter()
+        .zip(states)
+        .partition(|(_, state)| !matches!(state.kind(), Kind::Unknown | Kind::CatchAll));
     if missing.is_empty() || waited > MAX_WAIT_FOR_MAILBOX {
         let caught = missing.into_iter().filter(|(_, state)| state.kind() == Kind::CatchAll);
         return Ok(present.into_iter().chain(caught).map(|(address, _)| address).collect());
@@ -136,7 +140,12 @@ async fn reachable(desk: &Desk, topic: Topic, waited: SignedDuration) -> Result<
     Ok(Vec::new())
 }
 
-async fn send(desk: &Desk, mut requests: Vec<Stored>, approvers: &[String], budget: &Budget) -> Result<(), DeskError> {
+async fn send(
+    desk: &Desk,
+    mut requests: Vec<Stored>,
+    approvers: &[String],
+    budget: &Budget,
+) -> Result<(), DeskError> {
     let now = Timestamp::now();
     let (id, expires) = (new_id(now, 0), now + LINK_LIFETIME);
     let mut batch = Batch::new();
@@ -158,7 +167,11 @@ async fn send(desk: &Desk, mut requests: Vec<Stored>, approvers: &[String], budg
 fn invitation(desk: &Desk, requests: &[&Request], approver: &str, url: &str, expires: Timestamp) -> Mail {
     let (subject, mut text) = match requests {
         [request] => {
-            let mut text = format!("{} asks for your approval of this change:\n\n{}", one_line(desk.name()), described(request));
+            let mut text = format!(
+                "{} asks for your approval of this change:\n\n{}",
+                one_line(desk.name()),
+                described(request)
+            );
             text += &format!("\nRequested by {}.\n", request.requester());
             if !request.reason().is_empty() {
                 text += &format!("Reason: {}\n", one_line(request.reason()));
@@ -166,7 +179,8 @@ fn invitation(desk: &Desk, requests: &[&Request], approver: &str, url: &str, exp
             (format!("Approval needed: {}", request.title()), text)
         }
         many => {
-            let mut text = format!("{} asks for your approval of {} changes:\n\n", one_line(desk.name()), many.len());
+            let mut text =
+                format!("{} asks for your approval of {} changes:\n\n", one_line(desk.name()), many.len());
             text.extend(many.iter().take(NAMED).map(|request| format!("  {}\n", request.title())));
             if many.len() > NAMED {
                 text += &format!("  and {} more\n", many.len() - NAMED);
@@ -188,16 +202,33 @@ fn described(request: &Request) -> String {
 }
 
 /// Informs the staff member who made a request of what became of it. `outcome` is a past participle.
-pub(super) fn notify_requester(batch: &mut Batch, desk: &Desk, request: &Request, outcome: &str, event: &Event) {
+pub(super) fn notify_requester(
+    batch: &mut Batch,
+    desk: &Desk,
+    request: &Request,
+    outcome: &str,
+    event: &Event,
+) {
     let requester = request.requester();
     if !outbox::is_address(requester) || requester == event.actor {
         return;
     }
     let by = if event.actor == SYSTEM { String::new() } else { format!(" by {}", event.actor) };
-    let comment = if event.comment.is_empty() { String::new() } else { format!("\nComment: {}\n", one_line(&event.comment)) };
+    let comment = if event.comment.is_empty() {
+        String::new()
+    } else {
+        format!("\nComment: {}\n", one_line(&event.comment))
+    };
     let url = desk.url(&format!("/approvals/{}", request.id));
-    let text = format!("Your request was {outcome}{by}:\n\n{}{comment}\nDetails and next steps:\n\n{url}\n", described(request));
-    outbox::enqueue(batch, desk, Mail::automatic(requester, format!("Request {outcome}: {}", request.title()), text));
+    let text = format!(
+        "Your request was {outcome}{by}:\n\n{}{comment}\nDetails and next steps:\n\n{url}\n",
+        described(request)
+    );
+    outbox::enqueue(
+        batch,
+        desk,
+        Mail::automatic(requester, format!("Request {outcome}: {}", request.title()), text),
+    );
 }
 
 /// Deletes the records of mailings whose links have expired.

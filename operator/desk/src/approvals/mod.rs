@@ -16,6 +16,7 @@ mod store;
 use jiff::{SignedDuration, Timestamp};
 pub use quorumail_core::accounts::change::{Change, InForce, Rights, Topic};
 
+use self::store::Stored;
 pub use self::{
     describe::{Detail, posting_label, subscription_label},
     draft::{Draft, in_force, submit},
@@ -25,7 +26,6 @@ pub use self::{
     mailing::has_url,
     request::{Action, Event, Mailed, Origin, Request, State},
 };
-use self::store::Stored;
 use crate::{
     Desk, DeskError,
     records::{self, Batch, Scan},
@@ -48,7 +48,12 @@ pub enum Filter {
 }
 
 /// Up to `limit` requests, newest first, that are older than the one with the id `after`.
-pub async fn list(desk: &Desk, filter: Filter, after: Option<&str>, limit: usize) -> Result<Vec<Request>, DeskError> {
+pub async fn list(
+    desk: &Desk,
+    filter: Filter,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<Request>, DeskError> {
     let scan = |prefix: &str| {
         let scan = Scan::prefix(prefix).reverse().limit(limit);
         Scan { after: after.map(|id| format!("{prefix}{id}")), ..scan }
@@ -81,11 +86,16 @@ pub async fn resend(desk: &Desk, actor: &str, id: &str) -> Result<Request, DeskE
     modify(desk, id, |stored, batch, now| {
         let request = &stored.request;
         if !request.can_be_resent() {
-            return Err(DeskError::Invalid(format!("request {id} is {} and cannot be sent again", request.state.label())));
+            return Err(DeskError::Invalid(format!(
+                "request {id} is {} and cannot be sent again",
+                request.state.label()
+            )));
         }
-        let is_recent = |event: &&Event| event.action == Action::Resent && now.duration_since(event.at).as_hours() < 1;
+        let is_recent =
+            |event: &&Event| event.action == Action::Resent && now.duration_since(event.at).as_hours() < 1;
         if request.history.iter().filter(is_recent).count() >= MAX_RESENDS_PER_HOUR {
-            let text = format!("request {id} was sent again {MAX_RESENDS_PER_HOUR} times within an hour; try later");
+            let text =
+                format!("request {id} was sent again {MAX_RESENDS_PER_HOUR} times within an hour; try later");
             return Err(DeskError::Invalid(text));
         }
         stored.request.mailed = None;
@@ -148,7 +158,8 @@ pub async fn sweep(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
     if Topic::ALL.into_iter().any(is_orphaned) {
         let orphans = store::all_indexed(desk, store::OPEN).await?.into_iter();
         // What the console is still to carry out has been approved, and stays.
-        let orphans = orphans.filter(|stored| is_orphaned(stored.request.topic()) && !stored.request.is_to_be_applied());
+        let orphans = orphans
+            .filter(|stored| is_orphaned(stored.request.topic()) && !stored.request.is_to_be_applied());
         let event = Event::new(now, SYSTEM, Action::Closed, "The desk no longer names approvers for it.");
         store::record_all(desk, orphans.map(|stored| (stored, event.clone())).collect()).await?;
     }

@@ -247,7 +247,9 @@ impl Request {
 
     /// Whether it comes from the console and is approved, but its resource has not been written.
     pub fn is_to_be_applied(&self) -> bool {
-        self.origin == Origin::Console && self.state == State::Approved && self.last(Action::Submitted).is_none()
+        self.origin == Origin::Console
+            && self.state == State::Approved
+            && self.last(Action::Submitted).is_none()
     }
 
     /// Moves it to the state that follows an event.
@@ -331,7 +333,11 @@ mod tests {
             for action in actions {
                 request.advance(Event::new(Timestamp::UNIX_EPOCH, "it@x.org", *action, "no\nway"));
             }
-            assert_eq!((request.state, request.open.then(|| request.decision())), (state, decision), "{actions:?}");
+            assert_eq!(
+                (request.state, request.open.then(|| request.decision())),
+                (state, decision),
+                "{actions:?}"
+            );
         }
     }
 

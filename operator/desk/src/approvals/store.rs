@@ -46,7 +46,11 @@ fn index_keys(request: &Request) -> Vec<String> {
         (is_pending && request.mailed.is_none(), UNSENT, id),
         (request.origin == Origin::Console && (is_pending || *state == State::Approved), CONSOLE, id),
     ];
-    entries.into_iter().filter(|(wanted, ..)| *wanted).map(|(_, prefix, key)| format!("{prefix}{key}")).collect()
+    entries
+        .into_iter()
+        .filter(|(wanted, ..)| *wanted)
+        .map(|(_, prefix, key)| format!("{prefix}{key}"))
+        .collect()
 }
 
 impl Stored {
@@ -82,7 +86,10 @@ impl Stored {
         let request = &mut self.request;
         let comment = if event.comment.is_empty() { String::new() } else { format!(": {}", event.comment) };
         let detail = format!("request {} ({}){comment}", request.id, request.summary());
-        audit::record(batch, Entry::new(&event.actor, event.action.audit_name(), request.address()).detail(detail));
+        audit::record(
+            batch,
+            Entry::new(&event.actor, event.action.audit_name(), request.address()).detail(detail),
+        );
         request.advance(event);
     }
 }

@@ -1,0 +1,323 @@
+//! The forms that request a new mailbox, a new list or a change of rights.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use askama::Template;
+use axum::Form;
+use quorumail_crds::{
+    Size,
+    mailinglist::{ListRole, Posting, Subscription},
+};
+use quorumail_desk::{
+    Desk, DeskError,
+    approvals::{self, Draft, InForce, MAX_COMMENT, Rights, State, Topic, posting_label, subscription_label},
+    diagnose::normalize,
+};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::requests::approvers;
+use crate::{Page, PageResult, Staff, refused, render};
+
+const POSTING: [Posting; 4] = [Posting::Members, Posting::Moderated, Posting::Owners, Posting::Anyone];
+const SUBSCRIPTION: [Subscription; 4] =
+    [Subscription::Closed, Subscription::Approve, Subscription::Confirm, Subscription::Open];
+
+/// The fields of all three forms, as they were typed.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Fields {
+    address: String,
+    reason: String,
+    name: String,
+    quota: String,
+    phone: String,
+    postal_address: String,
+    member_number: String,
+    owners: String,
+    members: String,
+    posting: String,
+    subscription: String,
+    send: Option<String>,
+    receive: Option<String>,
+    login: Option<String>,
+    aliases: String,
+    send_as: String,
+    forward_to: String,
+}
+
+/// What every form shows.
+struct Sheet {
+    fields: Fields,
+    error: Option<String>,
+    approvers: Option<String>,
+    is_managed_by_git: bool,
+}
+
+impl Sheet {
+    fn new(desk: &Desk, topic: Topic, fields: Fields, error: Option<String>) -> Self {
+        Self {
+            fields,
+            error,
+            approvers: approvers(desk, topic),
+            is_managed_by_git: desk.spec().managed_by_git,
+        }
+    }
+
+    /// The value and the label of each option, and whether it is selected.
+    fn postings(&self) -> [(String, &'static str, bool); 4] {
+        POSTING.map(|one| option(&one, posting_label(one), &self.fields.posting))
+    }
+
+    fn subscriptions(&self) -> [(String, &'static str, bool); 4] {
+        SUBSCRIPTION.map(|one| option(&one, subscription_label(one), &self.fields.subscription))
+    }
+}
+
+fn option(value: &impl serde::Serialize, label: &'static str, chosen: &str) -> (String, &'static str, bool) {
+    let name = name_of(value);
+    let is_chosen = name == chosen;
+    (name, label, is_chosen)
+}
+
+/// The name of an enum's variant in a resource.
+fn name_of(value: &impl serde::Serialize) -> String {
+    json!(value).as_str().unwrap_or_default().to_owned()
+}
+
+fn choice<T: DeserializeOwned + Default>(name: &str) -> Result<T, DeskError> {
+    if name.is_empty() {
+        return Ok(T::default());
+    }
+    serde_json::from_value(json!(name))
+        .map_err(|_| DeskError::Invalid(format!("{name:?} is not one of the choices")))
+}
+
+/// Addresses that are separated by line breaks, blanks, commas or semicolons.
+fn addresses(text: &str) -> BTreeSet<String> {
+    let words = text.split(|c: char| c.is_whitespace() || ",;".contains(c));
+    words.filter(|word| !word.is_empty()).map(normalize).collect()
+}
+
+fn lines(addresses: &BTreeSet<String>) -> String {
+    addresses.iter().map(String::as_str).collect::<Vec<_>>().join("\n")
+}
+
+/// Removes the empty values, which a person would not write into a resource.
+fn without_blanks(mut object: Value) -> Value {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|_, value| ![Value::Null, json!(""), json!([]), json!({})].contains(value));
+    }
+    object
+}
+
+impl Fields {
+    fn mailbox(&self) -> Result<Draft, DeskError> {
+        let facts = [
+            ("postalAddress", &self.postal_address, 256),
+            ("phone", &self.phone, 64),
+            ("memberNumber", &self.member_number, 64),
+        ];
+        if facts.iter().any(|(_, text, limit)| text.chars().count() > *limit) {
+            let text =
+                "the postal address may have at most 256 characters, and the phone and member numbers 64";
+            return Err(DeskError::Invalid(text.to_owned()));
+        }
+        let identity: BTreeMap<_, _> = facts.iter().map(|(key, text, _)| (*key, text.trim())).collect();
+        let quota = match self.quota.trim() {
+            "" => None,
+            text => Some(json!({"storage": quota(text)?})),
+        };
+        Ok(Draft::Mailbox(without_blanks(json!({
+            "address": normalize(&self.address),
+            "displayName": self.name.trim(),
+            "aliases": addresses(&self.aliases),
+            "quota": quota,
+            "identity": without_blanks(json!(identity)),
+        }))))
+    }
+
+    fn list(&self) -> Result<Draft, DeskError> {
+        let (owners, members) = (addresses(&self.owners), addresses(&self.members));
+        let (posting, subscription): (Posting, Subscription) =
+            (choice(&self.posting)?, choice(&self.subscription)?);
+        if owners.is_empty()
+            && (matches!(posting, Posting::Moderated | Posting::Owners)
+                || subscription == Subscription::Approve)
+        {
+            return Err(DeskError::Invalid("with these settings the list needs an owner".to_owned()));
+        }
+        let plain = members.difference(&owners).map(|address| json!({"address": address}));
+        let all: Vec<_> = owners
+            .iter()
+            .map(|address| json!({"address": address, "role": ListRole::Owner}))
+            .chain(plain)
+            .collect();
+        let address = normalize(&self.address);
+        Ok(Draft::List(without_blanks(
+            json!({"address": address, "members": all, "posting": posting, "subscription": subscription}),
+        )))
+    }
+
+    /// Only the form of a list has the field `posting`.
+    fn permissions(&self) -> Result<Draft, DeskError> {
+        let address = normalize(&self.address);
+        if !self.posting.is_empty() {
+            return Ok(Draft::Posting(address, choice(&self.posting)?));
+        }
+        let rights = Rights {
+            send: self.send.is_some(),
+            receive: self.receive.is_some(),
+            login: self.login.is_some(),
+            send_as: addresses(&self.send_as),
+            aliases: addresses(&self.aliases),
+            forward_to: addresses(&self.forward_to),
+        };
+        Ok(Draft::Rights(address, rights))
+    }
+
+    fn of(address: String, in_force: &InForce) -> Self {
+        let ticked = |allowed: bool| allowed.then(String::new);
+        match in_force {
+            InForce::List(posting) => Self { address, posting: name_of(posting), ..Self::default() },
+            InForce::Mailbox(rights) => Self {
+                address,
+                send: ticked(rights.send),
+                receive: ticked(rights.receive),
+                login: ticked(rights.login),
+                aliases: lines(&rights.aliases),
+                send_as: lines(&rights.send_as),
+                forward_to: lines(&rights.forward_to),
+                ..Self::default()
+            },
+        }
+    }
+}
+
+/// A size as people write it: `5 GB`, `500MiB` and `2Gi` are all accepted.
+fn quota(text: &str) -> Result<String, DeskError> {
+    let compact: String = text.split_whitespace().collect::<String>().to_uppercase();
+    let size = compact.trim_end_matches('B').replace('I', "i");
+    match size.parse::<Size>() {
+        Ok(_) if size.ends_with(['M', 'G', 'T', 'i']) => Ok(size),
+        _ => Err(DeskError::Invalid(format!("{text:?} is not a quota; write it as 500 MB or 5 GB"))),
+    }
+}
+
+#[derive(Template)]
+#[template(path = "approvals/new_mailbox.html")]
+struct NewMailbox {
+    page: Page,
+    sheet: Sheet,
+}
+
+#[derive(Template)]
+#[template(path = "approvals/new_list.html")]
+struct NewList {
+    page: Page,
+    sheet: Sheet,
+}
+
+#[derive(Template)]
+#[template(path = "approvals/new_permissions.html")]
+struct NewPermissions {
+    page: Page,
+    sheet: Sheet,
+    /// Whether the address has been chosen.
+    is_chosen: bool,
+}
+
+fn new_mailbox(staff: &Staff, fields: Fields, error: Option<String>) -> NewMailbox {
+    NewMailbox {
+        page: staff.page.titled("New mailbox"),
+        sheet: Sheet::new(&staff.desk, Topic::Mailboxes, fields, error),
+    }
+}
+
+fn new_list(staff: &Staff, fields: Fields, error: Option<String>) -> NewList {
+    NewList {
+        page: staff.page.titled("New mailing list"),
+        sheet: Sheet::new(&staff.desk, Topic::Lists, fields, error),
+    }
+}
+
+fn new_permissions(staff: &Staff, fields: Fields, error: Option<String>) -> NewPermissions {
+    let sheet = Sheet::new(&staff.desk, Topic::Permissions, fields, error);
+    NewPermissions { page: staff.page.titled("Change of rights"), sheet, is_chosen: true }
+}
+
+/// Files the request, or shows its form again with what was typed.
+async fn submit<T: Template>(
+    staff: &Staff,
+    fields: Fields,
+    draft: fn(&Fields) -> Result<Draft, DeskError>,
+    form: fn(&Staff, Fields, Option<String>) -> T,
+) -> PageResult {
+    let result = match draft(&fields) {
+        Ok(draft) => approvals::submit(&staff.desk, &staff.address, draft, &fields.reason).await,
+        Err(error) => Err(error),
+    };
+    match result {
+        Ok(request) => {
+            let done = if request.state == State::Pending {
+                "The request is on its way to the approvers."
+            } else {
+                "The request was recorded."
+            };
+            Ok(staff.page.redirect(format!("/approvals/{}", request.id), done))
+        }
+        Err(error) => refused(form(staff, fields, Some(error.to_string()))),
+    }
+}
+
+pub(super) async fn mailbox(staff: Staff) -> PageResult {
+    let address = staff.page.query("address").unwrap_or_default();
+    render(new_mailbox(&staff, Fields { address, ..Fields::default() }, None))
+}
+
+pub(super) async fn submit_mailbox(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
+    submit(&staff, fields, Fields::mailbox, new_mailbox).await
+}
+
+pub(super) async fn list(staff: Staff) -> PageResult {
+    render(new_list(&staff, Fields::default(), None))
+}
+
+pub(super) async fn submit_list(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
+    submit(&staff, fields, Fields::list, new_list).await
+}
+
+pub(super) async fn permissions(staff: Staff) -> PageResult {
+    let address = normalize(&staff.page.query("address").unwrap_or_default());
+    let ask = |address, error| NewPermissions {
+        is_chosen: false,
+        ..new_permissions(&staff, Fields { address, ..Fields::default() }, error)
+    };
+    if address.is_empty() {
+        return render(ask(address, None));
+    }
+    match approvals::in_force(&staff.desk, &address).await {
+        Ok(in_force) => render(new_permissions(&staff, Fields::of(address, &in_force), None)),
+        Err(DeskError::NotFound(error)) => refused(ask(address, Some(error))),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn submit_permissions(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
+    submit(&staff, fields, Fields::permissions, new_permissions).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_is_read_as_people_write_it() {
+        for (typed, size) in [("5 GB", "5G"), ("500mb", "500M"), ("2Gi", "2Gi"), ("2 GiB", "2Gi")] {
+            assert_eq!(quota(typed).as_deref(), Ok(size));
+        }
+        for typed in ["5", "lots", "1.5 GB", "-1 GB", "GB"] {
+            assert!(quota(typed).is_err(), "{typed}");
+        }
+    }
+}
