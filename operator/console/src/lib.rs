@@ -6,10 +6,11 @@
 
 mod approvals;
 mod audit;
-mod operations;
 mod diagnose;
+mod operations;
 mod routes;
 mod shell;
+mod tickets;
 
 pub use shell::{
     error::{PageError, PageResult},

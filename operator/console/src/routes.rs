@@ -7,6 +7,7 @@ pub(crate) fn all() -> Vec<Route> {
         // One line for each feature.
         crate::operations::routes(),
         crate::shell::routes(),
+        crate::tickets::routes(),
         crate::audit::routes(),
         crate::approvals::routes(),
         crate::diagnose::routes(),

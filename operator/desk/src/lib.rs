@@ -19,6 +19,7 @@ pub mod platform;
 pub mod preview;
 pub mod records;
 pub mod tenant_view;
+pub mod tickets;
 pub mod units;
 pub mod worker;
 

@@ -43,6 +43,8 @@ const JOBS: &[Job] = &[
     job!("history", 60, crate::history::tick),
     job!("outbox", 1, crate::outbox::tick),
     job!("resources", 60, check_resources),
+    job!("ticket intake", 1, crate::tickets::intake::tick),
+    job!("ticket warnings", 5, crate::tickets::warnings::tick),
 ];
 
 /// Logs when the platform cannot list the desk's resources.

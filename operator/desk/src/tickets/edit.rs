@@ -1,0 +1,123 @@
+//! One atomic change of a ticket, with its history, indexes, counters, mail and audit entry.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::{Event, Ticket, index, keys, totals::Totals};
+use crate::{
+    Desk, DeskError, audit,
+    outbox::{self, Mail},
+    records::{Batch, Scan},
+};
+
+/// A ticket being changed. Committing fails with `Conflict` if someone else changed it meanwhile.
+pub(super) struct Edit<'a> {
+    pub(super) desk: &'a Desk,
+    pub(super) now: Timestamp,
+    pub(super) ticket: Ticket,
+    pub(super) batch: Batch,
+    old: Option<Ticket>,
+}
+
+impl<'a> Edit<'a> {
+    pub(super) async fn load(desk: &'a Desk, number: u64) -> Result<Self, DeskError> {
+        let stored =
+            desk.records().get::<Ticket>(&keys::ticket(number)).await?.ok_or_else(|| not_found(number))?;
+        let mut batch = Batch::new();
+        batch.expect(keys::ticket(number), Some(stored.version));
+        Ok(Self { desk, now: now(), ticket: stored.value.clone(), batch, old: Some(stored.value) })
+    }
+
+    /// Gives a new ticket its number.
+    pub(super) async fn create(desk: &'a Desk, ticket: Ticket) -> Result<Self, DeskError> {
+        let number = next_number(desk).await?;
+        let mut batch = Batch::new();
+        batch.expect(keys::ticket(number), None);
+        Ok(Self { desk, now: now(), ticket: Ticket { number, ..ticket }, batch, old: None })
+    }
+
+    /// Appends to the history and returns the entry's ID.
+    pub(super) fn log(&mut self, event: Event) -> u32 {
+        self.log_at(self.now, event)
+    }
+
+    pub(super) fn log_at(&mut self, at: Timestamp, event: Event) -> u32 {
+        let ticket = &mut self.ticket;
+        ticket.events += 1;
+        ticket.updated_at = self.now;
+        ticket.minutes_spent += u64::from(event.minutes);
+        self.batch.put(keys::event(ticket.number, ticket.events), &Event { id: ticket.events, at, ..event });
+        ticket.events
+    }
+
+    /// Queues mail to the requester.
+    pub(super) fn send(&mut self, mail: Mail) {
+        let message_id = outbox::enqueue(&mut self.batch, self.desk, mail);
+        self.sent(message_id);
+    }
+
+    /// Lets answers to a message, and its bounces, find the ticket.
+    pub(super) fn sent(&mut self, message_id: String) {
+        self.batch.put(keys::sent(&message_id), &self.ticket.number);
+        self.ticket.extend_thread(message_id);
+    }
+
+    /// Lets the commit succeed only once for this [`keys::applied`].
+    pub(super) fn once(&mut self, key: &str) {
+        self.batch.expect(key, None).put(key, &self.ticket.number);
+    }
+
+    /// Viewers read the audit trail, so `detail` must not quote a message.
+    pub(super) fn audit(&mut self, actor: &str, action: &str, detail: &str) {
+        let entry = audit::Entry::new(actor, format!("ticket.{action}"), format!("#{}", self.ticket.number));
+        audit::record(&mut self.batch, entry.detail(detail));
+    }
+
+    pub(super) async fn commit(mut self) -> Result<Ticket, DeskError> {
+        let (mut before, mut after) = (Totals::default(), Totals::default());
+        self.old.iter().for_each(|old| before.add(old));
+        after.add(&self.ticket);
+        after.replace(&before, self.desk, &mut self.batch).await?;
+        write(&mut self.batch, self.old.as_ref(), &self.ticket);
+        self.desk.records().commit(self.batch).await?;
+        Ok(self.ticket)
+    }
+}
+
+/// Writes a ticket and the index keys that differ from those of its previous version.
+pub(super) fn write(batch: &mut Batch, old: Option<&Ticket>, ticket: &Ticket) {
+    let (before, after): (BTreeSet<_>, _) =
+        (old.map(index::keys_of).unwrap_or_default(), index::keys_of(ticket));
+    for key in before.difference(&after) {
+        batch.delete(key);
+    }
+    for key in after.difference(&before) {
+        batch.put(key, &ticket.number);
+    }
+    batch.put(keys::ticket(ticket.number), ticket);
+}
+
+/// One more than the highest number. A counter could fall behind the tickets that a restore brings back.
+pub(super) async fn next_number(desk: &Desk) -> Result<u64, DeskError> {
+    let last = desk.records().scan::<Ticket>(Scan::prefix(keys::TICKETS).limit(1).reverse()).await?;
+    Ok(last.first().map_or(0, |(_, last)| last.value.number) + 1)
+}
+
+/// The ticket that a message or form with this [`keys::applied`] was applied to.
+pub(super) async fn already_applied(desk: &Desk, key: &str) -> Result<Option<Ticket>, DeskError> {
+    match desk.records().get::<u64>(key).await? {
+        Some(number) => super::get(desk, number.value).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+pub(super) fn not_found(number: u64) -> DeskError {
+    DeskError::NotFound(format!("There is no ticket #{number}."))
+}
+
+/// The current time in whole seconds.
+pub(super) fn now() -> Timestamp {
+    let now = Timestamp::now();
+    Timestamp::from_second(now.as_second()).unwrap_or(now)
+}
