@@ -8,7 +8,8 @@ chart=charts/quorumail
 kube=1.34.0
 "$helm" lint --strict --quiet --kube-version "$kube" "$chart" manifests/samples/helm
 for bad in operator.replicas=0 image.repository= unknown.value=1 operator.watchNamespace=Not_A_Name \
-  'operator.dnsServers={dns.example}' monitoring.alerts=true monitoring.runbooks=here operator.networkPolicy.metricsFrom.team=a; do
+  'operator.dnsServers={dns.example}' monitoring.alerts=true monitoring.runbooks=here operator.networkPolicy.metricsFrom.team=a \
+  console.url=http://support.test 'console.trustedProxies={proxy.test}' console.enabled=true,console.ingress.enabled=true; do
   if "$helm" template quorumail "$chart" --kube-version "$kube" --set "$bad" >/dev/null 2>&1; then
     echo "the chart's schema lets $bad pass" >&2
     exit 1
@@ -69,6 +70,23 @@ if ! grep -qF 'ingress: []' <<<"$closed" || ! grep -qF 'team: watch' <<<"$open";
   echo "the operator's NetworkPolicy is not as its values ask" >&2
   exit 1
 fi
+console=$("$helm" template quorumail "$chart" --kube-version "$kube" --set crds.install=false,operator.networkPolicy.enabled=true \
+  --set 'console.enabled=true,console.ingress.enabled=true,console.ingress.hosts={support.test},console.trustedProxies={10.0.0.0/8}')
+for wanted in 'kind: Ingress' 'value: "https://support.test"' 'value: "10.0.0.0/8"' '{port: 8090, protocol: TCP}' \
+  'resourceNames: ["quorumail-console-self-signed"]' 'resources: [mailboxes, mailinglists, mailrestores]'; do
+  if ! grep -qF -- "$wanted" <<<"$console"; then
+    echo "with the console the chart renders no $wanted" >&2
+    exit 1
+  fi
+done
+# null: as after an upgrade with --reuse-values from a chart without a console.
+for off in console.enabled=false console=null; do
+  without=$("$helm" template quorumail "$chart" --kube-version "$kube" --set "crds.install=false,$off")
+  if grep -i console <<<"$without"; then
+    echo "with $off the chart renders a part of the console" >&2
+    exit 1
+  fi
+done
 hook=$("$helm" template quorumail "$chart" --namespace apart --kube-version "$kube" --show-only templates/test.yaml)
 for wanted in 'helm.sh/hook: test' 'command: [/usr/bin/quorumail, check, --namespace, apart]' 'runAsNonRoot: true' 'readOnlyRootFilesystem: true' \
   'capabilities: {drop: [ALL]}' 'seccompProfile: {type: RuntimeDefault}' 'resourceNames: [quorumail-operator]' '- mailclusters.quorumail.io'; do

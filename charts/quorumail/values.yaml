@@ -42,8 +42,9 @@ operator:
   # operator's writes, so thousands of objects become Ready sooner. Set it to the API version of MutatingAdmissionPolicy
   # in your cluster (v1 from Kubernetes 1.36). If empty, the operator adds the finalizer.
   finalizerPolicy: ""
-  # Create a NetworkPolicy for the operator's pods. It denies all ingress except metrics scrapes from the namespaces
-  # that metricsFrom selects, such as {matchLabels: {kubernetes.io/metadata.name: monitoring}}. Empty selects none.
+  # Create a NetworkPolicy for the operator's pods. It denies all ingress except to the console, and metrics scrapes
+  # from the namespaces that metricsFrom selects, such as {matchLabels: {kubernetes.io/metadata.name: monitoring}}.
+  # Empty selects none.
   networkPolicy:
     enabled: false
     metricsFrom: {}
@@ -51,6 +52,38 @@ operator:
   tolerations: []
   affinity: {}
   podAnnotations: {}
+
+# The web console of the SupportDesks, served over TLS by the operator's pods. See docs/how-to/console.md.
+console:
+  # Also lets the operator create Mailboxes, MailingLists and MailRestores, and delete Mailboxes, for the staff.
+  enabled: false
+  # URL at which users reach it, such as https://support.example.org; links in mail start with it. Defaults to the
+  # first host of the Ingress, or else to https://localhost:8090 for kubectl port-forward.
+  url: ""
+  # Secret in the release's namespace with tls.crt and tls.key. A renewed certificate is used within 30 s. If empty, the
+  # operator maintains a self-signed one.
+  tlsSecretName: ""
+  # Networks of the proxies in front of the console, such as the pods of the ingress controller: ["10.244.3.0/24"].
+  # Only their X-Forwarded-For header is believed. Without it, all clients of a proxy share one rate limit.
+  trustedProxies: []
+  # With operator.networkPolicy.enabled, the NetworkPolicy peers that may connect, such as
+  # [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress}}}]. Empty allows all.
+  allowFrom: []
+  service:
+    type: ClusterIP
+    annotations: {}
+    loadBalancerSourceRanges: []
+  ingress:
+    enabled: false
+    className: ""
+    # The console's host name, and those in the spec.url of SupportDesks.
+    hosts: []
+    # Secret with the certificate for these hosts. Defaults to console.tlsSecretName.
+    tlsSecretName: ""
+    # The controller must connect by HTTPS and allow uploads of 25 MiB.
+    annotations:
+      nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+      nginx.ingress.kubernetes.io/proxy-body-size: 26m
 
 # Prometheus and Grafana integration. serviceMonitors and prometheusRule need the Prometheus Operator
 # (monitoring.coreos.com).

@@ -119,6 +119,10 @@ pub mod reason {
     pub const MEMBER_NOT_FOUND: &str = "MemberNotFound";
     /// A mailing list needs or names moderators, and none can be reached.
     pub const MODERATOR_NOT_FOUND: &str = "ModeratorNotFound";
+    /// The Mailbox of a SupportDesk does not exist.
+    pub const MAILBOX_NOT_FOUND: &str = "MailboxNotFound";
+    /// The operator serves no console, or its URL is unknown.
+    pub const NO_CONSOLE: &str = "ConsoleNotReachable";
     /// The MailCluster does not exist, or the reference is ambiguous.
     pub const CLUSTER_NOT_FOUND: &str = "ClusterNotFound";
     /// The MailCluster of another namespace does not exist, or does not allow this one.
@@ -214,7 +218,8 @@ pub mod reason {
     pub const PROBE_FAILED: &str = "ProbeFailed";
 }
 
-/// Reasons that resolve on their own or when another object appears; all others need manual intervention.
+/// Reasons that resolve on their own or when another object appears, as does [`reason::MAILBOX_NOT_FOUND`]; all others
+/// need manual intervention.
 /// `manifests/samples/argocd/health.lua` has the same list for Argo CD.
 pub const WAITING: [&str; 21] = [
     reason::PENDING,
@@ -311,7 +316,9 @@ pub fn merge(
 fn stalled(observed: &[Observed]) -> Option<Observed> {
     let ready = observed.iter().find(|one| one.kind == kind::READY)?;
     let is_told = observed.iter().any(|one| one.kind == kind::STALLED);
-    let waits = ready.status != Some(false) || WAITING.contains(&ready.reason);
+    let waits = ready.status != Some(false)
+        || WAITING.contains(&ready.reason)
+        || ready.reason == reason::MAILBOX_NOT_FOUND;
     (!waits && !is_told).then(|| ready.stalled())
 }
 

@@ -46,7 +46,7 @@ fn requester_pattern() -> String {
     ),
     printcolumn(name = "Staff", type_ = "integer", json_path = ".status.staff"),
     printcolumn(name = "Scope", type_ = "string", json_path = ".status.scope"),
-    printcolumn(name = "URL", type_ = "string", json_path = ".spec.url", priority = 1),
+    printcolumn(name = "URL", type_ = "string", json_path = ".status.url", priority = 1),
     printcolumn(name = "Generation", type_ = "integer", json_path = ".metadata.generation", priority = 1),
     printcolumn(
         name = "Observed",
@@ -431,6 +431,10 @@ pub struct SupportDeskStatus {
     /// Cluster: the desk manages the whole MailCluster. Namespace: it manages only its own namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
+
+    /// URL of the console for this desk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
 
     /// Number of staff members who have a mailbox to log in with.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-# A mail service of three nodes with one domain and two mailboxes.
+# A mail service of three nodes with one domain, two users and a support desk.
 # Apply it with `kubectl apply -f`, or run it without Kubernetes with `quorumail dev -f`.
 apiVersion: v1
 kind: Namespace
@@ -41,3 +41,25 @@ kind: Mailbox
 metadata: {name: bob, namespace: mail}
 spec:
   address: bob@example.org
+---
+apiVersion: quorumail.io/v1alpha1
+kind: Mailbox
+metadata: {name: support, namespace: mail}
+spec:
+  address: support@example.org
+---
+# Mail to this address becomes tickets, and the staff can log in to the console. On Kubernetes, the console needs the
+# chart value console.enabled. supportdesk.yaml shows all options.
+apiVersion: quorumail.io/v1alpha1
+kind: SupportDesk
+metadata: {name: support, namespace: mail}
+spec:
+  address: support@example.org
+  displayName: Example Support
+  staff:
+    - {address: alice@example.org, role: Admin}
+    - {address: bob@example.org, role: Agent}
+  tiers:
+    - name: Standard
+      firstResponse: {businessHours: 2h, otherwise: 4h}
+  categories: [Accounts, Delivery, Other]

@@ -22,6 +22,8 @@ LEAST = {
     "BackupPolicy": {"schedule": "@daily", "target": {"s3": S3}, "encryptionKeySecretRef": KEY},
     "MailBackup": {"policyRef": {"name": "nightly"}},
     "MailRestore": {"source": {"policyRef": {"name": "nightly"}}, "scope": {"cluster": {}}},
+    "SupportDesk": {"address": "support@example.org"},
+    "MailIncident": {"title": "Mail is delayed"},
 }
 
 SIZE, SPAN = "must be a size such as 500M or 10Gi", "must be a duration such as 90s, 1h30m or 5d"
@@ -31,6 +33,22 @@ CLUSTER = {"clusterRef": {"name": "other"}}
 
 # Kind, what is different from the least, and words of the refusal; None where it is accepted.
 MADE = [
+    ("SupportDesk", {"address": "Support"}, "address must be local-part@domain in lower case"),
+    ("SupportDesk", {"url": "https://support.example.org/desk"}, "url must be https://"),
+    ("SupportDesk", {"url": "https://support.example.org:8443", "displayName": "Büro & Co"}, None),
+    ("SupportDesk", {"displayName": "two\nlines"}, "displayName in body should match"),
+    ("SupportDesk", {"staff": [{"address": "a@example.org"}, {"address": "a@example.org"}]}, "Duplicate value"),
+    ("SupportDesk", {"businessHours.timeZone": "Central European Time"}, "timeZone must be an IANA time zone name"),
+    ("SupportDesk", {"businessHours.start": "19:00"}, "businessHours.start must be before businessHours.end"),
+    ("SupportDesk", {"businessHours.start": "0:00"}, "start in body should match"),
+    ("SupportDesk", {"businessHours": {"timeZone": "Europe/Berlin", "end": "24:00", "holidays": ["2026-12-25"]}}, None),
+    *(("SupportDesk", {"tiers": [{"name": "Gold", **tier}]}, refusal)
+      for span, refusal in [("soon", SPAN), ("0h", "must be greater than zero"), ("2h", None)]
+      for tier in [{"resolution": span}, {"firstResponse": {"businessHours": span}}, {"firstResponse": {"otherwise": span}}]),
+    ("SupportDesk", {"tiers": [{"name": "Gold", "requesters": ["example.org"]}]}, "in body should match"),
+    ("SupportDesk", {"tiers": [{"name": "Gold", "requesters": ["@example.org", "a@example.net"]}]}, None),
+    *(("MailIncident", {"maintenance": {"start": "2027-01-01T10:00:00Z", "end": end}}, refusal)
+      for end, refusal in [("2027-01-01T09:00:00Z", "maintenance.end must be after"), ("2027-01-01T11:00:00Z", None)]),
     ("MailCluster", {"nodes": 2}, "nodes must be 1, 3, 5, 7 or 9"),
     ("MailCluster", {"nodes": 0}, "nodes must be"),
     ("MailCluster", {"nodes": 9, "partitions": 256}, None),
@@ -294,6 +312,9 @@ VOLUME = {"target": {"volume": {"size": "1Gi", "storageClassName": "slow"}}}
 
 # Kind, what is different from the least at first, what is changed then, and words of the refusal; None where it is accepted.
 CHANGED = [
+    ("SupportDesk", {}, {"address": "help@example.org"}, "address cannot be changed: delete the SupportDesk"),
+    ("SupportDesk", {}, CLUSTER, "clusterRef cannot be changed: delete the SupportDesk"),
+    ("SupportDesk", CLUSTER, {"managedByGit": True}, None),
     ("MailCluster", {}, {"nodes": 5}, None),
     ("MailCluster", {}, {"partitions": 32}, "partitions cannot be changed yet: create a new MailCluster"),
     ("MailCluster", {}, {"storage.size": "1Gi"}, "storage.size cannot shrink, since Kubernetes does not shrink volumes"),

@@ -1,10 +1,12 @@
 """`make dev`: the first thing that a new user runs."""
 
+import re
 import subprocess
 
 import pytest
 
 import mail
+from console import Session
 from dev import ROOT, Dev, people
 
 
@@ -22,3 +24,17 @@ def test_the_printed_command_reads_the_welcome_message(tmp_path, resources):
         read = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=30, check=True)
     assert "To: alice@example.org" in read.stdout
     assert "Subject: Welcome to Quorumail" in read.stdout
+
+
+def test_the_printed_login_opens_the_console_of_the_quickstart(tmp_path):
+    def printed_login():
+        pattern = r"console +(https://\S+)\n +log in as +(\S+) \(Admin\)\n +password +(.+)\n"
+        return re.search(pattern, (tmp_path / "dev.log").read_text())
+
+    resources = {"resources.yaml": (ROOT / "manifests/samples/quickstart.yaml").read_text()}
+    with Dev(tmp_path, resources, nodes=1, extra=["--welcome"]) as dev:
+        url, address, password = mail.wait_for(printed_login, within=30, what="the instructions").groups()
+        assert url == f"https://{dev.node(0)['console']}/"
+        session = Session(url)
+        assert session.log_in(address, password).status == 303
+        assert "bob@example.org" in session.get("/mailboxes/").visible

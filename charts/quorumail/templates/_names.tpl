@@ -19,3 +19,25 @@ app.kubernetes.io/name: quorumail
 app.kubernetes.io/component: operator
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
+
+{{- define "quorumail.console" -}}
+{{ include "quorumail.name" . | trimSuffix "-operator" | trunc 55 | trimSuffix "-" }}-console
+{{- end }}
+
+{{- /* Another component than the operator's, whose Services a ServiceMonitor selects. */}}
+{{- define "quorumail.consoleLabels" -}}
+{{ include "quorumail.labels" . | replace "component: operator" "component: console" }}
+{{- end }}
+
+{{- define "quorumail.consoleSecret" -}}
+{{ .Values.console.tlsSecretName | default (printf "%s-self-signed" (include "quorumail.console" .)) }}
+{{- end }}
+
+{{- /* Without a URL or an Ingress, the address that `kubectl port-forward` in the notes gives. */}}
+{{- define "quorumail.consoleUrl" -}}
+{{- $ingress := .Values.console.ingress | default dict }}
+{{- if .Values.console.url }}{{ .Values.console.url }}
+{{- else if and $ingress.enabled $ingress.hosts }}https://{{ first $ingress.hosts }}
+{{- else }}https://localhost:8090
+{{- end }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- $console := .Values.console | default dict -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -58,10 +59,27 @@ spec:
             - name: ASSIGNED_USER_IDS
               value: "true"
             {{- end }}
+            {{- if $console.enabled }}
+            - name: CONSOLE_LISTEN
+              value: "[::]:8090"
+            - name: CONSOLE_URL
+              value: {{ include "quorumail.consoleUrl" . | quote }}
+            - name: CONSOLE_TLS_SECRET
+              value: {{ include "quorumail.consoleSecret" . | quote }}
+            - name: CONSOLE_SELF_SIGNED
+              value: {{ empty $console.tlsSecretName | quote }}
+            {{- with $console.trustedProxies }}
+            - name: CONSOLE_TRUSTED_PROXIES
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- end }}
             - name: RUST_LOG
               value: {{ .Values.operator.logLevel | quote }}
           ports:
             - {name: http, containerPort: 8080}
+            {{- if $console.enabled }}
+            - {name: console, containerPort: 8090}
+            {{- end }}
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10

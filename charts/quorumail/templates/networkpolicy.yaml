@@ -1,3 +1,4 @@
+{{- $console := .Values.console | default dict }}
 {{- with .Values.operator.networkPolicy }}
 {{- if .enabled }}
 apiVersion: networking.k8s.io/v1
@@ -11,12 +12,21 @@ spec:
     matchLabels: {{- include "quorumail.selector" $ | nindent 6 }}
   policyTypes: [Ingress]
   # Kubelet probes come from the pod's own node, which network plugins always allow.
-  {{- if .metricsFrom }}
+  {{- if or .metricsFrom $console.enabled }}
   ingress:
+    {{- if .metricsFrom }}
     - from:
         - namespaceSelector: {{- toYaml .metricsFrom | nindent 12 }}
       ports:
         - {port: 8080, protocol: TCP}
+    {{- end }}
+    {{- if $console.enabled }}
+    - ports:
+        - {port: 8090, protocol: TCP}
+      {{- with $console.allowFrom }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
   {{- else }}
   ingress: []
   {{- end }}

@@ -12,7 +12,7 @@ rules:
   # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
   # below.
   - apiGroups: [quorumail.io]
-    resources: [mailclusters, maildomains, mailboxes, mailinglists, backuppolicies, mailbackups, mailrestores]
+    resources: [mailclusters, maildomains, mailboxes, mailinglists, backuppolicies, mailbackups, mailrestores, supportdesks]
     verbs: [get, list, watch]
   - apiGroups: [quorumail.io]
     resources: [maildomains, mailboxes, mailinglists]
@@ -26,7 +26,24 @@ rules:
       - backuppolicies/status
       - mailbackups/status
       - mailrestores/status
+      - supportdesks/status
     verbs: [patch]
+  # A SupportDesk opens incidents, records the work on them, and deletes old ones.
+  - apiGroups: [quorumail.io]
+    resources: [mailincidents]
+    verbs: [get, list, create, delete]
+  - apiGroups: [quorumail.io]
+    resources: [mailincidents/status]
+    verbs: [update]
+  {{- if (.Values.console | default dict).enabled }}
+  # Changes that staff make in the console.
+  - apiGroups: [quorumail.io]
+    resources: [mailboxes, mailinglists, mailrestores]
+    verbs: [create]
+  - apiGroups: [quorumail.io]
+    resources: [mailboxes]
+    verbs: [delete]
+  {{- end }}
   # A BackupPolicy creates a MailBackup at each scheduled time and deletes obsolete ones.
   - apiGroups: [quorumail.io]
     resources: [mailbackups]

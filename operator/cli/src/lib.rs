@@ -8,6 +8,7 @@ mod backup;
 mod check;
 pub mod connect;
 mod deleted;
+mod desk;
 mod domain;
 mod domain_reports;
 mod export;
@@ -38,6 +39,7 @@ use quorumail_client::admin::AdminError;
 use quorumail_desk::manifest;
 use quorumail_dev::DevError;
 
+pub use self::desk::actor;
 use self::{connect::Target, output::Format};
 
 /// Why a command failed.
@@ -175,6 +177,10 @@ pub fn main() -> ExitCode {
     // An error means that a provider is installed already, which is as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cli = Cli::parse();
+    if matches!(cli.command, Command::Dev(_)) {
+        // The console and its background work run in this process.
+        quorumail_logging::start("off,quorumail_console=warn,quorumail_desk=warn,quorumail_dev=warn");
+    }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&Failure::Failed(format!("failed to start: {error}"))),

@@ -17,7 +17,8 @@ use std::{
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use quorumail_crds::{
-    AWAITS_RESTORE_ANNOTATION, BackupPolicy, MailCluster, MailDomain, Mailbox, MailingList, condition::reason,
+    AWAITS_RESTORE_ANNOTATION, BackupPolicy, MailCluster, MailDomain, Mailbox, MailingList, SupportDesk,
+    condition::reason,
 };
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -34,6 +35,10 @@ use crate::{
 /// Kinds that are kept, in the order in which they are applied: a Mailbox finds its Secret.
 pub const KINDS: [&str; 6] =
     ["Secret", "MailCluster", "MailDomain", "Mailbox", "MailingList", "BackupPolicy"];
+/// The kind that is kept and applied after all of [`KINDS`]: a desk finds its Mailbox.
+pub const DESK: &str = "SupportDesk";
+/// The kind that a backup holds among the desk's records instead, because the work on it is in its status.
+pub const INCIDENT: &str = "MailIncident";
 /// Kinds of Quorumail that are not kept.
 pub const RUNS: [&str; 2] = ["MailBackup", "MailRestore"];
 /// What kubectl remembers of what it applied: everything once more, and of a Secret also what nothing refers to.
@@ -48,6 +53,8 @@ pub struct Accounts {
     pub mailboxes: Vec<Arc<Mailbox>>,
     /// Its mailing lists.
     pub lists: Vec<Arc<MailingList>>,
+    /// Its support desks.
+    pub desks: Vec<Arc<SupportDesk>>,
 }
 
 /// What belongs to a MailCluster.
@@ -82,7 +89,8 @@ impl Accounts {
         let domains = self.domains.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
         let mailboxes = self.mailboxes.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
         let lists = self.lists.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
-        domains.chain(mailboxes).chain(lists)
+        let desks = self.desks.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
+        domains.chain(mailboxes).chain(lists).chain(desks)
     }
 
     /// The Secrets that the operator made for them in `namespace`, which is not that of the MailCluster.
@@ -137,6 +145,19 @@ impl Members {
         }
         let own = tenants.remove(&cluster.namespace().unwrap_or_default()).unwrap_or_default();
         Self { cluster, own, tenants, policies, left_out }
+    }
+
+    /// Adds the SupportDesks that may use the MailCluster.
+    #[must_use]
+    pub fn with_desks(mut self, desks: Vec<Arc<SupportDesk>>) -> Self {
+        for desk in desks {
+            let accounts = match desk.namespace() == self.cluster.namespace() {
+                true => &mut self.own,
+                false => self.tenants.entry(desk.namespace().unwrap_or_default()).or_default(),
+            };
+            accounts.desks.push(desk);
+        }
+        self
     }
 
     /// Leaves out the domains that the mailnodes have for another namespace, and such aliases of the others. Applied again all MailDomains are of
@@ -200,6 +221,14 @@ impl Members {
             match &mailbox.spec.password_secret_ref {
                 Some(reference) => want(&reference.name, by, &[&reference.key]),
                 None => want(&credentials_name(mailbox), by, &[ADDRESS_KEY, PASSWORD_KEY]),
+            }
+        }
+        for desk in self.own.desks.iter().filter(|desk| stays(&***desk)) {
+            let webhooks = desk.spec.notifications.webhooks.iter().map(|webhook| &webhook.url_secret_ref);
+            for reference in
+                webhooks.chain(desk.spec.alertmanager.iter().map(|found| &found.token_secret_ref))
+            {
+                want(&reference.name, format!("{DESK} {}", desk.name_any()), &[&reference.key]);
             }
         }
         let policies: Vec<_> = self.policies.iter().filter(|policy| stays(&***policy)).collect();
@@ -431,7 +460,7 @@ pub fn read(json: &[u8]) -> Result<StoredResources, String> {
     };
     let mut objects: Vec<Value> = items.into_iter().map(clean).collect();
     objects.iter_mut().filter(|object| kind_of(object) == "MailCluster").for_each(await_restore);
-    objects.sort_by_key(|object| KINDS.iter().position(|known| *known == kind_of(object)));
+    objects.sort_by_key(|object| KINDS.iter().chain(&[DESK]).position(|known| *known == kind_of(object)));
     let cluster = objects.iter().find(|object| kind_of(object) == "MailCluster");
     let home = cluster.and_then(namespace_of).map(str::to_owned);
     Ok(StoredResources { objects, home })

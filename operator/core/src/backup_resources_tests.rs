@@ -40,7 +40,7 @@ fn members() -> Members {
                  deletionTimestamp: '2026-11-25T17:48:00Z'}, spec: {address: gone@example.org}}",
             ),
         ],
-        lists: Vec::new(),
+        ..Accounts::default()
     };
     let policies = vec![policy("nightly", "{name: key}", ", caSecretRef: {name: ca}")];
     Members { cluster, own, tenants: BTreeMap::new(), policies, left_out: Vec::new() }
@@ -179,8 +179,27 @@ fn a_cluster_that_goes_to_another_namespace_takes_its_own_and_leaves_the_others(
 fn every_kind_is_kept_or_left_out_on_purpose() {
     let kinds: BTreeSet<_> =
         quorumail_crds::definitions().into_iter().map(|crd| crd.spec.names.kind).collect();
-    let known: BTreeSet<_> = KINDS[1..].iter().chain(&RUNS).map(|kind| (*kind).to_owned()).collect();
+    let known: BTreeSet<_> =
+        KINDS[1..].iter().chain(&RUNS).chain(&[DESK, INCIDENT]).map(|kind| (*kind).to_owned()).collect();
     assert_eq!(kinds, known);
+}
+
+#[test]
+fn desks_are_kept_with_the_secrets_of_the_clusters_own_and_applied_last() {
+    let desk = |namespace: &str| {
+        object(&format!(
+            "{{apiVersion: quorumail.io/v1alpha1, kind: SupportDesk, metadata: {{name: help, namespace: {namespace}}}, \
+             spec: {{address: help@example.org, alertmanager: {{tokenSecretRef: {{name: of-{namespace}, key: token}}}}}}}}"
+        ))
+    };
+    let members = members().with_desks(vec![desk("mail"), desk("team")]);
+    let secrets = members.secrets();
+    assert!(secrets["of-mail"].keys.contains("token") && !secrets.contains_key("of-team"));
+    let mut list = List::new(1 << 20);
+    members.objects().chain(members.tenants["team"].objects()).for_each(|object| list.add(&object).unwrap());
+    let objects = read(&list.finish()).unwrap().objects;
+    let last: Vec<_> = objects.iter().rev().take(3).map(kind_of).collect();
+    assert_eq!(last, [DESK, DESK, "BackupPolicy"]);
 }
 
 #[test]

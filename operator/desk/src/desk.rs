@@ -5,14 +5,9 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
 use quorumail_client::admin::AdminClient;
-use quorumail_core::maildomain::is_served;
-use quorumail_crds::{
-    MailDomain, SupportDesk, SupportDeskSpec,
-    condition::{find, kind},
-    supportdesk::Role,
-};
+use quorumail_crds::{MailDomain, SupportDesk, SupportDeskSpec, supportdesk::Role};
 
-use crate::Platform;
+use crate::{Platform, assessment::covered_domains};
 
 /// What a desk sees and changes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -76,25 +71,12 @@ impl Desk {
         self
     }
 
-    /// Sets the MailDomains of the cluster. A tenant covers those of its namespace that are served and verified: merely
-    /// claiming a domain must not reveal other users' mail to it.
+    /// Sets the MailDomains of the cluster. A tenant covers those of its namespace that are served and verified.
     #[must_use]
     pub fn with_domains<'a>(mut self, domains: impl IntoIterator<Item = &'a MailDomain>) -> Self {
-        let Scope::Tenant(namespace) = &self.scope else { return self };
-        let mut covered = BTreeSet::new();
-        for domain in domains {
-            let Some(status) = &domain.status else { continue };
-            if domain.metadata.namespace.as_ref() != Some(namespace) || !is_served(domain) {
-                continue;
-            }
-            // An alias that was just added has not been checked for conflicts yet.
-            let has_all_aliases = status.observed_generation == domain.metadata.generation
-                && find(&status.conditions, kind::READY).is_some_and(|ready| ready.status == "True");
-            let aliases = domain.spec.aliases.iter().filter(|_| has_all_aliases);
-            let names = aliases.chain([&domain.spec.domain]);
-            covered.extend(names.filter(|name| !status.unverified_domains.contains(name)).cloned());
+        if let Scope::Tenant(namespace) = &self.scope {
+            self.domains = Arc::new(covered_domains(namespace, domains));
         }
-        self.domains = Arc::new(covered);
         self
     }
 

@@ -3,7 +3,9 @@
 //! This crate holds the rules and the background work. The console and the CLI present them.
 
 pub mod approvals;
+pub mod assessment;
 pub mod audit;
+pub mod changes;
 pub mod deleted_mail;
 pub mod deleted_mailbox;
 mod desk;
@@ -11,6 +13,7 @@ pub mod diagnose;
 mod error;
 pub mod health;
 pub mod history;
+pub mod kubernetes;
 pub mod link;
 pub mod mailbox;
 pub mod manifest;

@@ -5,14 +5,16 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use quorumail_crds::{
-    BackupPolicy, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList, SecretKeyRef,
+    BackupPolicy, LocalClusterRef, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList,
+    SecretKeyRef, SupportDesk,
+    condition::{find, kind, reason},
 };
 use quorumail_transfer::probe::{Failed, Passed, ProbeError, Way};
 use serde::{Deserialize, Serialize};
 
 pub use quorumail_transfer::probe::Service;
 
-use crate::DeskError;
+use crate::{DeskError, Scope};
 
 /// Largest document of [`Platform::save_state`], in bytes.
 pub const MAX_STATE: usize = 900 << 10;
@@ -22,6 +24,9 @@ pub const MAX_STATE: usize = 900 << 10;
 pub trait Platform: Send + Sync {
     /// The resources within the scope, with their status. Cheap, and works without quorum.
     async fn resources(&self) -> Result<Arc<Resources>, DeskError>;
+
+    /// All SupportDesks of the same MailCluster, whatever their scope and whether or not they are in service.
+    async fn cluster_desks(&self) -> Result<Vec<Arc<SupportDesk>>, DeskError>;
 
     /// Creates a Mailbox, MailingList or MailRestore; its namespace defaults to the desk's. `Conflict` if the name is
     /// taken, `Invalid` if validation fails. [`resources`](Self::resources) may show it only a moment later.
@@ -91,7 +96,7 @@ impl Resources {
         }
     }
 
-    /// Establishes the documented order. Of resources with the same address, the oldest comes first.
+    /// Establishes the documented order. Of resources with the same address, the oldest without a conflict comes first.
     #[must_use]
     pub fn sorted(mut self) -> Self {
         fn sort<K: kube::Resource>(all: &mut [Arc<K>], key: impl Fn(&K) -> Option<&String>) {
@@ -100,12 +105,56 @@ impl Resources {
             });
         }
         sort(&mut self.domains, |domain| Some(&domain.spec.domain));
-        sort(&mut self.mailboxes, |mailbox| Some(&mailbox.spec.address));
+        let has_conflict = |mailbox: &Mailbox| {
+            let ready = mailbox.status.as_ref().and_then(|status| find(&status.conditions, kind::READY));
+            ready.is_some_and(|ready| ready.reason == reason::CONFLICT)
+        };
+        self.mailboxes.sort_by(|a, b| {
+            let by_conflict = || has_conflict(a).cmp(&has_conflict(b));
+            let by_age = || a.metadata.creation_timestamp.cmp(&b.metadata.creation_timestamp);
+            a.spec.address.cmp(&b.spec.address).then_with(by_conflict).then_with(by_age)
+        });
         sort(&mut self.lists, |list| Some(&list.spec.address));
         sort(&mut self.policies, |policy| policy.metadata.name.as_ref());
         sort(&mut self.backups, |backup| backup.metadata.name.as_ref());
         sort(&mut self.restores, |restore| restore.metadata.name.as_ref());
         self
+    }
+
+    /// Keeps those of the objects in the MailCluster's namespace that concern it. `is_alone`: the namespace has no other
+    /// MailCluster.
+    pub fn set_backups(
+        &mut self,
+        mut policies: Vec<Arc<BackupPolicy>>,
+        mut backups: Vec<Arc<MailBackup>>,
+        mut restores: Vec<Arc<MailRestore>>,
+        is_alone: bool,
+    ) {
+        let name = self.cluster.metadata.name.as_ref();
+        let is_meant = |named: &Option<LocalClusterRef>| {
+            named.as_ref().map_or(is_alone, |named| Some(&named.name) == name)
+        };
+        policies.retain(|policy| is_meant(&policy.spec.cluster_ref));
+        backups.retain(|backup| {
+            let policy = Some(&backup.spec.policy_ref.name);
+            is_alone || policies.iter().any(|own| own.metadata.name.as_ref() == policy)
+        });
+        restores.retain(|restore| is_meant(&restore.spec.target.cluster_ref));
+        (self.policies, self.backups, self.restores) = (policies, backups, restores);
+    }
+
+    /// The part of a whole cluster's resources that is within `scope`.
+    pub fn within(self: &Arc<Self>, scope: &Scope) -> Arc<Self> {
+        fn own<K: kube::Resource>(all: &[Arc<K>], namespace: &String) -> Vec<Arc<K>> {
+            all.iter().filter(|one| one.meta().namespace.as_ref() == Some(namespace)).cloned().collect()
+        }
+        let Scope::Tenant(namespace) = scope else { return self.clone() };
+        Arc::new(Self {
+            domains: own(&self.domains, namespace),
+            mailboxes: own(&self.mailboxes, namespace),
+            lists: own(&self.lists, namespace),
+            ..Self::new(self.cluster.clone())
+        })
     }
 
     /// The Mailbox with this primary address, which is in lower case.

@@ -13,6 +13,7 @@ use std::{
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
+use parking_lot::Mutex;
 use quorumail_client::{
     admin::{AdminClient, AdminError},
     ownership::domain_of,
@@ -36,6 +37,7 @@ use quorumail_crds::{
 use quorumail_proto::admin::{DirectoryResult, directory_result::Code};
 
 use crate::{
+    desk::snapshot::Observations,
     removals::Removals,
     resources::Resources,
     state::{self, StateError},
@@ -85,6 +87,10 @@ pub struct Applier {
     proofs: Proofs,
     /// In DNS records.
     hostname: Option<String>,
+    /// What will hold once the latest plan is carried out.
+    planned: Mutex<Observations>,
+    /// The result of the last plan that was carried out.
+    pub(crate) observations: Observations,
 }
 
 impl Applier {
@@ -99,6 +105,8 @@ impl Applier {
             removals: Removals::default(),
             proofs: Proofs::default(),
             hostname,
+            planned: Mutex::default(),
+            observations: Observations::default(),
         }
     }
 
@@ -134,6 +142,7 @@ impl Applier {
             let results = self.send(batch.to_vec()).await?;
             self.judge(resources, batch, results, &mut outcome)?;
         }
+        self.observations = std::mem::take(self.planned.get_mut());
         Ok(outcome)
     }
 
@@ -208,6 +217,7 @@ impl Applier {
             problems.extend(unverified.map(|condition| format!("{origin}: {}", condition.message)));
             problems.extend(blocked.map(|observed| format!("{origin}: {}", observed.message)));
         }
+        *self.planned.lock() = Observations::of(&plan, listing);
         for (address, seconds) in &self.keep {
             // Of the two the mailnodes have one.
             plan.desired.remove_mailboxes.insert(address.clone(), *seconds);
@@ -261,9 +271,11 @@ impl Applier {
 
     async fn send(&self, batch: Vec<Step>) -> Result<Vec<DirectoryResult>, ApplyError> {
         let key = self.key.clone();
+        let hashes = self.client.declared_hashes(Step::mailboxes(&batch)).await?;
         let changes = tokio::task::spawn_blocking(move || {
-            let changes =
-                |hasher: &mut Hasher| batch.iter().map(|step| step.to_change(&key, hasher)).collect();
+            let changes = |hasher: &mut Hasher| {
+                batch.iter().map(|step| step.to_update(&key, hasher, &hashes)).collect()
+            };
             with_hasher(changes)
         });
         let changes = changes.await.map_err(|error| ApplyError::Hash(error.to_string()))?;
@@ -291,6 +303,10 @@ impl Applier {
                 }
                 Code::Invalid | Code::Conflict => {
                     outcome.problems.push(format!("{}: {}", origin_of(step, resources), result.message));
+                    let why =
+                        if result.code() == Code::Conflict { reason::CONFLICT } else { reason::REFUSED };
+                    let refusal = Observed::no(kind::READY, why, result.message);
+                    self.planned.get_mut().refused.insert(step.subject().to_owned(), refusal);
                 }
                 Code::Unavailable | Code::NotYet | Code::Unspecified => {
                     unavailable = (unavailable.0 + 1, format!("{}: {}", step.subject(), result.message));

@@ -257,10 +257,10 @@ pub fn list(spec: &MailingListSpec) -> Vec<String> {
 }
 
 const HOST_NAME: &str = "must be a lowercase host name, as in example.org";
-const ADDRESS: &str = "must be local-part@domain in lower case, as in alice@example.org";
+pub(crate) const ADDRESS: &str = "must be local-part@domain in lower case, as in alice@example.org";
 
 /// How to correct an invalid domain or address: the A-label form (RFC 5890) of an international domain, else `rule`.
-fn advice(value: &str, rule: &str) -> String {
+pub(crate) fn advice(value: &str, rule: &str) -> String {
     let (local, domain) = value.split_at(value.rfind('@').map_or(0, |at| at + 1));
     if !local.is_ascii() {
         return "must be ASCII before the @".to_owned();

@@ -1,12 +1,14 @@
 //! Where the nodes of `quorumail dev` listen: node i at 127.0.0.(i+1), with the port table that pods have too.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use quorumail_core::mailnode_config::port;
 use serde::Serialize;
 
 /// Distance of the nodes' ports where they share one address; the port table spans less.
 const STRIDE: u16 = 10_000;
+/// Port of the console, of which there is one for all nodes.
+const CONSOLE_PORT: u16 = 8090;
 /// Most nodes that one machine is asked to run.
 pub const MAX_NODES: u64 = 9;
 
@@ -52,6 +54,7 @@ pub struct Announcement {
     pid: u32,
     #[serde(flatten)]
     endpoints: Endpoints,
+    console: SocketAddr,
 }
 
 /// `host:port` of every listener of a node.
@@ -96,7 +99,11 @@ impl Place {
 
     /// The line that says that the node was started.
     pub fn announcement(&self, pid: u32) -> Announcement {
-        Announcement { node: self.node, pid, endpoints: self.endpoints() }
+        let shares_address = self.host == Ipv4Addr::LOCALHOST;
+        let step =
+            u16::try_from(self.node).ok().filter(|_| shares_address).unwrap_or(0).saturating_mul(STRIDE);
+        let console = console(self.offset.saturating_sub(step));
+        Announcement { node: self.node, pid, endpoints: self.endpoints(), console }
     }
 
     /// Whether all ports are free, just now.
@@ -132,6 +139,11 @@ pub fn lay_out(nodes: u64, base: u16, new: u64) -> Result<Vec<Place>, LayoutErro
     Ok(places)
 }
 
+/// Where the console listens when all ports are moved by `base`.
+pub(crate) fn console(base: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, CONSOLE_PORT.saturating_add(base)).into()
+}
+
 /// macOS gives its loopback interface 127.0.0.1 only; there the nodes share it.
 fn places(nodes: u64, base: u16, own_addresses: bool) -> Result<Vec<Place>, LayoutError> {
     let place = |node| {
@@ -161,7 +173,8 @@ mod tests {
             line,
             "{\"node\":0,\"pid\":7,\"smtp\":\"127.0.0.1:2625\",\"submission\":\"127.0.0.1:2687\",\
              \"submissions\":\"127.0.0.1:2565\",\"imap\":\"127.0.0.1:2243\",\"imaps\":\"127.0.0.1:3093\",\
-             \"http\":\"127.0.0.1:8180\",\"web\":\"127.0.0.1:8181\",\"https\":\"127.0.0.1:8543\",\"admin\":\"127.0.0.1:9543\",\"peer\":\"127.0.0.1:9544\"}"
+             \"http\":\"127.0.0.1:8180\",\"web\":\"127.0.0.1:8181\",\"https\":\"127.0.0.1:8543\",\"admin\":\"127.0.0.1:9543\",\"peer\":\"127.0.0.1:9544\",\
+             \"console\":\"127.0.0.1:8190\"}"
         );
     }
 
@@ -169,6 +182,7 @@ mod tests {
     fn nodes_that_share_an_address_have_ports_of_their_own() {
         let places = places(3, 0, false).unwrap();
         assert_eq!(places[1].endpoints().smtp, "127.0.0.1:12525");
+        assert!(places.iter().all(|place| place.announcement(7).console == console(0)));
         let mut seen = std::collections::BTreeSet::new();
         for place in &places {
             let endpoints = place.endpoints();

@@ -6,14 +6,17 @@
 
 pub mod apply;
 pub mod check;
+mod check_desk;
 mod check_limits;
 mod check_service;
 mod check_verdicts;
 mod content_filters;
+pub mod desk;
 pub mod fleet;
 pub mod layout;
 pub mod nodes;
 mod normalize;
+pub mod overlay;
 mod relays;
 mod removals;
 pub mod resources;
@@ -52,6 +55,7 @@ use tokio::{
 
 use self::{
     apply::{Applier, ApplyError},
+    desk::Console,
     fleet::Fleet,
     layout::{LayoutError, Place},
     nodes::{Node, say, stopped},
@@ -148,6 +152,9 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
     let certificates = state.certificates(&public_names(spec, &places), Timestamp::now())?;
     let nodes = prepare(&options, &state, &cluster, &places, spec, &resources, &program)?;
 
+    overlay::save_sources(state.path(), &options.files)?;
+    let console = Console::new(state.path(), &options, &resources)?;
+
     let keep = if state.is_temporary() { "; it is removed on exit, use --data DIR to keep it" } else { "" };
     let dir = state.path().display();
     eprintln!("state and logs are in {dir}{keep}\ncheck with: quorumail --dev {dir} status");
@@ -178,6 +185,7 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
         applier,
         told,
         every_node,
+        console,
     };
     service.run(nodes, stop).await
 }
@@ -195,6 +203,8 @@ enum After {
 
 /// The part that runs.
 struct Service {
+    /// Before `state`, so that its tasks end before a temporary directory is removed.
+    console: Console,
     options: Options,
     /// Whether to send a welcome message once the nodes are ready.
     welcome: bool,
@@ -240,10 +250,12 @@ impl Service {
         self.wait_until_seen().await;
         // All receivers gone means that all nodes have ended, which is told elsewhere.
         let _ = is_ready.send(true);
+        self.console.start_work();
         say("ready");
         let first = fleet.nodes().next().map(|node| node.place);
         if let Some(place) = first.filter(|_| self.welcome) {
-            match welcome::send(&Resources::load(&self.options.files), place, self.state.path()).await {
+            let (resources, desks) = (self.load(), self.console.desks().await);
+            match welcome::send(&resources, &desks, place, self.state.path()).await {
                 Ok(instructions) => eprintln!("{instructions}"),
                 Err(reason) => eprintln!("failed to send the welcome message: {reason}"),
             }
@@ -256,20 +268,27 @@ impl Service {
                     // What came meanwhile is seen by the reading that follows.
                     let _ = changed.try_recv();
                 }
+                () = self.console.dns_checked() => {}
                 () = sleep_until(next) => {}
             }
             let pause = match self.apply_once(fleet).await {
                 After::Resync => RESYNC,
                 After::Scaling | After::Retry => RETRY,
             };
+            self.console.start_work();
             next = Instant::now() + pause;
         }
     }
 
+    /// Reads the files, with the changes that the console made.
+    fn load(&self) -> Resources {
+        overlay::load(&self.options.files, self.state.path())
+    }
+
     /// Brings accounts and nodes on; answers when to look again.
     async fn apply_once(&mut self, fleet: &mut Fleet) -> After {
-        let files = self.options.files.clone();
-        let Ok(resources) = tokio::task::spawn_blocking(move || Resources::load(&files)).await else {
+        let (files, dir) = (self.options.files.clone(), self.state.path().to_owned());
+        let Ok(resources) = tokio::task::spawn_blocking(move || overlay::load(&files, &dir)).await else {
             return After::Retry;
         };
         if !self.apply_accounts(&resources).await {
@@ -284,8 +303,11 @@ impl Service {
 
     /// Answers whether the mailnodes took all that is right.
     async fn apply_accounts(&mut self, resources: &Resources) -> bool {
+        // Without quorum, applying takes long and fails; the desks see the files at once.
+        self.console.publish(resources, &self.applier.observations, &self.cluster.admin, false);
         match self.applier.apply(resources).await {
             Ok(outcome) => {
+                self.console.publish(resources, &self.applier.observations, &self.cluster.admin, true);
                 for (address, password) in outcome.new_passwords {
                     eprintln!(
                         "generated password for {address}: {password} (saved in {})",
@@ -311,14 +333,14 @@ impl Service {
 
     /// Tells each problem once for as long as it lasts.
     fn tell(&mut self, problems: Vec<String>) {
-        let problems: BTreeSet<String> = problems.into_iter().collect();
+        let problems: BTreeSet<String> = problems.into_iter().chain(self.console.problems.clone()).collect();
         problems.difference(&self.told).for_each(|problem| eprintln!("{problem}"));
         self.told = problems;
     }
 
     /// Waits until each node by itself knows the accounts: a log-in may go to any of them.
     async fn wait_until_seen(&self) {
-        let resources = Resources::load(&self.options.files);
+        let resources = self.load();
         let seen = async {
             for client in &self.every_node {
                 while !matches!(self.applier.is_seen_by(client, &resources).await, Ok(true)) {
@@ -506,12 +528,12 @@ fn smtp(
     })
 }
 
-/// Tells when one of the files, or the file with the generated passwords, may have changed. Without a watcher the
+/// Tells when one of the files, the overlay, or the file with the generated passwords may have changed. Without a watcher the
 /// resynchronisation still finds it.
 fn watch_files(files: &[PathBuf], dir: &Path, tell: mpsc::Sender<()>) -> Option<RecommendedWatcher> {
     let (mut watched, mut single): (BTreeSet<PathBuf>, BTreeSet<PathBuf>) = Default::default();
-    let credentials = dir.join(state::CREDENTIALS);
-    for file in files.iter().chain([&credentials]) {
+    let own = [state::CREDENTIALS, overlay::FILE].map(|name| dir.join(name));
+    for file in files.iter().chain(&own) {
         let file = std::path::absolute(file).unwrap_or_else(|_| file.clone());
         if file.is_dir() {
             watched.insert(file);

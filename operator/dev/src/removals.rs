@@ -82,6 +82,9 @@ impl Removals {
 impl Definition {
     /// Why the object's absence may be an accident.
     fn doubt(&self, resources: &Resources) -> Option<&'static str> {
+        if resources.is_deleted(&self.origin) {
+            return None;
+        }
         let Some(file) = resources.files.get(&self.origin.file) else { return Some("its file is gone") };
         if file.objects == 0 {
             Some("its file is empty")

@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, fs, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use k8s_openapi::{
@@ -18,12 +18,13 @@ use k8s_openapi::{
 };
 use kube::{CustomResourceExt as _, Resource as _, ResourceExt as _};
 use quorumail_crds::{
-    BackupPolicy, GROUP, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList, VERSION,
+    BackupPolicy, GROUP, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList, SupportDesk,
+    VERSION,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::{check, normalize, yaml};
+use crate::{check, check_desk, normalize, overlay::Overlay, yaml};
 
 /// Namespace of objects that name none.
 pub const DEFAULT_NAMESPACE: &str = "default";
@@ -31,6 +32,9 @@ pub const DEFAULT_NAMESPACE: &str = "default";
 const MAX_FILE: u64 = 64 << 20;
 /// Most objects in all files.
 const MAX_OBJECTS: usize = 200_000;
+
+/// Generating a schema takes longer than checking an object against it.
+static MAILBOX: LazyLock<CustomResourceDefinition> = LazyLock::new(Mailbox::crd);
 
 /// Where an object is written, for messages about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +46,13 @@ pub struct Origin {
 }
 
 impl Origin {
+    fn of(object: &Value, file: &Path) -> Self {
+        let text = |pointer| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let namespace = Some(text("/metadata/namespace")).filter(|namespace| !namespace.is_empty());
+        let namespace = namespace.unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
+        Self { file: file.to_owned(), kind: text("/kind"), namespace, name: text("/metadata/name") }
+    }
+
     fn uid(&self) -> String {
         format!("{}/{}/{}", self.kind, self.namespace, self.name)
     }
@@ -79,6 +90,8 @@ pub struct Resources {
     pub mailboxes: Vec<Arc<Mailbox>>,
     /// Likewise.
     pub lists: Vec<Arc<MailingList>>,
+    /// Likewise.
+    pub desks: Vec<Arc<SupportDesk>>,
     /// `stringData` merged into `data`, as the API server does.
     pub secrets: BTreeMap<Key, Secret>,
     /// By uid.
@@ -88,6 +101,10 @@ pub struct Resources {
     /// What is right and has no effect here: for people.
     pub ignored: Vec<String>,
     pub(crate) files: BTreeMap<PathBuf, SourceFile>,
+    /// The changes that were laid over the files.
+    pub(crate) overlay: Overlay,
+    /// Mailboxes and MailingLists as the files have them, by uid.
+    pub(crate) written: BTreeMap<String, Value>,
     /// Names of the objects of other API groups.
     foreign: BTreeSet<String>,
     objects: usize,
@@ -96,14 +113,53 @@ pub struct Resources {
 impl Resources {
     /// Reads files and directories.
     pub fn load(paths: &[PathBuf]) -> Self {
-        let mut resources = Self::default();
+        Self::load_with(paths, Overlay::default(), Path::new(""))
+    }
+
+    /// Reads them with the changes of `overlay`, which is kept in `overlay_file`.
+    pub(crate) fn load_with(paths: &[PathBuf], overlay: Overlay, overlay_file: &Path) -> Self {
+        let mut resources = Self { overlay, ..Self::default() };
         for path in paths {
             match files(path) {
                 Ok(files) => files.iter().for_each(|file| resources.load_file(file)),
                 Err(error) => resources.problems.push(format!("{}: failed to read: {error}", path.display())),
             }
         }
+        let created = resources.overlay.entries.values().filter(|entry| entry.base.is_none());
+        let created: Vec<Value> = created.filter_map(|entry| entry.object.clone()).collect();
+        for object in created {
+            resources.objects += 1;
+            let origin = Origin::of(&object, overlay_file);
+            let problems = resources.take_ours(&origin, object).err().unwrap_or_default();
+            resources.problems.extend(problems.into_iter().map(|problem| format!("{origin}: {problem}")));
+        }
         resources
+    }
+
+    /// What is wrong with a Mailbox or MailingList.
+    pub(crate) fn validate(object: Value) -> Vec<String> {
+        let origin = Origin::of(&object, Path::new(""));
+        if origin.name.is_empty() {
+            return vec!["metadata.name is missing".to_owned()];
+        }
+        Self::default().take_ours(&origin, object).err().unwrap_or_default()
+    }
+
+    /// Whether the overlay deletes an object that a file defines.
+    pub(crate) fn is_deleted(&self, origin: &Origin) -> bool {
+        let uid = origin.uid();
+        self.written.contains_key(&uid)
+            && self.overlay.entries.get(&uid).is_some_and(|entry| entry.object.is_none())
+    }
+
+    /// Takes an object that the overlay may change.
+    fn take_account(&mut self, origin: &Origin, value: Value) -> Result<(), Vec<String>> {
+        let uid = origin.uid();
+        if self.written.contains_key(&uid) {
+            return Err(twice());
+        }
+        self.written.insert(uid.clone(), value.clone());
+        self.overlay.apply(&uid, value).map_or(Ok(()), |value| self.take_ours(origin, value))
     }
 
     fn load_file(&mut self, file: &Path) {
@@ -179,7 +235,8 @@ impl Resources {
         let origin = Origin { file: file.to_owned(), kind: kind.clone(), namespace, name };
         let taken = match (version.as_str(), kind.as_str()) {
             ("v1", "Secret") => self.take_secret(&origin, value),
-            (version, "MailCluster" | "MailDomain" | "Mailbox" | "MailingList") if is_ours(version) => {
+            (version, "Mailbox" | "MailingList") if is_ours(version) => self.take_account(&origin, value),
+            (version, "MailCluster" | "MailDomain" | "SupportDesk") if is_ours(version) => {
                 self.take_ours(&origin, value)
             }
             (version, "BackupPolicy") if is_ours(version) => {
@@ -265,6 +322,12 @@ impl Resources {
                 meta(domain.meta_mut());
                 self.domains.push(Arc::new(domain));
             }
+            "SupportDesk" => {
+                let mut desk: SupportDesk =
+                    checked(&SupportDesk::crd(), value, |d: &SupportDesk| check_desk::problems(&d.spec))?;
+                meta(desk.meta_mut());
+                self.desks.push(Arc::new(desk));
+            }
             "MailingList" => {
                 let mut list: MailingList =
                     checked(&MailingList::crd(), value, |l: &MailingList| check::list(&l.spec))?;
@@ -272,8 +335,7 @@ impl Resources {
                 self.lists.push(Arc::new(list));
             }
             _ => {
-                let mut mailbox: Mailbox =
-                    checked(&Mailbox::crd(), value, |m: &Mailbox| check::mailbox(&m.spec))?;
+                let mut mailbox: Mailbox = checked(&MAILBOX, value, |m: &Mailbox| check::mailbox(&m.spec))?;
                 meta(mailbox.meta_mut());
                 self.mailboxes.push(Arc::new(mailbox));
             }
@@ -297,7 +359,8 @@ fn is_ours(version: &str) -> bool {
 fn mistyped(version: &str, kind: &str) -> Option<String> {
     let ours = format!("{GROUP}/{VERSION}");
     // Other operators have kinds named like those for backups.
-    let mut kinds = ["MailCluster", "MailDomain", "Mailbox", "MailingList", "Secret"].into_iter();
+    let mut kinds =
+        ["MailCluster", "MailDomain", "Mailbox", "MailingList", "SupportDesk", "Secret"].into_iter();
     if let Some(known) = kinds.find(|known| known.eq_ignore_ascii_case(kind)) {
         let expected = if known == "Secret" { "v1" } else { &ours };
         // Cloud providers' operators have their own kinds named Secret.

@@ -8,6 +8,9 @@
 //! credentials.json   passwords made for mailboxes without passwordSecretRef, by address
 //! dkim.json          DKIM keys, by domain; mode 0600
 //! dns.json           the DNS records that the domains need, by domain
+//! overlay.json       changes that the console and the CLI made to the resources
+//! sources.json       the files that the overlay applies to
+//! console/           state of the support desks that is kept outside the mailnodes
 //! pki/*/             ca.crt, tls.crt, tls.key of authority, node, operator and public
 //! relay-password     of the relay's Secret, where there is one
 //! relay-N/           username and password of entry N of spec.smtp.relays
@@ -305,7 +308,7 @@ pub fn save_dns_records(dir: &Path, records: &BTreeMap<String, Vec<DnsRecord>>) 
     write(&dir.join(DNS), text.as_bytes())
 }
 
-fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, StateError> {
+pub(crate) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, StateError> {
     match fs::read(path) {
         Ok(text) => serde_json::from_slice(&text)
             .map(Some)
@@ -313,6 +316,26 @@ fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, S
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(failed("read", path)(source)),
     }
+}
+
+pub(crate) fn read_text(path: &Path) -> Result<String, StateError> {
+    fs::read_to_string(path).map_err(failed("read", path))
+}
+
+/// An exclusive lock among threads and processes, held until it is dropped.
+pub(crate) struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // As for `State`, closing is not enough.
+        let _ = self.0.unlock();
+    }
+}
+
+/// Waits for the lock on a file, which is created if necessary.
+pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
+    let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path);
+    file.and_then(|file| file.lock().map(|()| Lock(file))).map_err(failed("lock", path))
 }
 
 /// Puts a file in place in one step, readable by its owner only. A file that is as it should be is not touched.
@@ -325,7 +348,8 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StateError> {
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
         file.write_all(content)?;
         file.sync_all()?;
-        fs::rename(&fresh, path)
+        fs::rename(&fresh, path)?;
+        path.parent().filter(|dir| dir.is_dir()).map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     };
     put().map_err(failed("write", path))
 }

@@ -4,6 +4,8 @@ use std::{path::Path, sync::Arc};
 
 use jiff::Timestamp;
 use quorumail_core::mailnode_config::port;
+use quorumail_crds::Mailbox;
+use quorumail_desk::Desk;
 use quorumail_message::{Address, rfc5322_date};
 use quorumail_smtp_client::{Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver};
 
@@ -14,9 +16,21 @@ const SENDER: &str = "welcome@quorumail.invalid";
 
 /// Sends the welcome message through the node at `place` to the first mailbox with a plaintext password, and returns
 /// the instructions for reading it. `dir` is the state directory.
-pub(crate) async fn send(resources: &Resources, place: Place, dir: &Path) -> Result<String, String> {
-    let (address, password) =
-        first_login(resources, dir).ok_or("no active Mailbox has a plaintext or generated password")?;
+pub(crate) async fn send(
+    resources: &Resources,
+    desks: &[Desk],
+    place: Place,
+    dir: &Path,
+) -> Result<String, String> {
+    // Mail to a desk would become a ticket.
+    let is_personal =
+        |mailbox: &&Arc<Mailbox>| desks.iter().all(|desk| desk.address() != mailbox.spec.address);
+    let (address, password) = resources
+        .mailboxes
+        .iter()
+        .filter(is_personal)
+        .find_map(|mailbox| login(mailbox, resources, dir))
+        .ok_or("no active Mailbox has a plaintext or generated password")?;
     let target =
         Target { host: place.host.to_string(), address: (place.host, port::SMTP + place.offset).into() };
     let options = Options {
@@ -32,18 +46,47 @@ pub(crate) async fn send(resources: &Resources, place: Place, dir: &Path) -> Res
     if let Some(Outcome::Deferred(answer) | Outcome::Failed(answer)) = delivery.outcomes.first() {
         return Err(format!("{address}: {}", answer.text));
     }
-    Ok(instructions(&address, &password, place))
+    let console = desks.first().map(|desk| console_instructions(desk, resources, dir)).unwrap_or_default();
+    Ok(format!("{}{console}\nPress Ctrl-C to stop.", instructions(&address, &password, place)))
 }
 
-fn first_login(resources: &Resources, dir: &Path) -> Option<(Address, String)> {
-    resources.mailboxes.iter().filter(|mailbox| !mailbox.spec.suspended).find_map(|mailbox| {
-        let address = mailbox.spec.address.to_lowercase();
-        let password = match mailbox.spec.password_secret_ref {
-            Some(_) => from_secret(mailbox, resources).ok()?.plaintext()?.to_owned(),
-            None => state::credentials(dir).ok()?.remove(&address)?,
-        };
-        Some((address.parse().ok()?, password))
-    })
+/// The address and password of an active mailbox, unless the password is a hash.
+fn login(mailbox: &Mailbox, resources: &Resources, dir: &Path) -> Option<(Address, String)> {
+    if mailbox.spec.suspended {
+        return None;
+    }
+    let address = mailbox.spec.address.to_lowercase();
+    let password = match mailbox.spec.password_secret_ref {
+        Some(_) => from_secret(mailbox, resources).ok()?.plaintext()?.to_owned(),
+        None => state::credentials(dir).ok()?.remove(&address)?,
+    };
+    Some((address.parse().ok()?, password))
+}
+
+/// How to log in to the console, as the staff member with the highest role.
+fn console_instructions(desk: &Desk, resources: &Resources, dir: &Path) -> String {
+    let logins = desk.spec().staff.iter().rev().filter_map(|member| {
+        let mailbox = resources.mailboxes.iter().find(|mailbox| mailbox.spec.address == member.address)?;
+        Some((member.role, login(mailbox, resources, dir)?))
+    });
+    let login = match logins.max_by_key(|(role, _)| *role) {
+        Some((role, (address, password))) => format!("{address} ({role})\n    password    {password}"),
+        None => "an address in the SupportDesk's spec.staff, with its mailbox's password".to_owned(),
+    };
+    format!(
+        "
+Open the console in a browser (accept the self-signed certificate):
+
+    console     {console}
+    log in as   {login}
+    status page {status}
+
+Mail to {address} becomes a ticket there.
+",
+        console = desk.url("/"),
+        status = desk.url("/status/"),
+        address = desk.address(),
+    )
 }
 
 fn message(to: &Address) -> String {
@@ -78,8 +121,7 @@ Or set up a mail client (accept the self-signed certificate):
     password    {password}
     IMAP        {imaps} with TLS
     SMTP        {submissions} with TLS
-
-Press Ctrl-C to stop."
+"
     )
 }
 

@@ -12,7 +12,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Parser as _;
 use quorumail_controller::{
-    accounts,
+    accounts, desks,
     dns::{block_lists, watch},
     mailcluster, probes, resource_metrics, runs,
     runtime::{
@@ -54,8 +54,16 @@ async fn main() -> anyhow::Result<()> {
     let lease = lease_name(&settings.watch_namespace);
     let mut election = Election::new(client.clone(), &settings.namespace, lease.clone(), &identity);
     let stores = Stores::start(&client, &settings.watch_namespace, metrics.unreadable.clone());
+    let start = async {
+        stores.wait_until_ready().await;
+        desks::follow(&client, &stores, &settings).await;
+        desks::console::start(&client, &stores, &settings).await
+    };
     tokio::select! {
-        () = stores.wait_until_ready() => ready.store(true, Ordering::Relaxed),
+        started = start => {
+            started.map_err(|error| anyhow::anyhow!("failed to start the console: {error}"))?;
+            ready.store(true, Ordering::Relaxed);
+        }
         _ = stop.wait_for(|stop| *stop) => return Ok(()),
     }
     if !settings.no_leader_election {
@@ -110,6 +118,7 @@ async fn work(
         // Ends once it is told to stop and what it was doing is done.
         () = controller => false,
         () = accounts::run(context.clone()) => false,
+        () = desks::run(context.clone()) => false,
         () = watch::run(context.clone()) => false,
         () = block_lists::run(context.clone()) => false,
         () = probes::run(context.clone()) => false,

@@ -27,6 +27,7 @@ use quorumail_crds::{
     is_paused,
     mailcluster::PublicPort,
 };
+use quorumail_desk::{kubernetes::components, platform::ProbeResult};
 use quorumail_transfer::probe::{self, ImapError, Probe, ProbeError, Service, trusted};
 use rustls::RootCertStore;
 use tokio::{
@@ -58,6 +59,16 @@ impl Outcome {
     /// Of a probe of which nothing was heard in time.
     fn late() -> Self {
         Self::NotRead(Vec::new(), format!("the probe timed out after {} s", PROBE_TIMEOUT.as_secs()))
+    }
+
+    /// The outcome for the support desks; none if it says nothing about mail.
+    fn result(&self, domain: &str, previous: Option<&ProbeResult>) -> Option<ProbeResult> {
+        let why = match self {
+            Self::Unknown(_) => return None,
+            Self::Passed(passed) => return Some(ProbeResult::of(domain, &Ok(*passed), previous)),
+            Self::NotSetUp(why) | Self::NotSent(_, why) | Self::NotRead(_, why) => why,
+        };
+        Some(ProbeResult::new(domain, components(why), why.clone(), previous))
     }
 }
 
@@ -162,6 +173,7 @@ impl Prober {
             if !stays {
                 context.metrics.probes.forget(&target.labels);
                 context.probing.0.lock().remove(uid);
+                context.stores.registry.probes.lock().remove(uid);
             }
             stays
         });
@@ -227,6 +239,11 @@ impl Prober {
             }
         }
         context.metrics.probes.ended(&target.labels, &outcome, Timestamp::now().as_duration().as_secs_f64());
+        let mut results = context.stores.registry.probes.lock();
+        if let Some(result) = outcome.result(domain, results.get(&uid)) {
+            results.insert(uid.clone(), result);
+        }
+        drop(results);
         if context.probing.take(&uid, &outcome) {
             context.stores.tell(Changed::Account(namespace.clone(), Some(mailcluster.clone())));
         }

@@ -353,6 +353,7 @@ impl Supervisor {
             ("MailDomain", stores.unreadable.within::<MailDomain>(may_use)),
             ("Mailbox", stores.unreadable.within::<Mailbox>(may_use)),
             ("MailingList", stores.unreadable.within::<MailingList>(may_use)),
+            ("SupportDesk", stores.unreadable.within::<quorumail_crds::SupportDesk>(may_use)),
             ("BackupPolicy", stores.unreadable.within::<BackupPolicy>(|namespace| namespace == home)),
         ];
         let mut left_out = Vec::new();
@@ -368,7 +369,7 @@ impl Supervisor {
             let why = format!("this operator watches only namespace {watched}");
             left_out.push(format!("the resources of other namespaces: {why}"));
         }
-        Members::new(cluster.clone(), found, policies, left_out)
+        Members::new(cluster.clone(), found, policies, left_out).with_desks(stores.desks_of(cluster))
     }
 
     fn backup_ended(

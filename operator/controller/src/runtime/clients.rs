@@ -41,7 +41,7 @@ pub struct Connection {
 }
 
 /// What a connection depends on: versions of the two Secrets and the number of nodes.
-type Basis = (Option<String>, Option<String>, u64);
+pub(crate) type Basis = (Option<String>, Option<String>, u64);
 
 type Connections = HashMap<Key, (Basis, Arc<Connection>)>;
 
@@ -61,12 +61,7 @@ impl Clients {
 
     /// The connection to the mailnodes of a cluster.
     pub async fn get(&self, cluster: &MailCluster) -> Result<Arc<Connection>, ClientError> {
-        let names = Names::new(&cluster.name_any());
-        let (namespace, _) = key(cluster);
-        let version = |name: &String| self.stores.secret_version(&(namespace.clone(), name.clone()));
-        // Those that leave as well: while the ones that stay are lost, they alone can be asked.
-        let nodes = mailnodes(cluster);
-        let basis = (version(&names.operator_tls), version(&names.authority), nodes);
+        let basis = self.basis(cluster);
         if let Some((known, connection)) = self.connections.lock().get(&key(cluster))
             // One whose Secret was deleted goes on until that is there anew.
             && (known.0 == basis.0 || basis.0.is_none())
@@ -74,18 +69,30 @@ impl Clients {
         {
             return Ok(connection.clone());
         }
+        let (admin, ca_key) = self.connect(cluster).await?;
+        let connection = Arc::new(Connection { admin, fingerprints: FingerprintKey::derive(&ca_key) });
+        self.connections.lock().insert(key(cluster), (basis, connection.clone()));
+        Ok(connection)
+    }
+
+    pub(crate) fn basis(&self, cluster: &MailCluster) -> Basis {
+        let (names, (namespace, _)) = (Names::new(&cluster.name_any()), key(cluster));
+        let version = |name: &String| self.stores.secret_version(&(namespace.clone(), name.clone()));
+        // Those that leave as well: while the ones that stay are lost, they alone can be asked.
+        (version(&names.operator_tls), version(&names.authority), mailnodes(cluster))
+    }
+
+    /// A new client, and the private key of the cluster's CA.
+    pub(crate) async fn connect(&self, cluster: &MailCluster) -> Result<(AdminClient, String), ClientError> {
+        let (names, (namespace, _)) = (Names::new(&cluster.name_any()), key(cluster));
         let operator = self.read(&namespace, &names.operator_tls).await?;
         let authority = self.read(&namespace, &names.authority).await?;
         let part = |secret: &Secret, key: &str| {
             text(secret, key).ok_or_else(|| ClientError::NoCertificates(secret.name_any()))
         };
         let identity = CertifiedPem { cert: part(&operator, CERT_KEY)?, key: part(&operator, KEY_KEY)? };
-        let admin =
-            AdminClient::new(&addresses(cluster, nodes, port::ADMIN), &part(&operator, CA_KEY)?, &identity)?;
-        let fingerprints = FingerprintKey::derive(&part(&authority, KEY_KEY)?);
-        let connection = Arc::new(Connection { admin, fingerprints });
-        self.connections.lock().insert(key(cluster), (basis, connection.clone()));
-        Ok(connection)
+        let nodes = addresses(cluster, mailnodes(cluster), port::ADMIN);
+        Ok((AdminClient::new(&nodes, &part(&operator, CA_KEY)?, &identity)?, part(&authority, KEY_KEY)?))
     }
 
     /// Closes the connection to a cluster that is gone.

@@ -56,7 +56,11 @@ impl Context {
 
 /// What means a cluster.
 pub(crate) fn members(context: &Context, cluster: &MailCluster) -> Members {
-    let stores = &context.stores;
+    members_in(&context.stores, cluster)
+}
+
+/// The same for a replica that does not hold the Lease.
+pub(crate) fn members_in(stores: &Stores, cluster: &MailCluster) -> Members {
     let (home, name) = key(cluster);
     let alone = stores.cluster_here(&home, None).is_ok_and(|only| only.name_any() == name);
     let belongs = |namespace: Option<String>, named: Option<&ClusterRef>| {

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use ipnet::IpNet;
+
 /// The name under which the operator reports events.
 pub const CONTROLLER: &str = "quorumail.io/operator";
 
@@ -54,7 +56,41 @@ pub struct Settings {
     #[arg(long, env = "ASSIGNED_USER_IDS", action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
     pub assigned_user_ids: bool,
 
+    /// Listen address for the console, which is served over TLS, such as `[::]:8090`. No console if unset.
+    #[arg(long, env = "CONSOLE_LISTEN")]
+    pub console_listen: Option<SocketAddr>,
+
+    /// URL at which users reach the console, for SupportDesks without spec.url.
+    #[arg(long, env = "CONSOLE_URL", value_parser = console_url)]
+    pub console_url: Option<String>,
+
+    /// Secret in the operator's namespace with the console's tls.crt and tls.key. It is read again every 30 s. If
+    /// unset, each replica uses a self-signed certificate of its own.
+    #[arg(long, env = "CONSOLE_TLS_SECRET")]
+    pub console_tls_secret: Option<String>,
+
+    /// Write a self-signed certificate to that Secret, which must exist, and renew it.
+    #[arg(long, env = "CONSOLE_SELF_SIGNED", action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
+    pub console_self_signed: bool,
+
+    /// Networks (CIDR) of proxies whose X-Forwarded-For header names the console's client.
+    #[arg(long = "console-trusted-proxy", env = "CONSOLE_TRUSTED_PROXIES", value_delimiter = ',')]
+    pub console_trusted_proxies: Vec<IpNet>,
+
     /// Run without leader election; for development.
     #[arg(long, env = "NO_LEADER_ELECTION")]
     pub no_leader_election: bool,
+}
+
+fn console_url(text: &str) -> Result<String, String> {
+    let url = text.trim_end_matches('/');
+    let is_host =
+        |host: &str| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:".contains(&byte));
+    match url.strip_prefix("https://") {
+        Some(host) if is_host(host) => Ok(url.to_ascii_lowercase()),
+        _ => {
+            Err("must be https:// and a host name, without a path, as in https://support.example.org"
+                .to_owned())
+        }
+    }
 }

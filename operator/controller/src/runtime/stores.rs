@@ -28,14 +28,17 @@ use quorumail_core::{
 };
 use quorumail_crds::{
     BackupPolicy, ClusterRef, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList,
-    PAUSED_ANNOTATION,
+    PAUSED_ANNOTATION, SupportDesk,
     backup::is_rehearsal,
     condition::{Observed, kind, reason},
 };
 use serde::de::DeserializeOwned;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
-use super::unreadable::{DecodeFilter, Unreadable};
+use super::{
+    observations::desks::DeskRegistry,
+    unreadable::{DecodeFilter, Unreadable},
+};
 
 /// Changes that a listener may be behind before it is told to look at everything.
 const CHANGES: usize = 1024;
@@ -102,6 +105,14 @@ pub struct Stores {
     pub backups: Store<MailBackup>,
     /// All MailRestores.
     pub restores: Store<MailRestore>,
+    /// All SupportDesks; none while their CRD or the permission to list them is missing.
+    pub desks: Store<SupportDesk>,
+    /// The desks in service, as built from these stores by [`desks::follow`](crate::desks::follow).
+    pub registry: Arc<DeskRegistry>,
+    /// Whether the SupportDesks were found to be unavailable.
+    lacks_desks: watch::Sender<bool>,
+    /// Notified of every event, also of a changed status.
+    events: watch::Sender<()>,
     /// What is in none of them because it cannot be read.
     pub unreadable: Arc<Unreadable>,
     /// Version of every Secret.
@@ -125,7 +136,7 @@ impl Stores {
     /// Starts the watches; they run until the process ends. `unreadable` counts by kind what cannot be read.
     pub fn start(client: &Client, namespace: &str, unreadable: IntGaugeVec) -> Arc<Self> {
         let (clusters, domains, mailboxes) = (Writer::default(), Writer::default(), Writer::default());
-        let lists = Writer::default();
+        let (lists, desks) = (Writer::default(), Writer::default());
         let (policies, backups, restores) = (Writer::default(), Writer::default(), Writer::default());
         let stores = Arc::new(Self {
             watched: namespace.to_owned(),
@@ -136,6 +147,10 @@ impl Stores {
             policies: policies.as_reader(),
             backups: backups.as_reader(),
             restores: restores.as_reader(),
+            desks: desks.as_reader(),
+            registry: Arc::default(),
+            lacks_desks: watch::Sender::new(false),
+            events: watch::Sender::new(()),
             unreadable: Arc::new(Unreadable::new(unreadable)),
             secrets: RwLock::default(),
             secrets_ready: tokio::sync::watch::Sender::new(false),
@@ -154,6 +169,9 @@ impl Stores {
         tokio::spawn(stores.clone().follow(policies, api(client, namespace), |_| Changed::Backups));
         tokio::spawn(stores.clone().follow(backups, api(client, namespace), |_| Changed::Backups));
         tokio::spawn(stores.clone().follow(restores, api(client, namespace), |_| Changed::Backups));
+        tokio::spawn(
+            stores.clone().follow(desks, api(client, namespace), |d| account(d, &d.spec.cluster_ref)),
+        );
         let secrets =
             watcher::watcher(api::<PartialObjectMeta<Secret>>(client, namespace), watcher::Config::default());
         tokio::spawn(stores.clone().follow_secrets(secrets.backoff(WatchBackoff::default())));
@@ -182,6 +200,29 @@ impl Stores {
         assert!(all.is_ok(), "a watch ended, and watches never end");
         let mut ready = self.secrets_ready.subscribe();
         assert!(ready.wait_for(|ready| *ready).await.is_ok(), "the sender lives as long as the stores");
+        // After any other failure it waits: without the desks, changes would be applied that need approval.
+        let mut lacks_desks = self.lacks_desks.subscribe();
+        tokio::select! {
+            _ = self.desks.wait_until_ready() => {}
+            _ = lacks_desks.wait_for(|lacks| *lacks) => {}
+        }
+    }
+
+    /// Is notified of every event from now on.
+    pub(crate) fn events(&self) -> watch::Receiver<()> {
+        self.events.subscribe()
+    }
+
+    /// The SupportDesks of a MailCluster, oldest first, whether or not they are in service.
+    pub fn desks_of(&self, cluster: &MailCluster) -> Vec<Arc<SupportDesk>> {
+        let mut desks = self.desks.state();
+        desks.retain(|desk| {
+            let found =
+                self.cluster_of(&desk.namespace().unwrap_or_default(), desk.spec.cluster_ref.as_ref());
+            found.is_ok_and(|found| key(&*found) == key(cluster))
+        });
+        desks.sort_by_cached_key(|desk| (desk.creation_timestamp(), key(&**desk)));
+        desks
     }
 
     /// Changes from now on.
@@ -268,6 +309,21 @@ impl Stores {
             let event = match events.try_next().await {
                 Ok(Some(event)) => filter.sift(event, &reader),
                 Ok(None) => return,
+                // The operator may have been upgraded without its CRDs or its RBAC rules.
+                Err(watcher::Error::InitialListFailed(kube::Error::Api(status)))
+                    if K::kind(&()) == SupportDesk::kind(&()) && matches!(status.code, 403 | 404) =>
+                {
+                    if !self.lacks_desks.send_replace(true) {
+                        let why = status.message.trim();
+                        tracing::warn!(
+                            why,
+                            "SupportDesks cannot be listed and are ignored; upgrade the CRDs and RBAC rules"
+                        );
+                    }
+                    // This lasts until an administrator acts.
+                    tokio::time::sleep(LONGEST_WAIT).await;
+                    continue;
+                }
                 Err(error) => {
                     tracing::warn!(%error, kind = %K::kind(&()), "watch failed; retrying");
                     continue;
@@ -287,6 +343,7 @@ impl Stores {
                 Event::Init | Event::InitApply(_) => None,
             };
             writer.apply_watcher_event(&event);
+            self.events.send_replace(());
             if let Some(tell) = tell {
                 // No listener yet: it will look at everything when it starts.
                 let _ = self.changes.send(tell);
@@ -332,6 +389,7 @@ impl Stores {
                     Changed::Secret(key(&secret))
                 }
             };
+            self.events.send_replace(());
             let _ = self.changes.send(tell);
         }
     }
@@ -395,6 +453,10 @@ mod tests {
             policies: Writer::default().as_reader(),
             backups: Writer::default().as_reader(),
             restores: Writer::default().as_reader(),
+            desks: Writer::default().as_reader(),
+            registry: Arc::default(),
+            lacks_desks: watch::Sender::new(false),
+            events: watch::Sender::new(()),
             unreadable: Arc::new(Unreadable::new(unreadable)),
             secrets: RwLock::default(),
             secrets_ready: tokio::sync::watch::Sender::new(false),

@@ -1,0 +1,34 @@
+//! Starts the console in this replica of the operator.
+
+use std::{error::Error, sync::Arc};
+
+use kube::Client;
+use tokio_util::sync::CancellationToken;
+
+use super::certificate::Certificate;
+use crate::runtime::{settings::Settings, stores::Stores};
+
+/// Serves the console until the process ends, if the settings ask for it. Returns once it listens.
+pub async fn start(
+    client: &Client,
+    stores: &Stores,
+    settings: &Settings,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let Some(address) = settings.console_listen else { return Ok(()) };
+    let listener = quorumail_listener::bind(address)
+        .map_err(|error| format!("failed to listen on {address}: {error}"))?;
+    let certificate = Certificate::start(client, settings).await?;
+    let tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificate);
+    let options = quorumail_console::Settings { trusted_proxies: settings.console_trusted_proxies.clone() };
+    let desks = stores.registry.clone();
+    tracing::info!(%address, "serving the console");
+    tokio::spawn(async move {
+        let stop = CancellationToken::new();
+        if let Err(error) =
+            quorumail_console::serve(listener, Some(Arc::new(tls)), desks, options, stop).await
+        {
+            tracing::error!(%error, "the console stopped");
+        }
+    });
+    Ok(())
+}

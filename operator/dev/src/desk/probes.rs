@@ -1,0 +1,190 @@
+//! The operator's mail probes, run against the nodes of `quorumail dev`, and its DNS checks.
+
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use quorumail_authentication::dns::{look_up, resolver};
+use quorumail_client::admin::AdminClient;
+use quorumail_core::{
+    dns,
+    maildomain::is_served,
+    probe_account::{self, Account},
+};
+use quorumail_crds::maildomain::DnsRecord;
+use quorumail_desk::{
+    DeskError,
+    platform::{Component, Endpoints, ProbeResult},
+};
+use quorumail_transfer::probe::{self, Probe};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{
+    DIR, PROBES, Shared,
+    platform::{blocking, endpoints},
+};
+use crate::state;
+
+/// Shorter than the operator's, so that an outage shows while the user is watching.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// A probe mailbox is replaced after this time, and what it held goes with it.
+const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
+const CONCURRENT_PROBES: usize = 8;
+const DNS_INTERVAL: Duration = Duration::from_secs(30);
+const DNS_TIMEOUT: Duration = Duration::from_secs(5);
+const CONCURRENT_LOOKUPS: usize = 32;
+
+/// One domain that is probed.
+#[derive(Default)]
+struct Target {
+    account: Option<(Account, Instant)>,
+    result: Option<ProbeResult>,
+}
+
+/// Probes every served domain until the future is dropped.
+pub(super) async fn probe_domains(shared: Arc<Shared>) {
+    let mut targets = BTreeMap::new();
+    let mut is_first = true;
+    for round in 0.. {
+        let next = Instant::now() + PROBE_INTERVAL;
+        let current = shared.current.read().clone();
+        if let Some(current) = current {
+            if std::mem::take(&mut is_first) {
+                remove_leftovers(&current.admin).await;
+            }
+            let served = current.snapshot.domains.iter().filter(|domain| is_served(domain));
+            let domains: Vec<String> = served.map(|domain| domain.spec.domain.clone()).collect();
+            if let Err(error) = probe_all(&shared.dir, &current.admin, domains, &mut targets, round).await {
+                tracing::warn!(%error, "failed to run the probes");
+            }
+        }
+        sleep_until(next).await;
+    }
+}
+
+/// Removes the probe mailboxes of the previous run. If that fails, the next run does it.
+async fn remove_leftovers(admin: &AdminClient) {
+    let listing = admin.list_directory().await.unwrap_or_default();
+    for address in listing.probes {
+        let Ok(address) = address.parse() else { continue };
+        let _ = probe_account::remove(admin, &Account { address, password: String::new() }).await;
+    }
+}
+
+async fn probe_all(
+    dir: &Path,
+    admin: &AdminClient,
+    domains: Vec<String>,
+    targets: &mut BTreeMap<String, Target>,
+    round: usize,
+) -> Result<(), DeskError> {
+    let endpoints = endpoints(dir)?;
+    let node = choose_node(admin, round).await.min(endpoints.smtp.len().saturating_sub(1));
+    let mut probes = Vec::new();
+    for domain in domains {
+        let mut target = targets.remove(&domain).unwrap_or_default();
+        let endpoints = &endpoints;
+        probes.push(async move {
+            let result = timeout(PROBE_TIMEOUT, target.probe(admin, &domain, endpoints, node)).await;
+            let late = || format!("the probe timed out after {} s", PROBE_TIMEOUT.as_secs());
+            let result = result.unwrap_or_else(|_| Err(late())).unwrap_or_else(|why| {
+                let failed = vec![Component::Sending, Component::Receiving];
+                ProbeResult::new(&domain, failed, why, target.result.as_ref())
+            });
+            target.result = Some(result);
+            (domain, target)
+        });
+    }
+    *targets = futures::stream::iter(probes).buffer_unordered(CONCURRENT_PROBES).collect().await;
+    let results: BTreeMap<_, _> = targets.iter().map(|(domain, target)| (domain, &target.result)).collect();
+    let text = serde_json::to_string(&results).expect("probe results are serializable");
+    let path = dir.join(DIR).join(PROBES);
+    blocking(move || Ok(state::write(&path, text.as_bytes())?)).await
+}
+
+/// Takes the ready nodes in turn, as a Service does; without any, a node that answers.
+async fn choose_node(admin: &AdminClient, round: usize) -> usize {
+    let nodes = admin.cluster_status().await.map(|status| status.nodes).unwrap_or_default();
+    let answering = nodes.iter().filter_map(|node| Some((node.node, node.status.as_ref()?.ready)));
+    let (ready, others): (Vec<_>, Vec<_>) = answering.partition(|(_, is_ready)| *is_ready);
+    let candidates = if ready.is_empty() { others } else { ready };
+    let chosen = candidates.get(round % candidates.len().max(1));
+    chosen.and_then(|(node, _)| usize::try_from(*node).ok()).unwrap_or_default()
+}
+
+impl Target {
+    async fn probe(
+        &mut self,
+        admin: &AdminClient,
+        domain: &str,
+        endpoints: &Endpoints,
+        node: usize,
+    ) -> Result<ProbeResult, String> {
+        if self.account.as_ref().is_none_or(|(_, renew_at)| *renew_at <= Instant::now()) {
+            let before = self.account.as_ref().map(|(account, _)| account);
+            let account =
+                probe_account::make(admin, domain, before).await.map_err(|error| error.to_string())?;
+            self.account = Some((account, Instant::now() + RENEW_INTERVAL));
+        }
+        let (Some((account, renew_at)), Some(submission), Some(imaps)) =
+            (&mut self.account, endpoints.submission.get(node), endpoints.imaps.get(node))
+        else {
+            return Err("the addresses of the mailnodes are unknown".to_owned());
+        };
+        let outcome = probe::probe(&Probe {
+            submission: submission.clone(),
+            smtp: endpoints.smtp.get(node).cloned(),
+            imaps: imaps.clone(),
+            roots: endpoints.roots.clone(),
+            address: account.address.clone(),
+            password: account.password.clone(),
+            within: DELIVERY_TIMEOUT,
+        })
+        .await;
+        let result = ProbeResult::of(domain, &outcome, self.result.as_ref());
+        // RFC 4954 6, RFC 3463 3.2: the mailbox is gone, as after a restore.
+        if ["5.7.8", "5.1.1"].iter().any(|code| result.message.contains(code)) {
+            *renew_at = Instant::now();
+        }
+        Ok(result)
+    }
+}
+
+/// Looks up the records that the domains need, when they change and periodically, until the future is dropped.
+pub(super) async fn check_dns(shared: Arc<Shared>, servers: Vec<SocketAddr>) {
+    let Ok(resolver) = resolver(&servers, false) else { return };
+    let (mut checked, mut next) = (BTreeMap::new(), Instant::now());
+    loop {
+        let wanted = state::dns_records(&shared.dir).unwrap_or_default();
+        if wanted != checked || next <= Instant::now() {
+            let mut lookups = Vec::new();
+            for (domain, records) in wanted.clone() {
+                for mut record in records {
+                    let (domain, resolver) = (domain.clone(), &resolver);
+                    lookups.push(async move {
+                        let answer =
+                            timeout(DNS_TIMEOUT, look_up(resolver, &record.name, dns::kind_of(&record)));
+                        if let Ok(answer) = answer.await {
+                            (record.state, record.found) = dns::judge(&record, &answer);
+                        }
+                        record.checked_at = Some(Time(Timestamp::now()));
+                        (domain, record)
+                    });
+                }
+            }
+            let mut found: BTreeMap<String, Vec<DnsRecord>> = BTreeMap::new();
+            for (domain, record) in
+                futures::stream::iter(lookups).buffered(CONCURRENT_LOOKUPS).collect::<Vec<_>>().await
+            {
+                found.entry(domain).or_default().push(record);
+            }
+            *shared.dns.lock() = found;
+            shared.dns_checked.notify_one();
+            (checked, next) = (wanted, Instant::now() + DNS_INTERVAL);
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}

@@ -1,0 +1,330 @@
+//! Changes that the console and the CLI make to Mailboxes and MailingLists. The user's files are never rewritten: the
+//! changes are kept in the state directory and laid over the files whenever those are read.
+//!
+//! As with `kubectl apply`, a field that is later edited in a file takes the file's value, and other changes stay. The
+//! functions here block, and are safe to call from several processes.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use quorumail_desk::DeskError;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{
+    resources::{DEFAULT_NAMESPACE, Resources},
+    state::{self, StateError},
+};
+
+/// The overlay, in the state directory.
+pub const FILE: &str = "overlay.json";
+/// The files and directories of the last run, for other processes.
+const SOURCES: &str = "sources.json";
+const LOCK: &str = "overlay.lock";
+/// Most objects in the overlay.
+const MAX_ENTRIES: usize = 10_000;
+
+/// All changes.
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Overlay {
+    /// Grows with every change.
+    pub(crate) version: u64,
+    /// By `kind/namespace/name`.
+    pub(crate) entries: BTreeMap<String, Entry>,
+}
+
+/// The change of one object.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The object in the user's file when it was last seen there; `None` if no file has defined it.
+    pub(crate) base: Option<Value>,
+    /// The changed object; `None` if it was deleted.
+    pub(crate) object: Option<Value>,
+}
+
+impl Overlay {
+    pub(crate) fn read(dir: &Path) -> Result<Self, StateError> {
+        Ok(state::read_json(&dir.join(FILE))?.unwrap_or_default())
+    }
+
+    fn save(&self, dir: &Path) -> Result<(), StateError> {
+        let text = serde_json::to_string_pretty(self).expect("JSON values are serializable");
+        state::write(&dir.join(FILE), text.as_bytes())
+    }
+
+    /// Returns the object that is in force for one that a file defines, and brings its entry up to date.
+    pub(crate) fn apply(&mut self, uid: &str, written: Value) -> Option<Value> {
+        let object = match self.entries.remove(uid) {
+            Some(Entry { base: Some(base), object: Some(object) }) => {
+                merge(Some(&base), Some(&object), Some(&written))
+            }
+            Some(Entry { base: Some(base), object: None }) if base == written => None,
+            _ => return Some(written),
+        };
+        if object.as_ref() != Some(&written) {
+            self.entries.insert(uid.to_owned(), Entry { base: Some(written), object: object.clone() });
+        }
+        object
+    }
+}
+
+/// A three-way merge in which the file wins.
+fn merge(base: Option<&Value>, ours: Option<&Value>, file: Option<&Value>) -> Option<Value> {
+    match (ours, file) {
+        _ if file == base => ours.cloned(),
+        (Some(Value::Object(ours)), Some(Value::Object(file))) => {
+            let field = |key: &String| {
+                Some((key.clone(), merge(base.and_then(|base| base.get(key)), ours.get(key), file.get(key))?))
+            };
+            Some(Value::Object(ours.keys().chain(file.keys()).filter_map(field).collect()))
+        }
+        _ => file.cloned(),
+    }
+}
+
+/// RFC 7386.
+fn merge_patch(target: &mut Value, patch: &Value) {
+    let Value::Object(changes) = patch else { return target.clone_from(patch) };
+    if !target.is_object() {
+        *target = Value::Object(Map::new());
+    }
+    let Value::Object(fields) = target else { return };
+    for (key, change) in changes {
+        match change {
+            Value::Null => drop(fields.remove(key)),
+            change => merge_patch(fields.entry(key).or_insert(Value::Null), change),
+        }
+    }
+}
+
+/// Records the files of this run.
+pub(crate) fn save_sources(dir: &Path, files: &[PathBuf]) -> Result<(), StateError> {
+    let absolute = |file: &PathBuf| std::path::absolute(file).unwrap_or_else(|_| file.clone());
+    let files: Vec<String> = files.iter().map(|file| absolute(file).to_string_lossy().into_owned()).collect();
+    state::write(&dir.join(SOURCES), Value::from(files).to_string().as_bytes())
+}
+
+/// Reads `files` with the overlay of the state directory `dir`.
+pub(crate) fn load(files: &[PathBuf], dir: &Path) -> Resources {
+    let stored = match Overlay::read(dir) {
+        Ok(stored) => stored,
+        Err(error) => {
+            // The problem also keeps the overlay's accounts from being deleted.
+            let mut resources = Resources::load(files);
+            resources.problems.push(error.to_string());
+            return resources;
+        }
+    };
+    let mut resources = Resources::load_with(files, stored.clone(), &dir.join(FILE));
+    // An edit that has won must stay so when it is undone. A file that is half written has not won anything.
+    if resources.overlay != stored && resources.problems.is_empty() && resources.files_are_unchanged() {
+        let saved = state::lock(&dir.join(LOCK)).and_then(|_lock| {
+            if Overlay::read(dir)? == stored { resources.overlay.save(dir) } else { Ok(()) }
+        });
+        resources.ignored.extend(saved.err().map(|error| error.to_string()));
+    }
+    resources
+}
+
+/// The resources of the `quorumail dev` whose state directory is `dir`, without status.
+pub fn resources(dir: &Path) -> Result<Resources, DeskError> {
+    let files: Option<Vec<PathBuf>> = state::read_json(&dir.join(SOURCES))?;
+    let files = files.ok_or_else(|| {
+        DeskError::Failed(format!("{} does not name its files; restart quorumail dev", dir.display()))
+    })?;
+    Ok(Resources::load_with(&files, Overlay::read(dir)?, &dir.join(FILE)))
+}
+
+/// Adds an object. Returns the overlay's new version, like the functions below.
+pub fn create(dir: &Path, manifest: Value) -> Result<u64, DeskError> {
+    let text = |pointer| manifest.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
+    let (kind, name) = (text("/kind").unwrap_or_default(), text("/metadata/name").unwrap_or_default());
+    let namespace = text("/metadata/namespace").unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
+    change(dir, &kind, &namespace, &name, |current| match current {
+        Some(_) => Err(DeskError::Conflict(format!("{kind} {name} already exists"))),
+        None => Ok(Some(manifest)),
+    })
+}
+
+/// Applies a JSON merge patch to an object.
+pub fn patch(dir: &Path, kind: &str, namespace: &str, name: &str, patch: &Value) -> Result<u64, DeskError> {
+    change(dir, kind, namespace, name, |current| {
+        let before = current.ok_or_else(|| not_found(kind, name))?;
+        let mut object = before.clone();
+        merge_patch(&mut object, patch);
+        for fixed in ["/kind", "/metadata/name", "/metadata/namespace", "/spec/address", "/spec/clusterRef"] {
+            if object.pointer(fixed) != before.pointer(fixed) {
+                return Err(DeskError::Invalid(format!(
+                    "{} cannot be changed",
+                    fixed[1..].replace('/', ".")
+                )));
+            }
+        }
+        Ok(Some(object))
+    })
+}
+
+/// Deletes an object.
+pub fn delete(dir: &Path, kind: &str, namespace: &str, name: &str) -> Result<u64, DeskError> {
+    change(dir, kind, namespace, name, |current| current.map(|_| None).ok_or_else(|| not_found(kind, name)))
+}
+
+fn not_found(kind: &str, name: &str) -> DeskError {
+    DeskError::NotFound(format!("there is no {kind} {name}"))
+}
+
+fn change(
+    dir: &Path,
+    kind: &str,
+    namespace: &str,
+    name: &str,
+    edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
+) -> Result<u64, DeskError> {
+    match kind {
+        "Mailbox" | "MailingList" => {}
+        "MailRestore" => {
+            let text = "a MailRestore has no effect under quorumail dev; use `quorumail restore`";
+            return Err(DeskError::Invalid(text.to_owned()));
+        }
+        _ => return Err(DeskError::Forbidden(format!("a {kind} can only be changed in its file"))),
+    }
+    let _lock = state::lock(&dir.join(LOCK))?;
+    let Resources { mut overlay, mut written, .. } = resources(dir)?;
+    let uid = format!("{kind}/{namespace}/{name}");
+    let base = written.remove(&uid);
+    let current = match overlay.entries.remove(&uid) {
+        Some(entry) if entry.base == base => entry.object,
+        _ => base.clone(),
+    };
+    let object = edit(current)?;
+    let problems = object.clone().map(Resources::validate).unwrap_or_default();
+    if !problems.is_empty() {
+        return Err(DeskError::Invalid(problems.join("; ")));
+    }
+    if object != base {
+        if overlay.entries.len() >= MAX_ENTRIES {
+            let text = format!("{FILE} holds {MAX_ENTRIES} objects; move some of them to your files");
+            return Err(DeskError::Failed(text));
+        }
+        overlay.entries.insert(uid, Entry { base, object });
+    }
+    overlay.version += 1;
+    overlay.save(dir)?;
+    Ok(overlay.version)
+}
+
+impl From<StateError> for DeskError {
+    fn from(error: StateError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use quorumail_crds::MailboxSpec;
+    use serde_json::json;
+
+    use super::*;
+
+    struct Setup(tempfile::TempDir);
+
+    impl Setup {
+        fn new() -> Self {
+            let setup = Self(tempfile::tempdir().unwrap());
+            save_sources(setup.dir(), &[setup.dir().join("all.yaml")]).unwrap();
+            setup.write("alice", json!({}));
+            setup
+        }
+
+        fn dir(&self) -> &Path {
+            self.0.path()
+        }
+
+        fn write(&self, name: &str, spec: Value) {
+            fs::write(self.dir().join("all.yaml"), mailbox(name, spec).to_string()).unwrap();
+        }
+
+        fn spec(&self, name: &str) -> Option<MailboxSpec> {
+            let resources = load(&[self.dir().join("all.yaml")], self.dir());
+            assert_eq!(resources.problems, Vec::<String>::new());
+            let found = resources.mailboxes.iter().find(|found| found.metadata.name.as_deref() == Some(name));
+            found.map(|found| found.spec.clone())
+        }
+
+        fn patch(&self, name: &str, spec: Value) -> Result<u64, DeskError> {
+            patch(self.dir(), "Mailbox", "default", name, &json!({"spec": spec}))
+        }
+    }
+
+    fn mailbox(name: &str, mut spec: Value) -> Value {
+        spec["address"] = format!("{name}@example.org").into();
+        json!({"apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "metadata": {"name": name}, "spec": spec})
+    }
+
+    #[test]
+    fn a_patch_holds_until_the_file_changes_the_same_field() {
+        let setup = Setup::new();
+        setup.patch("alice", json!({"suspended": true})).unwrap();
+        setup.write("alice", json!({"displayName": "Alice"}));
+        let alice = setup.spec("alice").unwrap();
+        assert!(alice.suspended && alice.display_name.is_some());
+        setup.write("alice", json!({"displayName": "Alice", "suspended": false}));
+        assert!(!setup.spec("alice").unwrap().suspended);
+        setup.write("alice", json!({}));
+        assert!(!setup.spec("alice").unwrap().suspended, "undoing the edit does not bring the patch back");
+    }
+
+    #[test]
+    fn a_created_object_exists_until_a_file_takes_it_over() {
+        let setup = Setup::new();
+        create(setup.dir(), mailbox("bob", json!({"suspended": true}))).unwrap();
+        assert!(setup.spec("bob").unwrap().suspended);
+        assert!(matches!(create(setup.dir(), mailbox("bob", json!({}))), Err(DeskError::Conflict(_))));
+        setup.write("bob", json!({}));
+        assert!(!setup.spec("bob").unwrap().suspended);
+        setup.write("alice", json!({}));
+        assert_eq!(setup.spec("bob"), None);
+    }
+
+    #[test]
+    fn a_deleted_object_returns_when_it_is_created_or_edited() {
+        let setup = Setup::new();
+        delete(setup.dir(), "Mailbox", "default", "alice").unwrap();
+        assert_eq!(setup.spec("alice"), None);
+        assert!(matches!(setup.patch("alice", json!({})), Err(DeskError::NotFound(_))));
+        create(setup.dir(), mailbox("alice", json!({"suspended": true}))).unwrap();
+        assert!(setup.spec("alice").unwrap().suspended);
+        delete(setup.dir(), "Mailbox", "default", "alice").unwrap();
+        setup.write("alice", json!({"displayName": "Alice"}));
+        assert!(setup.spec("alice").is_some());
+    }
+
+    #[test]
+    fn an_invalid_change_is_refused_and_a_damaged_overlay_is_a_problem() {
+        let setup = Setup::new();
+        for spec in
+            [json!({"address": "eve@example.org"}), json!({"suspnded": true}), json!({"aliases": ["x"]})]
+        {
+            assert!(matches!(setup.patch("alice", spec), Err(DeskError::Invalid(_))));
+        }
+        fs::write(setup.dir().join(FILE), "{").unwrap();
+        assert_eq!(load(&[], setup.dir()).problems.len(), 1);
+    }
+
+    #[test]
+    fn concurrent_changes_are_all_kept() {
+        let setup = Setup::new();
+        let names = ["a", "b", "c", "d"];
+        std::thread::scope(|scope| {
+            for name in names {
+                let dir = setup.dir();
+                scope.spawn(move || create(dir, mailbox(name, json!({}))).unwrap());
+            }
+        });
+        assert!(names.iter().all(|name| setup.spec(name).is_some()));
+    }
+}

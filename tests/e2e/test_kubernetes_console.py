@@ -1,0 +1,136 @@
+"""The console and the support desk on Kubernetes, with the rights that the chart grants."""
+
+import email
+import email.policy
+import json
+import re
+import ssl
+
+import pytest
+
+import kubernetes
+import mail
+from console import ADMIN, DESK, PASSWORD, Session, documents, mailbox, manifest, passwords
+from dev import BIN
+
+NAMESPACE, SYSTEM = "helpdesk", "quorumail-system"
+URL = "https://support.example.org"
+STAFF = [{"address": ADMIN, "role": "Admin"}]
+
+
+def desk(name="support", **spec):
+    return manifest("SupportDesk", name, {"address": DESK, "staff": STAFF} | spec, NAMESPACE)
+
+
+def operators(cluster):
+    pods = cluster.get("-n", SYSTEM, "pods", "-l", "app.kubernetes.io/component=operator")["items"]
+    return [pod["metadata"]["name"] for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+
+
+def wait_for_reason(cluster, kind, name, reason):
+    def has_it():
+        return cluster.condition(kind, name, namespace=NAMESPACE).get("reason") == reason
+
+    mail.wait_for(has_it, within=90, every=0.3, what=f"reason {reason} of {kind} {name}")
+
+
+@pytest.fixture(scope="module")
+def helpdesk(cluster):
+    spec = {"nodes": 1, "partitions": 2, "storage": {"size": "1Gi", "deletionPolicy": "Delete"}}
+    try:
+        kubernetes.install_chart(cluster, "console.enabled=true", f"console.url={URL}")
+        cluster.apply(documents([
+            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
+            manifest("MailCluster", "mail", spec, NAMESPACE),
+            manifest("MailDomain", "example-org", {"domain": "example.org"}, NAMESPACE),
+            passwords(NAMESPACE), mailbox(ADMIN, NAMESPACE), desk(),
+        ]))
+        wait_for_reason(cluster, "supportdesk", "support", "MailboxNotFound")
+        cluster.apply(documents([mailbox(DESK, NAMESPACE)]))
+        cluster.wait("Ready", "mailcluster/mail", "mailbox/admin", "supportdesk/support", namespace=NAMESPACE)
+        for port in [25, 993]:
+            kubernetes.wait_port(cluster.address("service/mail", port, NAMESPACE))
+        kubernetes.wait_port(cluster.address("service/quorumail-console", 443, SYSTEM))
+        # A new cluster needs a few seconds to reach the format level that the desk's records require.
+        mail.wait_for(lambda: quorumail(cluster, "audit", check=False), within=60, every=1, what="the desk's records")
+        yield cluster
+    finally:
+        cluster.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found", "--timeout=180s", timeout=200)
+        kubernetes.install_chart(cluster)
+
+
+def quorumail(cluster, *command, check=True):
+    line = [str(BIN / "quorumail"), *cluster.context, "-n", NAMESPACE, "-o", "json", *command]
+    return kubernetes.run(*line, env=cluster.env, timeout=60, check=check)
+
+
+def visitor(cluster):
+    return Session(f"https://{cluster.address('service/quorumail-console', 443, SYSTEM)}")
+
+
+def staff(cluster):
+    session = visitor(cluster)
+    response = session.log_in(ADMIN)
+    assert response.status == 303, response.visible
+    return session
+
+
+def test_every_replica_serves_the_same_certificate_session_and_status_page(helpdesk):
+    session = staff(helpdesk)
+    certificate = helpdesk.secret("quorumail-console-self-signed", "tls.crt", SYSTEM)
+    pods = operators(helpdesk)
+    assert len(pods) == 2, pods
+    for pod in pods:
+        address = helpdesk.address(f"pod/{pod}", 8090, SYSTEM)
+        presented = ssl.get_server_certificate(mail.split(address), timeout=10)
+        assert ssl.PEM_cert_to_DER_cert(presented) == ssl.PEM_cert_to_DER_cert(certificate), pod
+        session.url = f"https://{address}"
+        assert DESK in session.get("/mailboxes/").visible, pod
+        assert Session(session.url).get("/status/").status == 200, pod
+
+
+def test_mail_becomes_a_ticket_that_the_console_and_the_cli_show(helpdesk):
+    subject = "My phone cannot send"
+    mail.send(helpdesk.address("service/mail", 25, NAMESPACE), mail.message(ADMIN, DESK, subject))
+    session = staff(helpdesk)
+    mail.wait_for(lambda: subject in session.get("/desk/").visible, within=60, every=0.5, what="the ticket")
+    assert subject in quorumail(helpdesk, "ticket", "list")
+
+
+def test_an_applied_mailbox_waits_for_its_approver(helpdesk):
+    helpdesk.apply(documents([desk(approvers={"mailboxes": [ADMIN]})]))
+    generation = helpdesk.get("-n", NAMESPACE, "supportdesk", "support")["metadata"]["generation"]
+    helpdesk.kubectl("-n", NAMESPACE, "wait", "supportdesk/support", "--timeout=60s",
+                     f"--for=jsonpath={{.status.observedGeneration}}={generation}")
+    carol, imaps = "carol@example.org", helpdesk.address("service/mail", 993, NAMESPACE)
+    helpdesk.apply(documents([mailbox(carol, NAMESPACE)]))
+    wait_for_reason(helpdesk, "mailbox", "carol", "AwaitingApproval")
+    assert not mail.opens(imaps, carol, PASSWORD)
+
+    def link():
+        _, messages = mail.contents(mail.login(imaps, ADMIN, PASSWORD))["INBOX"]
+        for _, _, raw in messages.values():
+            text = email.message_from_bytes(raw, policy=email.policy.default).get_body(["plain"]).get_content()
+            if found := re.search(rf"{re.escape(URL)}/approve/\S+", text):
+                return found[0]
+        return None
+
+    url, approver = mail.wait_for(link, within=120, every=1, what="the approver's link"), visitor(helpdesk)
+    decided = approver.post(url, {"decision": "approve", "request": approver.get(url).field("request")})
+    assert decided.status == 200, decided.visible
+    helpdesk.wait("Ready", "mailbox/carol", namespace=NAMESPACE, within=90)
+    mail.wait_for(lambda: mail.opens(imaps, carol, PASSWORD), every=1, what="carol's login")
+
+
+def test_the_status_reports_the_scope_and_mistakes(helpdesk):
+    status = helpdesk.get("-n", NAMESPACE, "supportdesk", "support")["status"]
+    assert (status["scope"], status["staff"], status["url"]) == ("Cluster", 1, URL), json.dumps(status)
+    helpdesk.apply(documents([desk("vice")]))
+    wait_for_reason(helpdesk, "supportdesk", "vice", "Conflict")
+    helpdesk.kubectl("-n", NAMESPACE, "delete", "supportdesk", "vice")
+    helpdesk.apply(documents([desk(businessHours={"timeZone": "Europe/Atlantis"})]))
+    wait_for_reason(helpdesk, "supportdesk", "support", "InvalidSpec")
+    assert staff(helpdesk).get("/").status == 200, "the console stays up"
+    for pod in operators(helpdesk):
+        log = helpdesk.kubectl("-n", SYSTEM, "logs", pod)
+        assert not [line for line in log.splitlines() if "is forbidden" in line and NAMESPACE in line]
