@@ -7,6 +7,7 @@
 mod approvals;
 mod audit;
 mod diagnose;
+mod incidents;
 mod operations;
 mod routes;
 mod shell;

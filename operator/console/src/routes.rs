@@ -11,6 +11,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::audit::routes(),
         crate::approvals::routes(),
         crate::diagnose::routes(),
+        crate::incidents::routes(),
     ];
     features.into_iter().flatten().collect()
 }

@@ -182,6 +182,10 @@ impl Platform for KubernetesPlatform {
         Ok(self.resources().await?.domains.iter().filter_map(|domain| self.view.probe(domain)).collect())
     }
 
+    fn incidents(&self) -> Arc<dyn crate::incidents::Storage> {
+        Arc::new(crate::incidents::KubernetesStorage::new(self.client.clone(), self.namespace()))
+    }
+
     async fn endpoints(&self) -> Result<Endpoints, DeskError> {
         let secrets =
             Api::<Secret>::namespaced(self.client.clone(), &self.cluster.namespace().unwrap_or_default());

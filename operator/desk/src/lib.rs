@@ -13,6 +13,7 @@ pub mod diagnose;
 mod error;
 pub mod health;
 pub mod history;
+pub mod incidents;
 pub mod kubernetes;
 pub mod link;
 pub mod mailbox;
@@ -24,6 +25,7 @@ pub mod records;
 pub mod tenant_view;
 pub mod tickets;
 pub mod units;
+pub mod uptime;
 pub mod worker;
 
 pub use desk::{Desk, Desks, Scope};

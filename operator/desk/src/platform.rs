@@ -61,6 +61,9 @@ pub trait Platform: Send + Sync {
 
     /// Where this process reaches the cluster's public services.
     async fn endpoints(&self) -> Result<Endpoints, DeskError>;
+
+    /// The MailIncidents of the desk's namespace.
+    fn incidents(&self) -> Arc<dyn crate::incidents::Storage>;
 }
 
 /// The resources within a desk's scope. A tenant has no policies, backups or restores.

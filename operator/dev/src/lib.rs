@@ -303,6 +303,7 @@ impl Service {
 
     /// Answers whether the mailnodes took all that is right.
     async fn apply_accounts(&mut self, resources: &Resources) -> bool {
+        self.console.incident_problems = desk::incidents::apply(self.state.path(), resources).await;
         // Without quorum, applying takes long and fails; the desks see the files at once.
         self.console.publish(resources, &self.applier.observations, &self.cluster.admin, false);
         match self.applier.apply(resources).await {

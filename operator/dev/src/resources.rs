@@ -18,8 +18,8 @@ use k8s_openapi::{
 };
 use kube::{CustomResourceExt as _, Resource as _, ResourceExt as _};
 use quorumail_crds::{
-    BackupPolicy, GROUP, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList, SupportDesk,
-    VERSION,
+    BackupPolicy, GROUP, MailBackup, MailCluster, MailDomain, MailIncident, MailRestore, Mailbox,
+    MailingList, SupportDesk, VERSION,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -92,6 +92,8 @@ pub struct Resources {
     pub lists: Vec<Arc<MailingList>>,
     /// Likewise.
     pub desks: Vec<Arc<SupportDesk>>,
+    /// Likewise.
+    pub incidents: Vec<MailIncident>,
     /// `stringData` merged into `data`, as the API server does.
     pub secrets: BTreeMap<Key, Secret>,
     /// By uid.
@@ -236,7 +238,7 @@ impl Resources {
         let taken = match (version.as_str(), kind.as_str()) {
             ("v1", "Secret") => self.take_secret(&origin, value),
             (version, "Mailbox" | "MailingList") if is_ours(version) => self.take_account(&origin, value),
-            (version, "MailCluster" | "MailDomain" | "SupportDesk") if is_ours(version) => {
+            (version, "MailCluster" | "MailDomain" | "SupportDesk" | "MailIncident") if is_ours(version) => {
                 self.take_ours(&origin, value)
             }
             (version, "BackupPolicy") if is_ours(version) => {
@@ -327,6 +329,12 @@ impl Resources {
                     checked(&SupportDesk::crd(), value, |d: &SupportDesk| check_desk::problems(&d.spec))?;
                 meta(desk.meta_mut());
                 self.desks.push(Arc::new(desk));
+            }
+            "MailIncident" => {
+                let mut incident: MailIncident =
+                    checked(&MailIncident::crd(), value, crate::desk::incidents::problems)?;
+                meta(incident.meta_mut());
+                self.incidents.push(incident);
             }
             "MailingList" => {
                 let mut list: MailingList =

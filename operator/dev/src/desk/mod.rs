@@ -8,6 +8,7 @@
 //! console/tenant-NAME/     the same for a tenant's desk
 //! ```
 
+pub(crate) mod incidents;
 mod platform;
 mod probes;
 pub(crate) mod snapshot;
@@ -136,6 +137,8 @@ pub(crate) struct Console {
     is_working: bool,
     /// Why desks or the console are out of service.
     pub(crate) problems: Vec<String>,
+    /// Why MailIncidents of the files were not applied.
+    pub(crate) incident_problems: Vec<String>,
 }
 
 impl Console {
@@ -158,6 +161,7 @@ impl Console {
             is_listening: false,
             is_working: false,
             problems: Vec::new(),
+            incident_problems: Vec::new(),
         };
         if !resources.desks.is_empty() {
             console.listen().map_err(DevError::Usage)?;
@@ -183,7 +187,7 @@ impl Console {
         addresses: &[String],
         is_applied: bool,
     ) {
-        self.problems.clear();
+        self.problems.clone_from(&self.incident_problems);
         if resources.desks.is_empty() {
             // A mistake in a file does not take the console away.
             if resources.problems.is_empty() {

@@ -129,6 +129,10 @@ impl Platform for FilePlatform {
         Ok(own.filter_map(|domain| results.remove(&domain.spec.domain)).collect())
     }
 
+    fn incidents(&self) -> Arc<dyn quorumail_desk::incidents::Storage> {
+        Arc::new(super::incidents::storage(&self.dir, &self.desk.namespace().unwrap_or_default()))
+    }
+
     async fn endpoints(&self) -> Result<Endpoints, DeskError> {
         let dir = self.dir.clone();
         blocking(move || endpoints(&dir)).await
