@@ -24,7 +24,8 @@ def test_a_busy_console_port_matters_only_with_a_desk(tmp_path):
         address = eventually(lambda: dev.all("console"))[0]
         with socket.create_server(mail.split(address)):
             dev.wait_ready()
-            done = subprocess.run([BIN / "quorumail", "--dev", tmp_path / "data", "audit"], capture_output=True, text=True)
+            command = [BIN / "quorumail", "--dev", tmp_path / "data", "audit"]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=60)
             assert done.returncode == 1 and "no SupportDesk" in done.stderr, done.stderr
             dev.write("desk.yaml", SUPPORT)
             eventually(lambda: f"failed to listen on {address} for the console" in log.read_text())

@@ -21,6 +21,10 @@ local metadata, spec, status = obj.metadata or {}, obj.spec or {}, obj.status or
 if (metadata.annotations or {})["quorumail.io/paused"] == "true" then
   return { status = "Suspended", message = "paused by the annotation quorumail.io/paused" }
 end
+-- It is a record, and has no Ready condition.
+if obj.kind == "MailIncident" then
+  return { status = "Healthy", message = status.phase or "" }
+end
 if spec.suspend then
   return { status = "Suspended", message = "scheduled backups are suspended by spec.suspend" }
 end

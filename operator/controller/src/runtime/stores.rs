@@ -48,6 +48,9 @@ const FIRST_WAIT: Duration = Duration::from_millis(500);
 /// Longest wait. Nothing is seen until it is over, though the API server may be back; kube's own is half a minute and more.
 const LONGEST_WAIT: Duration = Duration::from_secs(4);
 
+/// Pause before SupportDesks are listed again while their CRD or the permission is missing.
+const MISSING_KIND_INTERVAL: Duration = Duration::from_secs(30);
+
 /// How long watches wait before they are tried again: there are few operators, and a wish that is made when the API server is back
 /// must be seen within seconds.
 #[derive(Debug, Clone, Default)]
@@ -321,7 +324,7 @@ impl Stores {
                         );
                     }
                     // This lasts until an administrator acts.
-                    tokio::time::sleep(LONGEST_WAIT).await;
+                    tokio::time::sleep(MISSING_KIND_INTERVAL).await;
                     continue;
                 }
                 Err(error) => {
