@@ -186,7 +186,7 @@ class Console:
             address = self.dev.all("console")[0]
             self.url = address.rstrip("/") if "://" in address else f"https://{address}"
             # A new cluster needs a few seconds to reach the format level that the desk's records require.
-            eventually(lambda: self.run("audit", "--limit", "1").returncode == 0)
+            eventually(lambda: self.dev.status()["formatLevel"] >= 3)
         except BaseException:
             self.dev.stop()
             raise
