@@ -105,7 +105,14 @@ fn table(found: &Requests) -> String {
     let row = |request: &Request| {
         let age = output::span(now.duration_since(request.requested_at()).as_secs());
         let change = request.kind_label().to_lowercase();
-        [request.id.clone(), state(request), change, request.address().to_owned(), request.requester().to_owned(), age]
+        [
+            request.id.clone(),
+            state(request),
+            change,
+            request.address().to_owned(),
+            request.requester().to_owned(),
+            age,
+        ]
     };
     output::table(["ID", "STATE", "CHANGE", "ADDRESS", "REQUESTED BY", "AGE"], found.requests.iter().map(row))
 }
@@ -114,7 +121,12 @@ fn details(Shown { request, yaml }: &Shown) -> String {
     let mut text = format!("{}\nrequest {}: {}\n\n", request.title(), request.id, state(request));
     text.extend(request.details().iter().map(|detail| format!("  {detail}\n")));
     let history = request.history.iter().map(|event| {
-        [format!("{:.0}", event.at), event.action.label().to_lowercase(), event.actor.clone(), event.comment.replace('\n', " ")]
+        [
+            format!("{:.0}", event.at),
+            event.action.label().to_lowercase(),
+            event.actor.clone(),
+            event.comment.replace('\n', " "),
+        ]
     });
     text += &format!("\n{}", output::table(["TIME", "EVENT", "BY", "COMMENT"], history));
     text.extend(yaml.iter().map(|yaml| format!("\nYAML to commit:\n\n{yaml}")));

@@ -42,7 +42,8 @@ async fn examine(target: &Target, address: Option<&str>) -> Result<Diagnosis, Fa
     }
     let kubernetes = target.kubernetes().await?;
     let (admin, conditions) = tokio::join!(kubernetes.connect(), conditions(&kubernetes, address));
-    let conditions = conditions.inspect_err(|error| eprintln!("skipped the resources: {error}")).unwrap_or_default();
+    let conditions =
+        conditions.inspect_err(|error| eprintln!("skipped the resources: {error}")).unwrap_or_default();
     match admin {
         Ok(admin) => Ok(diagnose::examine(&admin, &conditions, address).await),
         // Any other failure, such as a missing permission, says nothing about the mail service.
@@ -54,14 +55,20 @@ async fn examine(target: &Target, address: Option<&str>) -> Result<Diagnosis, Fa
 }
 
 async fn conditions(kubernetes: &Kubernetes, address: Option<&str>) -> Result<Conditions, Failure> {
-    let clusters: Api<DeserializeGuard<MailCluster>> = Api::namespaced(kubernetes.client.clone(), &kubernetes.namespace);
+    let clusters: Api<DeserializeGuard<MailCluster>> =
+        Api::namespaced(kubernetes.client.clone(), &kubernetes.namespace);
     let cluster = clusters.get(&kubernetes.cluster).await?.0.ok();
     let realm = Realm::of(kubernetes, cluster.as_ref());
-    let domains = realm.members(Which::Unwell, |domain: &MailDomain| domain.spec.cluster_ref.as_ref()).await?.objects;
-    let cluster = cluster.iter().map(|one| Resource::of(one, one.status.as_ref().map(|status| &status.conditions)));
-    let domains = domains.iter().map(|one| Resource::of(one, one.status.as_ref().map(|status| &status.conditions)));
+    let domains =
+        realm.members(Which::Unwell, |domain: &MailDomain| domain.spec.cluster_ref.as_ref()).await?.objects;
+    let cluster =
+        cluster.iter().map(|one| Resource::of(one, one.status.as_ref().map(|status| &status.conditions)));
+    let domains =
+        domains.iter().map(|one| Resource::of(one, one.status.as_ref().map(|status| &status.conditions)));
     let service = cluster.chain(domains).collect();
-    let Some(address) = address.map(diagnose::normalize) else { return Ok(Conditions { service, account: None }) };
+    let Some(address) = address.map(diagnose::normalize) else {
+        return Ok(Conditions { service, account: None });
+    };
     let (mailboxes, lists) = tokio::try_join!(
         realm.members(Which::Unwell, |mailbox: &Mailbox| mailbox.spec.cluster_ref.as_ref()),
         realm.members(Which::Unwell, |list: &MailingList| list.spec.cluster_ref.as_ref()),

@@ -3,12 +3,14 @@
 //! Every command but `check`, `dev` and `volume` asks the admin services of the mailnodes ([`connect`] finds them) and prints a table, JSON
 //! or YAML ([`output`]). Exit status: 0 success, 1 failure, 2 wrong usage.
 
+mod approval;
 mod archive;
 mod backup;
 mod check;
 pub mod connect;
 mod deleted;
 mod desk;
+mod diagnose;
 mod domain;
 mod domain_reports;
 mod export;
@@ -94,6 +96,8 @@ pub struct Cli {
 enum Command {
     /// Show cluster health: mailnodes, partitions, queues, disks, certificates, backups. Exits with 1 if unhealthy.
     Status(status::StatusArgs),
+    /// Find out whether one user or everybody is affected, and why. Exits with 1 if it finds a fault.
+    Diagnose(diagnose::DiagnoseArgs),
     /// Send a test message in each domain and read it back. Exits with 1 if any fails.
     Probe(probe::ProbeArgs),
     /// Generate a weekly or monthly report from Prometheus: uptime, deliverability, queues, backups, growth, incidents.
@@ -112,6 +116,9 @@ enum Command {
     /// Inspect mailing lists, moderate held posts, reinstate members.
     #[command(subcommand)]
     List(list::ListCommand),
+    /// List, show, resend and withdraw requests for approval.
+    #[command(subcommand)]
+    Approval(approval::ApprovalCommand),
     /// Inspect domains.
     #[command(subcommand)]
     Domain(domain::DomainCommand),
@@ -211,6 +218,8 @@ impl Cli {
         let (target, format) = (&self.target, self.output);
         match self.command {
             Command::Status(args) => status::run(target, format, &args).await,
+            Command::Diagnose(args) => diagnose::run(target, format, &args).await,
+            Command::Approval(command) => approval::run(target, format, &command).await,
             Command::Probe(args) => probe::run(target, format, &args).await,
             Command::Report(args) => report::run(target, format, &args).await,
             Command::Queue(command) => queue::run(target, format, &command).await,

@@ -19,6 +19,7 @@ use quorumail_client::{
     ownership::domain_of,
 };
 use quorumail_core::{
+    accounts::gate::Gate,
     accounts::plan::{
         DEFAULT_KEEP_SECONDS, DomainKeys, Plan, Verdict, keep_list_seconds, keep_seconds, plan,
     },
@@ -31,12 +32,17 @@ use quorumail_core::{
     verification::verify,
 };
 use quorumail_crds::{
-    MailDomain, Mailbox,
+    MailDomain, Mailbox, awaits_restore,
     condition::{Observed, kind, reason},
+};
+use quorumail_desk::{
+    Desk,
+    approvals::{Gatekeeper, Review},
 };
 use quorumail_proto::admin::{DirectoryResult, directory_result::Code};
 
 use crate::{
+    approvers,
     desk::snapshot::Observations,
     removals::Removals,
     resources::Resources,
@@ -91,6 +97,9 @@ pub struct Applier {
     planned: Mutex<Observations>,
     /// The result of the last plan that was carried out.
     pub(crate) observations: Observations,
+    /// The desks in service, which hold the approvals.
+    pub(crate) desks: Vec<Desk>,
+    pub(crate) gatekeeper: Gatekeeper,
 }
 
 impl Applier {
@@ -107,6 +116,8 @@ impl Applier {
             hostname,
             planned: Mutex::default(),
             observations: Observations::default(),
+            desks: Vec::new(),
+            gatekeeper: Gatekeeper::default(),
         }
     }
 
@@ -135,7 +146,9 @@ impl Applier {
         let keys = self.keys(resources).await?;
         self.proofs.refresh(resources, &state::dns_records(&self.dir)?).await;
         let listing = self.client.list_directory().await?;
-        let mut steps = self.steps(resources, &credentials, &keys, &listing, &mut outcome.problems);
+        let mut plan = self.plan(resources, &credentials, &keys, &listing);
+        self.hold_unapproved(&mut plan, resources, &listing).await?;
+        let mut steps = self.steps(plan, resources, &listing, &mut outcome.problems);
         outcome.problems.extend(self.removals.review(&mut steps, resources).await);
         self.remember(resources);
         for batch in batches(&steps) {
@@ -144,6 +157,26 @@ impl Applier {
         }
         self.observations = std::mem::take(self.planned.get_mut());
         Ok(outcome)
+    }
+
+    /// Takes out of the plan what awaits approval.
+    async fn hold_unapproved(
+        &mut self,
+        plan: &mut Plan,
+        resources: &Resources,
+        listing: &Listing,
+    ) -> Result<(), StateError> {
+        let policy = approvers::policy(resources, &self.dir)?;
+        let (mailboxes, lists) = (&resources.mailboxes, &resources.lists);
+        let review = Review {
+            gate: Gate { policy: &policy, mailboxes, lists, listing, key: &self.key },
+            admin: &self.client,
+            desks: &self.desks,
+            awaits_restore: resources.clusters.iter().any(awaits_restore),
+            sees_all: resources.problems.is_empty(),
+        };
+        self.gatekeeper.review(plan, review).await;
+        Ok(())
     }
 
     /// What is in no file any more says no more for how long it is kept.
@@ -159,7 +192,9 @@ impl Applier {
         let credentials = self.credentials(resources, &mut Outcome::default())?;
         let keys = self.keys(resources).await?;
         let listing = client.list_directory().await?;
-        let desired = self.plan(resources, &credentials, &keys, &listing).desired;
+        let mut desired = self.plan(resources, &credentials, &keys, &listing).desired;
+        desired.mailboxes.retain(|address, _| !self.gatekeeper.holds(address));
+        desired.lists.retain(|address, _| !self.gatekeeper.holds(address));
         let domains = desired.domains.iter().all(|(name, domain)| {
             listing.domains.get(name).is_some_and(|entry| entry.revision == self.key.domain(domain))
         });
@@ -190,13 +225,11 @@ impl Applier {
 
     fn steps(
         &self,
+        mut plan: Plan,
         resources: &Resources,
-        credentials: &BTreeMap<String, Result<Credential, Observed>>,
-        keys: &DomainKeys,
         listing: &Listing,
         problems: &mut Vec<String>,
     ) -> Vec<Step> {
-        let mut plan = self.plan(resources, credentials, keys, listing);
         let origins = resources.domains.iter().map(|d| (d.uid(), resources.origin(&**d)));
         let mailboxes = resources.mailboxes.iter().map(|m| (m.uid(), resources.origin(&**m)));
         let lists = resources.lists.iter().map(|l| (l.uid(), resources.origin(&**l)));

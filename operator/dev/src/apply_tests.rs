@@ -68,13 +68,9 @@ fn listed(applier: &Applier, steps: &[Step]) -> Listing {
 fn steps(applier: &Applier, resources: &Resources, listing: &Listing) -> (Vec<Step>, Vec<String>) {
     let mut outcome = Outcome { problems: resources.problems.clone(), ..Outcome::default() };
     let credentials = applier.credentials(resources, &mut outcome).unwrap();
-    let steps = applier.steps(
-        resources,
-        &credentials,
-        &keys_of(&applier.dir, applier.hostname.as_deref(), &resources.domains).unwrap(),
-        listing,
-        &mut outcome.problems,
-    );
+    let keys = keys_of(&applier.dir, applier.hostname.as_deref(), &resources.domains).unwrap();
+    let plan = applier.plan(resources, &credentials, &keys, listing);
+    let steps = applier.steps(plan, resources, listing, &mut outcome.problems);
     (steps, outcome.problems)
 }
 

@@ -20,10 +20,14 @@ pub(crate) fn policy(resources: &Resources, dir: &Path) -> Result<Policy, StateE
     let path = dir.join(FILE);
     let remembered: BTreeSet<String> = state::read_json(&path)?.unwrap_or_default();
     let namespaces = |approves_only: bool| -> BTreeSet<String> {
-        let desks = resources.desks.iter().filter(|desk| !approves_only || desk.spec.approvers != Approvers::default());
+        let desks = resources
+            .desks
+            .iter()
+            .filter(|desk| !approves_only || desk.spec.approvers != Approvers::default());
         desks.map(|desk| desk.namespace().unwrap_or_default()).collect()
     };
-    let hidden = if resources.problems.is_empty() { BTreeSet::new() } else { &remembered - &namespaces(false) };
+    let hidden =
+        if resources.problems.is_empty() { BTreeSet::new() } else { &remembered - &namespaces(false) };
     let current = &namespaces(true) | &hidden;
     if current != remembered {
         state::write(&path, serde_json::to_string(&current).expect("names are serializable").as_bytes())?;

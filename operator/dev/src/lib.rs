@@ -5,6 +5,7 @@
 //! their files change. What it makes is kept in one directory ([`state`]).
 
 pub mod apply;
+mod approvers;
 pub mod check;
 mod check_desk;
 mod check_limits;
@@ -269,6 +270,7 @@ impl Service {
                     let _ = changed.try_recv();
                 }
                 () = self.console.dns_checked() => {}
+                () = self.applier.gatekeeper.changed() => {}
                 () = sleep_until(next) => {}
             }
             let pause = match self.apply_once(fleet).await {
@@ -306,6 +308,7 @@ impl Service {
         self.console.incident_problems = desk::incidents::apply(self.state.path(), resources).await;
         // Without quorum, applying takes long and fails; the desks see the files at once.
         self.console.publish(resources, &self.applier.observations, &self.cluster.admin, false);
+        self.applier.desks = self.console.desks().await;
         match self.applier.apply(resources).await {
             Ok(outcome) => {
                 self.console.publish(resources, &self.applier.observations, &self.cluster.admin, true);

@@ -107,6 +107,8 @@ pub struct Resources {
     pub(crate) overlay: Overlay,
     /// Mailboxes and MailingLists as the files have them, by uid.
     pub(crate) written: BTreeMap<String, Value>,
+    /// Namespaces with a SupportDesk that has an error.
+    pub(crate) invalid_desks: BTreeSet<String>,
     /// Names of the objects of other API groups.
     foreign: BTreeSet<String>,
     objects: usize,
@@ -256,6 +258,9 @@ impl Resources {
             },
         };
         if let Err(problems) = taken {
+            if kind.eq_ignore_ascii_case("SupportDesk") {
+                self.invalid_desks.insert(origin.namespace.clone());
+            }
             self.problems.extend(problems.into_iter().map(|problem| format!("{origin}: {problem}")));
         }
     }

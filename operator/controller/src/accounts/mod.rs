@@ -3,6 +3,7 @@
 //! The supervisor starts a worker for every MailCluster and wakes it when something that concerns it changes. It also
 //! answers for resources that belong to no MailCluster: they get a condition that says so, and their finalizers go.
 
+mod approvals;
 pub mod dkim_secrets;
 mod finalizers;
 mod in_flight;

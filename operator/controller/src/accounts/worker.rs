@@ -25,6 +25,7 @@ use quorumail_crds::{
     MailCluster, MailDomain, Mailbox, awaits_restore,
     condition::{Observed, kind, reason},
 };
+use quorumail_desk::approvals::Gatekeeper;
 use quorumail_proto::admin::{
     DirectoryChange, DirectoryResult, DomainEntry, ListEntry, MailboxEntry, directory_change::Change,
     directory_result::Code,
@@ -33,6 +34,7 @@ use tokio::sync::Notify;
 
 use super::{
     CONCURRENCY, DEBOUNCE,
+    approvals::{Inputs, hold_unapproved},
     finalizers::Marks,
     is_looked_after,
     secrets::Secrets,
@@ -97,6 +99,7 @@ pub struct Worker {
     departed: Option<Vec<Departed>>,
     /// Mailboxes of probes, and since when they are seen.
     probes: HashMap<String, Instant>,
+    gatekeeper: Gatekeeper,
 }
 
 impl Worker {
@@ -111,6 +114,7 @@ impl Worker {
             marks: Marks::default(),
             departed: None,
             probes: HashMap::new(),
+            gatekeeper: Gatekeeper::default(),
         }
     }
 
@@ -143,8 +147,10 @@ impl Worker {
                     (Duration::from_millis(250) * (1 << failures.min(8))).min(MAX_BACKOFF)
                 }
             };
-            if tokio::time::timeout(wait, wake.notified()).await.is_ok() {
-                tokio::time::sleep(DEBOUNCE).await;
+            tokio::select! {
+                () = wake.notified() => tokio::time::sleep(DEBOUNCE).await,
+                () = self.gatekeeper.changed(), if failures == 0 => {}
+                () = tokio::time::sleep(wait) => {}
             }
         }
     }
@@ -187,6 +193,9 @@ impl Worker {
         let mut plan = plan(domains, mailboxes, lists, &credentials, &signing, &listing, tenancy);
         verify(&mut plan, domains, &listing, tenancy, Timestamp::now());
         tombstones::remove(&mut plan, &departed, &tombstones::wanted(&members), &listing, tenancy);
+        let inputs =
+            Inputs { cluster: &cluster, members: &members, connection: &connection, listing: &listing };
+        hold_unapproved(&mut self.gatekeeper, &self.context.stores, &mut plan, inputs).await;
         if !self.context.settings.watch_namespace.is_empty() {
             plan.leave_tenants(&listing);
         }
