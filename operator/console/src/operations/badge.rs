@@ -19,7 +19,7 @@ impl Badge {
     pub(super) fn unready(conditions: Option<&Vec<Condition>>) -> Option<(Self, &str)> {
         let ready = find(conditions?, kind::READY).filter(|ready| ready.status != "True")?;
         let badge = match ready.reason.as_str() {
-            "AwaitingApproval" => Self("info", "Awaiting approval"),
+            reason::AWAITING_APPROVAL => Self("info", "Awaiting approval"),
             reason::PENDING => Self("info", "Being set up"),
             reason::DELETING => Self("muted", "Being deleted"),
             _ => Self("bad", "Not ready"),

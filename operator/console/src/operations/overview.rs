@@ -3,10 +3,11 @@
 use askama::Template;
 use jiff::Timestamp;
 use quorumail_desk::{
-    Desk, Scope,
+    Desk, Scope, approvals,
     health::{self, Problem, Resource, Severity},
     history::{self, History, Sample},
     platform::{ProbeResult, Resources},
+    tickets,
 };
 use quorumail_proto::admin::{ClusterStatus, NodeReport};
 
@@ -67,7 +68,7 @@ pub(super) async fn show(staff: Staff) -> PageResult {
     let cluster = async {
         let status = extra(desk.admin.cluster_status_soon()).await;
         let has_quorum = status.as_ref().is_some_and(history::has_quorum);
-        (Vec::new(), status, has_quorum)
+        (work_tiles(desk, has_quorum, now).await, status, has_quorum)
     };
     let ((mut tiles, status, has_quorum), resources, probes, history) = tokio::join!(
         cluster,
@@ -183,6 +184,28 @@ impl From<Problem> for ProblemRow {
         }
         Self { badge, text, runbook, link }
     }
+}
+
+/// Tickets and approvals are in the mail cluster; incidents are not.
+async fn work_tiles(desk: &Desk, has_quorum: bool, now: Timestamp) -> Vec<Tile> {
+    let replicated = async {
+        match has_quorum {
+            true => tokio::join!(extra(tickets::counts(desk, now)), extra(approvals::waiting_count(desk))),
+            false => (None, None),
+        }
+    };
+    let (tickets, approvals) = replicated.await;
+    let tickets = tickets.map(|counts| {
+        let more = if counts.overdue >= tickets::MAX_OVERDUE { "+" } else { "" };
+        let tone = if counts.overdue > 0 { "bad" } else { "" };
+        (
+            counts.active().to_string(),
+            format!("{}{more} overdue, {} unassigned", counts.overdue, counts.unassigned),
+            tone,
+        )
+    });
+    let approvals = approvals.map(|count| (count.to_string(), "waiting for an approver".to_owned(), ""));
+    vec![Tile::new("/desk/", "Open tickets", tickets), Tile::new("/approvals/", "Approvals", approvals)]
 }
 
 fn queue_tile(page: &Page, status: Option<&ClusterStatus>) -> Tile {
