@@ -5,6 +5,7 @@
 
 mod approval;
 mod archive;
+mod audit;
 mod backup;
 mod check;
 pub mod connect;
@@ -122,6 +123,8 @@ enum Command {
     /// Inspect domains.
     #[command(subcommand)]
     Domain(domain::DomainCommand),
+    /// Search the audit trail of the support desk.
+    Audit(audit::AuditArgs),
     /// Create, list, verify and prune backups.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -228,6 +231,7 @@ impl Cli {
             Command::Mailbox(command) => mailbox::run(target, format, &command).await,
             Command::List(command) => list::run(target, format, &command).await,
             Command::Domain(command) => domain::run(target, format, &command).await,
+            Command::Audit(args) => audit::run(target, format, &args).await,
             Command::Backup(command) => backup::run(target, format, &command).await,
             Command::Restore(args) => restore::run(target, format, &args).await,
             Command::Node(command) => node::run(target, format, &command).await,
@@ -302,6 +306,7 @@ mod tests {
             "quorumail list refuse announce@example.org ID",
             "quorumail list resume announce@example.org bob@example.net",
             "quorumail list remove announce@example.org bob@example.net",
+            "quorumail audit --actor alice --action login --target bob --since 2h --limit 5 --csv",
             "quorumail backup key new",
             "quorumail backup key add --from file:///b --key-file k other",
             "quorumail backup key add --from file:///data/backups --key-file /dev/stdin",
