@@ -16,6 +16,7 @@ mod domain;
 mod domain_reports;
 mod export;
 mod import;
+mod incident;
 mod kubeconfig;
 mod list;
 mod mailbox;
@@ -111,6 +112,9 @@ enum Command {
     /// Inspect, release and delete quarantined mail.
     #[command(subcommand)]
     Quarantine(quarantine::QuarantineCommand),
+    /// Handle incidents and plan maintenance. Works without quorum.
+    #[command(subcommand)]
+    Incident(incident::IncidentCommand),
     /// Inspect and manage mailboxes.
     #[command(subcommand)]
     Mailbox(mailbox::MailboxCommand),
@@ -228,6 +232,7 @@ impl Cli {
             Command::Queue(command) => queue::run(target, format, &command).await,
             Command::Trace(args) => trace::run(target, format, &args).await,
             Command::Quarantine(command) => quarantine::run(target, format, &command).await,
+            Command::Incident(command) => incident::run(target, format, command).await,
             Command::Mailbox(command) => mailbox::run(target, format, &command).await,
             Command::List(command) => list::run(target, format, &command).await,
             Command::Domain(command) => domain::run(target, format, &command).await,
