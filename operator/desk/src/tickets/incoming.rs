@@ -2,12 +2,13 @@
 
 use std::panic::catch_unwind;
 
-use mail_parser::{HeaderValue, Message, MessageParser, MessagePart, MimeHeaders as _, PartType};
+use mail_parser::{HeaderValue, Message, MessageParser};
 use quorumail_message::{Address, headers, list, mime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    model::{Attachment, MAX_NAME_CHARS, MAX_SUBJECT_CHARS, MAX_TEXT_CHARS},
+    body::{Body, MAX_READ},
+    model::{Attachment, MAX_NAME_CHARS, MAX_SUBJECT_CHARS},
     text,
 };
 
@@ -15,15 +16,10 @@ use super::{
 const MAX_REFERENCES: usize = 20;
 /// Bytes of a Message-ID that is repeated in a reply.
 const MAX_MESSAGE_ID: usize = 250;
-/// Attachments listed for one message. The original message has all of them.
-const MAX_ATTACHMENTS: usize = 50;
-/// Bytes of a body that are converted to text.
-const MAX_BODY: usize = 1 << 20;
 /// The mailnodes add this field to mail whose From address may be forged.
 const SUSPECT_FIELD: &str = "X-Quorumail-Suspect";
 
 const UNREADABLE: &str = "[This message could not be read. Download the original to see it.]";
-const SHORTENED: &str = "\n\n[Shortened. Download the original to see the rest.]";
 
 /// Why a message opens no ticket and gets no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,8 +33,8 @@ pub enum IgnoreReason {
     Automatic,
     /// It came through a mailing list.
     List,
-    /// It names no valid sender, or could not be fetched.
-    Unreadable,
+    /// It names no valid sender.
+    NoSender,
 }
 
 impl IgnoreReason {
@@ -49,7 +45,7 @@ impl IgnoreReason {
             Self::Bounce => "Delivery report",
             Self::Automatic => "Automatic message",
             Self::List => "Mailing list",
-            Self::Unreadable => "Unreadable",
+            Self::NoSender => "No sender",
         }
     }
 }
@@ -76,21 +72,25 @@ pub(super) struct Incoming {
     pub(super) fingerprint: String,
 }
 
-/// Never fails: of a message with malformed MIME only the header is used. `desk` is the desk's address.
+/// Never fails. `desk` is the desk's address.
 pub(super) fn read(raw: &[u8], desk: &str) -> Incoming {
     let header = headers::header_section(raw);
-    // mail-parser has debug assertions that malformed messages can reach.
-    let whole = catch_unwind(|| MessageParser::new().parse(raw).map(|message| from_message(&message)));
-    let mut incoming = whole.ok().flatten().unwrap_or_else(|| {
-        let only_header = catch_unwind(|| MessageParser::new().parse_headers(raw).map(|m| from_header(&m)));
-        Incoming { text: UNREADABLE.to_owned(), ..only_header.ok().flatten().unwrap_or_default() }
+    // mail-parser's decoders have debug assertions that malformed input can reach.
+    let start = &raw[..raw.len().min(MAX_READ)];
+    let fields =
+        catch_unwind(|| MessageParser::new().parse_headers(start).map(|fields| from_header(&fields)));
+    let content = catch_unwind(|| {
+        let body = Body::of(raw);
+        (body.attachments(), body.text)
     });
+    let (attachments, text) = content.unwrap_or_else(|_| (Vec::new(), UNREADABLE.to_owned()));
+    let mut incoming = Incoming { text, attachments, ..fields.ok().flatten().unwrap_or_default() };
     incoming.ignore = classify(header, &incoming.sender, desk);
     incoming.is_suspect = headers::has_field(header, SUSPECT_FIELD) || failed_dmarc(header);
     if incoming.ignore != Some(IgnoreReason::Bounce) {
         incoming.failure = None;
     } else {
-        let start = String::from_utf8_lossy(&raw[header.len()..raw.len().min(header.len() + MAX_BODY)]);
+        let start = String::from_utf8_lossy(&raw[header.len()..raw.len().min(header.len() + MAX_READ)]);
         incoming.references.extend(values(&start, "Message-ID").filter_map(message_id).take(MAX_REFERENCES));
         incoming.failure = failure(header, &start, &incoming.subject);
     }
@@ -106,27 +106,13 @@ pub(super) fn read(raw: &[u8], desk: &str) -> Incoming {
 
 /// The content of the attachment that [`read`] lists at `index`.
 pub(super) fn attachment(raw: &[u8], index: usize) -> Option<Vec<u8>> {
-    let extract = || {
-        let message = MessageParser::new().parse(raw)?;
-        message.attachments().nth(index).map(|part| content(&message, part))
-    };
-    catch_unwind(extract).ok().flatten()
+    catch_unwind(|| Body::of(raw).file(index)).ok().flatten()
 }
 
-/// The bytes that were attached. mail-parser converts text parts to UTF-8, which would corrupt a file in another
-/// encoding.
-fn content(message: &Message<'_>, part: &MessagePart<'_>) -> Vec<u8> {
-    use mail_parser::{
-        Encoding,
-        decoders::{base64::base64_decode, quoted_printable::quoted_printable_decode},
-    };
-    let encoded = message.raw_message().get(part.offset_body as usize..part.offset_end as usize);
-    let original = encoded.filter(|_| part.is_text()).and_then(|encoded| match part.encoding {
-        Encoding::None => Some(encoded.to_vec()),
-        Encoding::QuotedPrintable => quoted_printable_decode(encoded),
-        Encoding::Base64 => base64_decode(encoded),
-    });
-    original.unwrap_or_else(|| part.contents().to_vec())
+/// Stands in for a message that the mailnodes cannot deliver to the desk. `id` identifies it.
+pub(super) fn unavailable(id: &str) -> Incoming {
+    let (subject, text) = ("Unreadable message".to_owned(), UNREADABLE.to_owned());
+    Incoming { subject, text, fingerprint: id.to_owned(), ..Incoming::default() }
 }
 
 fn from_header(message: &Message<'_>) -> Incoming {
@@ -145,27 +131,6 @@ fn from_header(message: &Message<'_>) -> Incoming {
         references: [ids(message.in_reply_to()), ids(message.references())].concat(),
         ..Incoming::default()
     }
-}
-
-fn from_message(message: &Message<'_>) -> Incoming {
-    let convert = |part: &MessagePart<'_>| match &part.body {
-        PartType::Text(plain) => Some(plain[..plain.floor_char_boundary(MAX_BODY)].to_owned()),
-        PartType::Html(html) => Some(text::from_html(&html[..html.floor_char_boundary(MAX_BODY)])),
-        _ => None,
-    };
-    let join = |parts: Vec<String>| text::paragraphs(&parts.join("\n\n"));
-    let mut body = join(message.text_bodies().take(MAX_ATTACHMENTS).filter_map(convert).collect());
-    if body.is_empty() {
-        body = join(message.html_bodies().take(MAX_ATTACHMENTS).filter_map(convert).collect());
-    }
-    if let Some((end, _)) = body.char_indices().nth(MAX_TEXT_CHARS) {
-        body.replace_range(end.., SHORTENED);
-    }
-    let attachments = message.attachments().take(MAX_ATTACHMENTS).map(|part| {
-        let unnamed = if part.is_message() { "message.eml" } else { "" };
-        Attachment::new(part.attachment_name().unwrap_or(unnamed), part.len())
-    });
-    Incoming { text: body, attachments: attachments.collect(), ..from_header(message) }
 }
 
 /// A Message-ID without its angle brackets, if it is safe to repeat in a header field.
@@ -200,7 +165,7 @@ fn classify(header: &[u8], sender: &str, desk: &str) -> Option<IgnoreReason> {
     } else if is_report || is_null_path || list::is_automatic(header) {
         Some(IgnoreReason::Automatic)
     } else {
-        sender.is_empty().then_some(IgnoreReason::Unreadable)
+        sender.is_empty().then_some(IgnoreReason::NoSender)
     }
 }
 

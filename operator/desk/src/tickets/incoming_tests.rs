@@ -1,6 +1,7 @@
 //! Tests of mail classification and decoding.
 
 use super::{IgnoreReason::*, *};
+use crate::tickets::{MAX_TEXT_CHARS, body::SHORTENED};
 
 const DESK: &str = "support@example.org";
 
@@ -34,7 +35,7 @@ fn only_mail_from_people_opens_tickets() {
             "From: a@example.net\nContent-Type: multipart/report;\n report-type=\"delivery-status\"",
             Some(Bounce),
         ),
-        ("Subject: no sender", Some(Unreadable)),
+        ("Subject: no sender", Some(NoSender)),
     ] {
         assert_eq!(mail(&format!("{header}\n\ntext\n")).ignore, expected, "{header}");
     }
@@ -97,7 +98,31 @@ fn a_message_cut_off_anywhere_keeps_its_sender() {
         let incoming = read(format!("{header}{}", &body[..end]).as_bytes(), DESK);
         assert_eq!((incoming.sender.as_str(), incoming.ignore), ("b@example.net", None), "{end}");
     }
-    assert_eq!(read(b"", DESK).ignore, Some(Unreadable));
+    assert_eq!(read(b"", DESK).ignore, Some(NoSender));
+}
+
+#[test]
+fn deep_nesting_does_not_overflow_the_stack() {
+    let incoming =
+        mail(&format!("From: b@example.net\n{}\ntext", "Content-Type: message/rfc822\n\n".repeat(100_000)));
+    assert_eq!(
+        (incoming.sender.as_str(), incoming.attachments[0].name.as_str()),
+        ("b@example.net", "message.eml")
+    );
+}
+
+#[test]
+fn one_alternative_gives_the_text_and_all_give_their_files() {
+    for (plain, text) in [("pl=\nain =C3=A9", "plain é"), ("", "rich\n\nmore")] {
+        let incoming = mail(&format!(
+            "From: b@example.net\nContent-Type: multipart/alternative; boundary=a\n\n--a\n\
+             Content-Type: text/plain; charset=UTF-8\nContent-Transfer-Encoding: Quoted-Printable\n\n{plain}\n--a\n\
+             Content-Type: multipart/mixed; boundary=m\n\n--m\nContent-Type: text/html\n\n<b>rich</b>\n--m\n\
+             Content-Type: application/pdf\nContent-Disposition: inline; filename*=utf-8''%C3%BC.pdf\n\n%PDF\n--m\n\
+             Content-Type: text/html\n\nmore\n--m--\n--a--\n"
+        ));
+        assert_eq!((incoming.text.as_str(), incoming.attachments), (text, vec![Attachment::new("ü.pdf", 4)]));
+    }
 }
 
 #[test]
@@ -112,7 +137,7 @@ fn a_second_delivery_has_the_same_fingerprint_and_another_text_does_not() {
 
 #[test]
 fn a_long_text_is_shortened_and_says_so() {
-    let incoming = mail(&format!("From: b@example.net\n\n{}", "ü".repeat(MAX_BODY)));
+    let incoming = mail(&format!("From: b@example.net\n\n{}", "ü".repeat(MAX_READ)));
     assert_eq!(incoming.text, "ü".repeat(MAX_TEXT_CHARS) + SHORTENED);
 }
 

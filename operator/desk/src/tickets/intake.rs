@@ -2,7 +2,7 @@
 //!
 //! A message is marked as processed in the batch that holds its effects, so a crash neither loses nor repeats one.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -19,6 +19,10 @@ use crate::{
 
 /// Messages in one tick.
 const MAX_MESSAGES: usize = 100;
+/// Failures that end a tick, because the cluster is probably down.
+const MAX_FAILURES: usize = 5;
+/// After this time, a message that cannot be fetched opens a ticket without text, so that staff learn of it.
+const FETCH_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 /// Ignored messages that are listed. All of them stay in the mailbox.
 const MAX_IGNORED: usize = 100;
 /// Ticket numbers in one subject that are looked up.
@@ -44,22 +48,30 @@ pub async fn ignored(desk: &Desk) -> Result<Vec<IgnoredMail>, DeskError> {
 }
 
 /// Processes the new mail. A message that fails is tried again at the next tick, and does not hold up the others.
-pub async fn tick(desk: &Desk, _: Timestamp) -> Result<(), DeskError> {
-    let mut result = Ok(());
+pub async fn tick(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
+    let mut errors = Vec::new();
     for message in desk.mailbox().list_new(MAX_MESSAGES).await? {
-        match process(desk, &message).await {
-            // Without a quorum the others would fail too, and then be threaded out of order.
-            Err(error @ (DeskError::Unavailable(_) | DeskError::Conflict(_))) => return Err(error),
-            other => result = result.and(other),
+        errors.extend(process(desk, &message, now).await.err());
+        if errors.len() == MAX_FAILURES {
+            break;
         }
     }
-    result
+    errors.pop().map_or(Ok(()), Err)
 }
 
-async fn process(desk: &Desk, message: &MessageRef) -> Result<(), DeskError> {
+async fn process(desk: &Desk, message: &MessageRef, now: Timestamp) -> Result<(), DeskError> {
     let raw = match desk.mailbox().fetch(message).await {
-        Err(DeskError::NotFound(_)) => Vec::new(),
-        other => other?,
+        Ok(raw) => raw,
+        // A user has deleted it.
+        Err(DeskError::NotFound(_)) => return finish(desk, message, Batch::new()).await,
+        Err(error @ (DeskError::Failed(_) | DeskError::Invalid(_)))
+            if now.duration_since(message.received()) > FETCH_TIMEOUT =>
+        {
+            tracing::warn!(desk = desk.address(), %error, "failed to fetch a message; its ticket has no text");
+            let mail = incoming::unavailable(message.id());
+            return retry(|| file(desk, message, &mail)).await;
+        }
+        Err(error) => return Err(error),
     };
     let address = desk.address().to_owned();
     let mail = tokio::task::spawn_blocking(move || incoming::read(&raw, &address)).await;

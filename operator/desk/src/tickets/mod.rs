@@ -4,6 +4,7 @@
 //! attachments stay in the desk's mailbox.
 
 mod actions;
+mod body;
 mod changes;
 mod clock;
 mod edit;
