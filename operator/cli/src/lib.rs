@@ -32,6 +32,7 @@ mod report;
 mod repository;
 mod restore;
 mod status;
+mod ticket;
 mod trace;
 mod undelete;
 mod volume;
@@ -137,6 +138,9 @@ enum Command {
     /// Manage mailnodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
+    /// Work on the support desk's tickets.
+    #[command(subcommand)]
+    Ticket(ticket::TicketCommand),
     /// Serve a backup volume.
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
@@ -240,6 +244,7 @@ impl Cli {
             Command::Backup(command) => backup::run(target, format, &command).await,
             Command::Restore(args) => restore::run(target, format, &args).await,
             Command::Node(command) => node::run(target, format, &command).await,
+            Command::Ticket(command) => ticket::run(target, format, command).await,
             Command::Volume(command) => volume::run(command).await,
             Command::Check(args) => check::run(target, format, &args).await,
             Command::Dev(args) if args.welcome => Ok(quorumail_dev::run_with_welcome(args.into()).await?),
@@ -331,6 +336,9 @@ mod tests {
             "quorumail restore --from file:///b --all --to-maildir dir",
             "quorumail restore --from file:///b --mailbox alice@example.org --folder Sent --to-mbox sent.mbox",
             "quorumail node drain 1 --timeout 20",
+            "quorumail ticket list --state closed --owner none --priority high --search printer -o json",
+            "quorumail ticket reply 12 -m text --attach a.pdf --attach b.pdf --minutes 5",
+            "quorumail ticket set 12 --owner alice@example.org --tier Premium",
             "quorumail volume serve --directory /data --listen 0.0.0.0:9000 --credentials c --tls t",
             "quorumail --admin 127.0.0.1:9443 --tls-dir t status",
         ] {
@@ -351,6 +359,7 @@ mod tests {
             "quorumail trace --id ID --to bob@example.org",
             "quorumail queue retry ID --all",
             "quorumail list approve announce@example.org",
+            "quorumail ticket set 12",
             "quorumail mailbox export a@example.org",
             "quorumail mailbox export a@example.org --to-mbox m --to-imap h --password-file p",
             "quorumail mailbox export a@example.org --to-mbox m --under Old",
