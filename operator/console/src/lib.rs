@@ -10,6 +10,7 @@ mod diagnose;
 mod incidents;
 mod operations;
 mod routes;
+mod routine;
 mod shell;
 mod tickets;
 

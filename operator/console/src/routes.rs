@@ -6,6 +6,7 @@ pub(crate) fn all() -> Vec<Route> {
     let features = [
         // One line for each feature.
         crate::operations::routes(),
+        crate::routine::routes(),
         crate::shell::routes(),
         crate::tickets::routes(),
         crate::audit::routes(),

@@ -22,6 +22,7 @@ pub mod outbox;
 pub mod platform;
 pub mod preview;
 pub mod records;
+pub mod routine;
 pub mod tenant_view;
 pub mod tickets;
 pub mod units;

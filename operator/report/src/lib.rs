@@ -27,9 +27,10 @@ const INCIDENT_STEPS: i64 = 8_000;
 const ALERT_SEEN: i64 = 3 * INCIDENT_STEP;
 /// Incidents that are listed, the newest; of more only the number is told.
 const LISTED: usize = 100;
-/// Of messages sent by probes and of recipients elsewhere: shares that are aimed at.
-const UPTIME_TARGET: f64 = 0.999;
-const DELIVERABILITY_TARGET: f64 = 0.98;
+/// The share of probes that should pass.
+pub const UPTIME_TARGET: f64 = 0.999;
+/// The share of remote recipients that should get their mail.
+pub const DELIVERABILITY_TARGET: f64 = 0.98;
 
 /// What is reported on.
 #[derive(Debug, Clone)]

@@ -18,9 +18,9 @@ const LITTLE_ROOM: f64 = 0.15;
 /// Time before a certificate expires at which it is told.
 const EXPIRES_SOON: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Mail for mailboxes here waits no longer than moments.
-const LOCAL_WAITS: SignedDuration = SignedDuration::from_mins(15);
+pub(crate) const LOCAL_WAITS: SignedDuration = SignedDuration::from_mins(15);
 /// Mail for others that waits for so long is not taken by some receiver, as the alert RemoteQueueOld says.
-const REMOTE_WAITS: SignedDuration = SignedDuration::from_hours(24);
+pub(crate) const REMOTE_WAITS: SignedDuration = SignedDuration::from_hours(24);
 /// With so many recipients elsewhere that wait, and none that got any mail for so long, none goes out, as the alert RemoteQueueStuck says.
 const REMOTE_STUCK: (u64, SignedDuration) = (50, SignedDuration::from_mins(30));
 /// Without an operator for so long, what resources tell is old, as the alert OperatorDown says.
