@@ -276,3 +276,21 @@ fn values_that_are_no_password_are_refused() {
     assert_eq!(Credential::from_secret(b"a\0b"), Err(CredentialError::NotText));
     assert_eq!(Credential::from_secret(&[b'a'; MAX_CREDENTIAL + 1]), Err(CredentialError::TooLong));
 }
+
+#[test]
+fn a_password_keeps_its_hash_until_it_changes() {
+    let rehashed = |credential: &Credential, current: &str| {
+        with_hasher(|hasher| credential.rehashed(Some(current), hasher)).unwrap()
+    };
+    let credential = |value: &str| Credential::from_secret(value.as_bytes()).unwrap();
+    let first = rehashed(&credential("secret"), "");
+    assert_eq!(rehashed(&credential("secret\n"), &first), first);
+    assert_ne!(rehashed(&credential("Secret"), &first), first);
+    assert_eq!(rehashed(&credential(SHA512_CRYPT), &first), SHA512_CRYPT);
+
+    let random = credential(&crate::mailbox::new_password());
+    let cheap = rehashed(&random.clone().generated(), "");
+    assert_eq!(rehashed(&random, &cheap), cheap);
+    let weak = hash_of_random("secret").unwrap();
+    assert_ne!(rehashed(&credential("secret"), &weak), weak, "a chosen password needs the full cost");
+}

@@ -6,6 +6,7 @@ mod backups;
 mod compaction;
 mod concurrency;
 mod crashes;
+mod credentials;
 mod damage;
 mod desk;
 mod determinism;

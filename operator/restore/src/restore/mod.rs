@@ -20,6 +20,7 @@ mod lists;
 mod maildir;
 mod missing;
 mod pack_order;
+mod passwords;
 mod quarantine;
 mod queue;
 mod reports;
@@ -473,6 +474,7 @@ pub async fn restore(
     };
     let has_all = directory.loaded.damage().is_empty();
     accounts::restore(admin, &mut parts, request, was_lost, has_all, &tally).await?;
+    passwords::restore(admin, &directory.store().directory(), &parts, request, was_lost, &tally).await?;
     if request.scope == Scope::Cluster {
         tally.add(|restored| {
             restored.dkim_keys.clone_from(&parts.keys);
