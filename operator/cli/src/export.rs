@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorumail_client::admin::AdminClient;
 use quorumail_restore::restore::files::Files;
 use quorumail_transfer::export::{self, Destination, ExportError, files::Written, server::Server};
 
@@ -77,10 +78,20 @@ pub(super) async fn run(target: &Target, format: Format, args: &ExportArgs) -> R
                 return Err(Failure::Usage("specify --to-maildir, --to-mbox or --to-imap".to_owned()));
             }
         };
-    let admin = target.connect().await?;
+    write(&target.connect().await?, format, address, folders, destination.as_mut()).await
+}
+
+/// Exports with a progress bar, and prints the result.
+pub(super) async fn write(
+    admin: &AdminClient,
+    format: Format,
+    address: &str,
+    folders: &[String],
+    destination: &mut dyn Destination,
+) -> Result<(), Failure> {
     let bar = Bar::new();
-    let show = |done, total| bar.set(done, total, address.clone());
-    let exported = export::export(&admin, address, folders, destination.as_mut(), &show).await;
+    let show = |done, total| bar.set(done, total, address.to_owned());
+    let exported = export::export(admin, address, folders, destination, &show).await;
     bar.clear();
     print_moved(format, &exported?, bar.elapsed(), "already present")
 }

@@ -24,6 +24,7 @@ mod members;
 mod migration;
 mod node;
 mod output;
+mod password_reset;
 mod probe;
 mod progress;
 mod quarantine;
@@ -35,6 +36,7 @@ mod status;
 mod ticket;
 mod trace;
 mod undelete;
+mod unused;
 mod volume;
 
 use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};

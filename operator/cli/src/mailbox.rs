@@ -31,6 +31,7 @@ use crate::{
     deleted, export, import,
     members::{Realm, Which},
     output::{self, Format},
+    password_reset, unused,
 };
 
 /// Addresses asked about in one call.
@@ -59,6 +60,12 @@ pub(super) enum MailboxCommand {
         #[arg(long)]
         undo: bool,
     },
+    /// Replace a forgotten password with a one-time password, which lets the user choose a new one.
+    Reset(password_reset::ResetArgs),
+    /// List mailboxes that nobody has logged in to for a long time.
+    Unused(unused::UnusedArgs),
+    /// Suspend a mailbox, then export it to files. Deletes nothing.
+    Archive(unused::ArchiveArgs),
     /// Export a mailbox to files or a remote IMAP server, for migration or as a copy. Safe to repeat.
     Export(Box<export::ExportArgs>),
     /// Import mail from a Maildir, mbox files or a remote IMAP server. Safe to repeat: only new messages are added.
@@ -82,6 +89,9 @@ struct Usage {
 
 pub(super) async fn run(target: &Target, format: Format, command: &MailboxCommand) -> Result<(), Failure> {
     match command {
+        MailboxCommand::Reset(args) => password_reset::run(target, format, args).await,
+        MailboxCommand::Unused(args) => unused::list(target, format, args).await,
+        MailboxCommand::Archive(args) => unused::archive(target, format, args).await,
         MailboxCommand::Export(args) => export::run(target, format, args).await,
         MailboxCommand::Import(args) => import::run(target, format, args).await,
         MailboxCommand::Deleted(args) => deleted::list(target, format, args).await,
@@ -204,6 +214,17 @@ async fn suspend(target: &Target, address: &str, suspended: bool) -> Result<(), 
             dir.display()
         )));
     }
+    set_suspended(target, address, suspended).await?;
+    let state = if suspended { "suspended" } else { "no longer suspended" };
+    output::line(&format!("{address} is {state}"))
+}
+
+/// Sets `spec.suspended` in Kubernetes, and returns the Mailbox.
+pub(super) async fn set_suspended(
+    target: &Target,
+    address: &str,
+    suspended: bool,
+) -> Result<Mailbox, Failure> {
     if target.tls_dir.is_some() {
         return Err(Failure::Usage("suspension is set through a resource: omit --admin".to_owned()));
     }
@@ -211,9 +232,7 @@ async fn suspend(target: &Target, address: &str, suspended: bool) -> Result<(), 
     let mailbox = realm.mailbox(address).await?;
     let api: Api<Mailbox> = Api::namespaced(realm.client.clone(), &mailbox.namespace().unwrap_or_default());
     let patch = Patch::Merge(json!({ "spec": { "suspended": suspended } }));
-    api.patch(&mailbox.name_any(), &PatchParams::default(), &patch).await?;
-    let state = if suspended { "suspended" } else { "no longer suspended" };
-    output::line(&format!("{address} is {state}"))
+    Ok(api.patch(&mailbox.name_any(), &PatchParams::default(), &patch).await?)
 }
 
 impl Realm {

@@ -9,10 +9,12 @@ mod audit;
 mod diagnose;
 mod incidents;
 mod operations;
+mod reset;
 mod routes;
 mod routine;
 mod shell;
 mod tickets;
+mod unused;
 
 pub use shell::{
     error::{PageError, PageResult},

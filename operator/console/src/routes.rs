@@ -9,6 +9,8 @@ pub(crate) fn all() -> Vec<Route> {
         crate::routine::routes(),
         crate::shell::routes(),
         crate::tickets::routes(),
+        crate::reset::routes(),
+        crate::unused::routes(),
         crate::audit::routes(),
         crate::approvals::routes(),
         crate::diagnose::routes(),

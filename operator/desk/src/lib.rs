@@ -2,6 +2,7 @@
 //!
 //! This crate holds the rules and the background work. The console and the CLI present them.
 
+pub mod accounts;
 pub mod approvals;
 pub mod assessment;
 pub mod audit;
@@ -22,6 +23,7 @@ pub mod outbox;
 pub mod platform;
 pub mod preview;
 pub mod records;
+pub mod reset;
 pub mod routine;
 pub mod tenant_view;
 pub mod tickets;

@@ -1,0 +1,143 @@
+//! Password resets: verify the caller, record how, and issue a one-time password (docs/how-to/passwords.md).
+//!
+//! The mailnodes store the password, end the user's sessions and send the notice.
+
+mod attempts;
+mod facts;
+mod protection;
+
+use jiff::{SignedDuration, Timestamp};
+use quorumail_client::admin::OneTimePassword;
+use quorumail_crds::mailbox::Identity;
+
+pub use self::facts::Fact;
+use crate::{
+    Desk, DeskError, Role,
+    accounts::{self, Account},
+    audit::{self, Entry},
+    records::Batch,
+};
+
+/// How long a one-time password is valid unless the CLI is told otherwise.
+pub const VALIDITY: SignedDuration = SignedDuration::from_hours(24);
+
+/// A mailbox that a caller asks about, as one staff member may see it.
+pub struct Case {
+    /// The mailbox.
+    pub account: Account,
+    /// Why this staff member may not reset it.
+    pub refusal: Option<&'static str>,
+    role: Role,
+    /// Empty if the reset is refused.
+    identity: Identity,
+}
+
+/// How the caller was verified.
+pub enum Verification {
+    /// The caller stated these facts, which are yet to be compared.
+    Facts(Identity),
+    /// The agent called back on the listed number.
+    CallBack,
+    /// An Admin did it as described, for example in person.
+    Other(String),
+}
+
+impl Case {
+    /// Looks up a mailbox within the desk's scope.
+    pub async fn open(desk: &Desk, role: Role, address: &str) -> Result<Self, DeskError> {
+        let account = accounts::find(desk, address).await?;
+        let resources = desk.platform.resources().await?;
+        let home = resources.cluster.metadata.namespace.as_deref().unwrap_or_default();
+        let refusal = protection::refusal(desk, role, &account.address, home).await?;
+        let resource = account.resource(&resources).filter(|_| refusal.is_none());
+        let identity = resource.and_then(|mailbox| mailbox.spec.identity.clone()).unwrap_or_default();
+        Ok(Self { account, refusal, role, identity })
+    }
+
+    /// The facts to ask the caller for; none if too few are recorded.
+    pub fn questions(&self) -> Vec<Fact> {
+        facts::questions(&self.identity)
+    }
+
+    /// The number to call back on.
+    pub fn phone(&self) -> Option<&str> {
+        Fact::Phone.of(&self.identity)
+    }
+
+    /// Resets the password. `Invalid` if the verification fails.
+    pub async fn reset(
+        &self,
+        desk: &Desk,
+        actor: &str,
+        verification: Verification,
+    ) -> Result<OneTimePassword, DeskError> {
+        let address = &self.account.address;
+        if let Some(refusal) = self.refusal {
+            audit::log(desk, Entry::new(actor, "password.reset-refused", address).detail(refusal)).await?;
+            return Err(DeskError::Forbidden(refusal.to_owned()));
+        }
+        let invalid = |text: &str| DeskError::Invalid(text.to_owned());
+        let method = match verification {
+            Verification::Facts(stated) => self.check_facts(desk, actor, &stated).await?,
+            Verification::CallBack => {
+                self.phone().ok_or_else(|| invalid("No phone number is recorded for this mailbox."))?;
+                "Verified by calling back on the listed number".to_owned()
+            }
+            Verification::Other(_) if self.role < Role::Admin => {
+                return Err(DeskError::Forbidden(
+                    "Only an Admin can verify a caller in another way.".to_owned(),
+                ));
+            }
+            Verification::Other(how) if how.trim().is_empty() => {
+                return Err(invalid("Say how you verified the user."));
+            }
+            Verification::Other(how) => format!("Verified another way: {}", how.trim()),
+        };
+        issue(desk, actor, address, &method, Timestamp::now() + VALIDITY).await
+    }
+
+    /// Never says which answer was wrong, and records no answer.
+    async fn check_facts(&self, desk: &Desk, actor: &str, stated: &Identity) -> Result<String, DeskError> {
+        let (address, questions) = (&self.account.address, self.questions());
+        if questions.is_empty() {
+            return Err(DeskError::Invalid("Too few facts are recorded for this mailbox.".to_owned()));
+        }
+        if questions.iter().any(|fact| fact.of(stated).is_none()) {
+            return Err(DeskError::Invalid("Enter the caller's answer to every question.".to_owned()));
+        }
+        let left = attempts::count(desk, address, Timestamp::now()).await?;
+        if !facts::all_match(&self.identity, stated) {
+            let entry = Entry::new(actor, "password.reset-refused", address);
+            audit::log(desk, entry.detail("The caller's answers did not match the recorded facts")).await?;
+            return Err(DeskError::Invalid(format!(
+                "The answers do not match the recorded facts. Nothing was changed. Attempts left: {left} of {}.",
+                attempts::MAX_ATTEMPTS
+            )));
+        }
+        let facts: Vec<_> = questions.iter().map(|fact| fact.label().to_lowercase()).collect();
+        Ok(format!("Verified by recorded facts: {}", facts.join(", ")))
+    }
+}
+
+/// Records a reset in the audit trail and then makes it. The caller has checked that `actor` may.
+pub async fn issue(
+    desk: &Desk,
+    actor: &str,
+    address: &str,
+    method: &str,
+    expires: Timestamp,
+) -> Result<OneTimePassword, DeskError> {
+    let mut batch = Batch::new();
+    batch.delete(attempts::key(address));
+    audit::record(&mut batch, Entry::new(actor, "password.reset", address).detail(method));
+    desk.records().commit(batch).await?;
+    match desk.admin.reset_password(address, expires, Some(desk.address())).await {
+        Ok(password) => Ok(password),
+        Err(error) => {
+            let error = DeskError::from(error);
+            let entry = Entry::new(actor, "password.reset-failed", address).detail(error.to_string());
+            audit::log_or_defer(desk, entry).await;
+            Err(error)
+        }
+    }
+}
