@@ -13,6 +13,7 @@ mod kit;
 mod logins;
 mod mail;
 mod memory;
+mod passwords;
 mod public_paths;
 mod reports;
 mod verdicts;

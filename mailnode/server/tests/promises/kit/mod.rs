@@ -239,6 +239,11 @@ impl Cluster {
         self.admin_as(node, &self.operator)
     }
 
+    /// The operator's channel to a node's admin port.
+    pub fn channel(&self, node: usize) -> Channel {
+        channels::channel(&self.operator, &self.address(node, Port::Admin).to_string()).unwrap()
+    }
+
     pub fn admin_as(&self, node: usize, tls: &Arc<InternalTls>) -> AdminClient<Channel> {
         AdminClient::new(channels::channel(tls, &self.address(node, Port::Admin).to_string()).unwrap())
     }
