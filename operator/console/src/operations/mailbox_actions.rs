@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Form, extract::Path};
 use kube::ResourceExt as _;
-use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, VERSION};
+use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, SupportDesk, VERSION};
 use quorumail_desk::audit;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ pub(super) async fn suspend(
     Form(fields): Form<Fields>,
 ) -> PageResult {
     let (mailbox, path) = target(&staff, &address).await?;
-    check_dispensable(&staff, &mailbox)?;
+    check_dispensable(&staff, &mailbox).await?;
     if !fields.is_confirmed() && !staff.desk.spec().managed_by_git {
         let confirm = Confirm {
             title: format!("Suspend {}?", mailbox.spec.address),
@@ -48,7 +48,7 @@ pub(super) async fn delete(
     Form(fields): Form<Fields>,
 ) -> PageResult {
     let (mailbox, path) = target(&staff, &address).await?;
-    check_dispensable(&staff, &mailbox)?;
+    check_dispensable(&staff, &mailbox).await?;
     let (desk, address) = (&staff.desk, &mailbox.spec.address);
     let fate = match mailbox.spec.deletion_policy {
         DeletionPolicy::Delete => "Its mail is erased at once. Only a backup can bring it back.".to_owned(),
@@ -95,13 +95,17 @@ async fn target(staff: &Staff, address: &str) -> Result<(Arc<Mailbox>, String), 
     Ok((mailbox, path))
 }
 
-fn check_dispensable(staff: &Staff, mailbox: &Mailbox) -> Result<(), PageError> {
+async fn check_dispensable(staff: &Staff, mailbox: &Mailbox) -> Result<(), PageError> {
+    let desks = staff.desk.platform.cluster_desks().await?;
+    let is_of_desk = |desk: &Arc<SupportDesk>| {
+        desk.spec.address == mailbox.spec.address && desk.metadata.namespace == mailbox.metadata.namespace
+    };
     match &mailbox.spec.address {
         address if *address == staff.address => Err(PageError::invalid(
             "This is your own mailbox: you would be locked out. Ask another administrator.",
         )),
-        address if address == staff.desk.address() => Err(PageError::invalid(
-            "This is the mailbox of the support desk, which holds the mail of all tickets.",
+        _ if desks.iter().any(is_of_desk) => Err(PageError::invalid(
+            "This is the mailbox of a support desk, which holds the mail of all tickets.",
         )),
         _ => Ok(()),
     }

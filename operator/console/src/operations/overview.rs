@@ -6,6 +6,7 @@ use quorumail_desk::{
     Desk, Scope, approvals,
     health::{self, Problem, Resource, Severity},
     history::{self, History, Sample},
+    incidents,
     platform::{ProbeResult, Resources},
     tickets,
 };
@@ -194,7 +195,7 @@ async fn work_tiles(desk: &Desk, has_quorum: bool, now: Timestamp) -> Vec<Tile> 
             false => (None, None),
         }
     };
-    let (tickets, approvals) = replicated.await;
+    let ((tickets, approvals), incidents) = tokio::join!(replicated, extra(incidents::list(desk)));
     let tickets = tickets.map(|counts| {
         let more = if counts.overdue >= tickets::MAX_OVERDUE { "+" } else { "" };
         let tone = if counts.overdue > 0 { "bad" } else { "" };
@@ -205,7 +206,16 @@ async fn work_tiles(desk: &Desk, has_quorum: bool, now: Timestamp) -> Vec<Tile> 
         )
     });
     let approvals = approvals.map(|count| (count.to_string(), "waiting for an approver".to_owned(), ""));
-    vec![Tile::new("/desk/", "Open tickets", tickets), Tile::new("/approvals/", "Approvals", approvals)]
+    let incidents = incidents.map(|all| {
+        let open = all.iter().filter(|one| one.is_open());
+        let (open, ongoing) = (open.clone().count(), open.filter(|one| one.is_ongoing()).count());
+        (open.to_string(), format!("{ongoing} not resolved"), if ongoing > 0 { "bad" } else { "" })
+    });
+    vec![
+        Tile::new("/desk/", "Open tickets", tickets),
+        Tile::new("/approvals/", "Approvals", approvals),
+        Tile::new("/incidents/", "Open incidents", incidents),
+    ]
 }
 
 fn queue_tile(page: &Page, status: Option<&ClusterStatus>) -> Tile {
