@@ -1,4 +1,4 @@
-# The SupportDesk of quickstart.yaml with every option. Apply it after that file; it replaces the desk there.
+# The SupportDesk of quickstart.yaml with every option. It replaces the desk in that file.
 apiVersion: quorumail.io/v1alpha1
 kind: SupportDesk
 metadata: {name: support, namespace: mail}

@@ -4,9 +4,24 @@ import contextlib
 import socket
 import subprocess
 
+import yaml
+
 import mail
-from console import ADMIN, ALICE, DESK, PASSWORD, Console, Session, documents, eventually, manifest
-from dev import BIN, Dev, free_offset, people
+from console import (
+    ADMIN,
+    ALICE,
+    DESK,
+    PASSWORD,
+    Console,
+    Session,
+    documents,
+    eventually,
+    mailbox,
+    manifest,
+    passwords,
+)
+from dev import BIN, ROOT, Dev, free_offset, people
+from test_remote import sink
 
 SUPPORT = documents([manifest("SupportDesk", "support", {"address": DESK})])
 
@@ -45,7 +60,7 @@ def test_a_change_in_the_console_survives_a_restart_and_leaves_the_files_alone(t
 
     with Console(tmp_path, nodes=1) as console:
         before = (console.dev.files / "all.yaml").read_text()
-        assert console.login(ADMIN).post(f"/mailboxes/{ALICE}/suspend").status == 200
+        assert console.login(ADMIN).post(f"/mailboxes/{ALICE}/suspend", {"confirmed": "yes"}).status == 200
         eventually(lambda: not opens(console))
         assert (console.dev.files / "all.yaml").read_text() == before
     with Console(tmp_path, nodes=1) as console:
@@ -53,3 +68,42 @@ def test_a_change_in_the_console_survives_a_restart_and_leaves_the_files_alone(t
         alice = {"address": ALICE, "passwordSecretRef": {"name": "people", "key": "password"}, "suspended": False}
         console.apply(manifest("Mailbox", "alice", alice))
         eventually(lambda: opens(console))
+
+
+def test_the_full_sample_runs_beside_a_tenant_and_a_second_desk_is_reported(tmp_path, request):
+    samples = ROOT / "manifests" / "samples"
+    quickstart = yaml.safe_load_all((samples / "quickstart.yaml").read_text())
+    resources = [each for each in quickstart if each["kind"] not in ("MailCluster", "SupportDesk")]
+    full = yaml.safe_load((samples / "supportdesk.yaml").read_text())
+    # The tenant's mailboxes would wait for this approver.
+    del full["spec"]["approvers"]["mailboxes"]
+    # Takes the mail to the sample's outside addresses.
+    _, outside = sink()
+    request.addfinalizer(outside.stop)
+    relay = {"host": "127.0.0.1", "port": outside.port}
+    allowed = [{"namespace": "team", "domains": ["team.example"]}]
+    cluster = {"partitions": 2, "smtp": {"relay": relay}, "allowedNamespaces": ["team"], "allowedDomains": allowed}
+    boss, temp = "boss@team.example", "temp@team.example"
+    ref = {"clusterRef": {"name": "mail", "namespace": "mail"}}
+    staff = [{"address": boss, "role": "Admin"}, {"address": ALICE}]
+    resources += [
+        manifest("MailCluster", "mail", cluster, "mail"),
+        full,
+        manifest("SupportDesk", "second", {"address": ALICE}, "mail"),
+        manifest("MailDomain", "team", {"domain": "team.example"} | ref, "team"),
+        passwords("team"),
+        *(mailbox(address, "team", **ref) for address in ("help@team.example", boss, temp)),
+        manifest("SupportDesk", "help", {"address": "help@team.example", "staff": staff} | ref, "team"),
+    ]
+    with Dev(tmp_path, {"all.yaml": documents(resources)}, nodes=1) as dev:
+        log = (tmp_path / "dev.log").read_text()
+        assert "SupportDesk mail/second: SupportDesk support already serves this namespace" in log
+        assert f"SupportDesk team/help: staff without a Mailbox that this desk manages cannot log in: {ALICE}" in log
+        assert "SupportDesk mail/support" not in log
+        session = Session(f"https://{dev.node(0)['console']}")
+        assert session.log_in(boss).status == 303
+        listed = session.get("/mailboxes/").visible
+        assert temp in listed and ALICE not in listed
+        assert session.post(f"/mailboxes/{temp}/delete", {"confirmed": temp}).status == 200
+        eventually(lambda: not mail.opens(dev.node(0)["imaps"], temp, PASSWORD))
+        assert session.get(f"/mailboxes/{temp}").status == 404
