@@ -157,7 +157,11 @@ def test_an_applied_change_of_rights_waits_while_other_changes_pass(console):
     second, deputys = link(console, SECURITY, ALICE, 2), link(console, DEPUTY, ALICE, 2)
     assert "edited" in refusal(console, first)
     payload, expires, signature = second.rsplit(".", 2)
-    for altered in (f"{payload}.{int(expires) + 1}.{signature}", f"{deputys.rsplit('.', 1)[0]}.{signature}", second[:-1]):
+    for altered in (
+        f"{payload}.{int(expires) + 1}.{signature}",
+        f"{deputys.rsplit('.', 1)[0]}.{signature}",
+        second[:-1],
+    ):
         assert "not valid" in refusal(console, altered)
     console.apply(desk={"approvers": APPROVERS | {"permissions": [SECURITY]}})
     eventually(lambda: console.visitor().get(deputys).status == 403)

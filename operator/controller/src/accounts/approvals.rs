@@ -7,7 +7,9 @@ use quorumail_core::accounts::{
     gate::{Gate, Policy},
     plan::Plan,
 };
-use quorumail_crds::{MailCluster, Mailbox, MailingList, SupportDesk, awaits_restore};
+use quorumail_crds::{
+    MailCluster, Mailbox, MailingList, SupportDesk, awaits_restore, supportdesk::Approvers,
+};
 use quorumail_desk::{
     Desks as _,
     approvals::{Gatekeeper, Review},
@@ -36,7 +38,17 @@ pub(super) async fn hold_unapproved(
     let resources = stores.desks_of(cluster);
     let mut desks = stores.registry.all().await;
     desks.retain(|desk| resources.iter().any(|resource| resource.uid() == desk.resource.uid()));
-    let unreadable = stores.unreadable.within::<SupportDesk>(is_member);
+    let mut unreadable = stores.unreadable.within::<SupportDesk>(is_member);
+    // A desk without clusterRef loses its cluster when a second one is created. That must not lift its approvers.
+    let home = cluster.namespace().unwrap_or_default();
+    if stores.cluster_here(&home, None).is_err() {
+        let ambiguous = stores.desks.state_filter(|desk| {
+            desk.metadata.namespace == cluster.metadata.namespace
+                && desk.spec.cluster_ref.is_none()
+                && desk.spec.approvers != Approvers::default()
+        });
+        unreadable.extend(ambiguous.iter().map(|desk| (home.clone(), desk.name_any())));
+    }
     let policy =
         Policy::new(resources, unreadable.iter().map(|(namespace, _)| namespace.as_str()), &members.tenancy);
     let (mailboxes, lists) = (&members.mailboxes, &members.lists);
