@@ -10,7 +10,7 @@ import pytest
 
 import kubernetes
 import mail
-from console import ADMIN, DESK, PASSWORD, Session, documents, mailbox, manifest, passwords
+from console import ADMIN, ALICE, DESK, PASSWORD, Session, documents, mailbox, manifest, passwords
 from dev import BIN
 
 NAMESPACE, SYSTEM = "helpdesk", "quorumail-system"
@@ -43,12 +43,13 @@ def helpdesk(cluster):
             {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
             manifest("MailCluster", "mail", spec, NAMESPACE),
             manifest("MailDomain", "example-org", {"domain": "example.org"}, NAMESPACE),
-            passwords(NAMESPACE), mailbox(ADMIN, NAMESPACE), desk(),
+            passwords(NAMESPACE), mailbox(ADMIN, NAMESPACE), mailbox(ALICE, NAMESPACE), desk(),
         ]))
         wait_for_reason(cluster, "supportdesk", "support", "MailboxNotFound")
         cluster.apply(documents([mailbox(DESK, NAMESPACE)]))
-        cluster.wait("Ready", "mailcluster/mail", "mailbox/admin", "supportdesk/support", namespace=NAMESPACE)
-        for port in [25, 993]:
+        objects = ["mailcluster/mail", "mailbox/admin", "mailbox/alice", "supportdesk/support"]
+        cluster.wait("Ready", *objects, namespace=NAMESPACE)
+        for port in [587, 993]:
             kubernetes.wait_port(cluster.address("service/mail", port, NAMESPACE))
         kubernetes.wait_port(cluster.address("service/quorumail-console", 443, SYSTEM))
         # A new cluster needs a few seconds to reach the format level that the desk's records require.
@@ -91,7 +92,7 @@ def test_every_replica_serves_the_same_certificate_session_and_status_page(helpd
 
 def test_mail_becomes_a_ticket_that_the_console_and_the_cli_show(helpdesk):
     subject = "My phone cannot send"
-    mail.send(helpdesk.address("service/mail", 25, NAMESPACE), mail.message(ADMIN, DESK, subject))
+    mail.submit(helpdesk.address("service/mail", 587, NAMESPACE), ALICE, PASSWORD, mail.message(ALICE, DESK, subject))
     session = staff(helpdesk)
     mail.wait_for(lambda: subject in session.get("/desk/").visible, within=60, every=0.5, what="the ticket")
     assert subject in quorumail(helpdesk, "ticket", "list")
