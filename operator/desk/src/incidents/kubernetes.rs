@@ -86,3 +86,64 @@ async fn request<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T, De
         Err(elapsed) => Err(unavailable(&elapsed)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use tokio::{
+        io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+        net::TcpListener,
+        task::JoinHandle,
+    };
+
+    use super::*;
+
+    /// An API server that answers one request, and returns its first line and its body.
+    async fn server(status: u16, answer: Value) -> (KubernetesStorage, JoinHandle<(String, Vec<u8>)>) {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let request = tokio::spawn(async move {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
+            }
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+            let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+            stream.read_exact(&mut body).await.unwrap();
+            let response = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n{answer}");
+            stream.write_all(response.as_bytes()).await.unwrap();
+            (head.lines().next().unwrap().to_owned(), body)
+        });
+        let client = Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
+        (KubernetesStorage::new(client, "mail"), request)
+    }
+
+    fn object(name: &str, spec: Value) -> Value {
+        json!({
+            "apiVersion": "quorumail.io/v1alpha1", "kind": "MailIncident", "spec": spec,
+            "metadata": {"name": name, "resourceVersion": "7"}, "status": {"observedGeneration": -1},
+        })
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_object_does_not_hide_the_others() {
+        let items = [object("bad", json!({"title": 1})), object("good", json!({"title": "Slow mail"}))];
+        let (storage, _) = server(200, json!({"metadata": {}, "items": items})).await;
+        let names: Vec<_> =
+            storage.list().await.unwrap().into_iter().filter_map(|one| one.metadata.name).collect();
+        assert_eq!(names, ["good"]);
+    }
+
+    #[tokio::test]
+    async fn a_status_is_written_with_the_version_that_was_read() {
+        let conflict = json!({"status": "Failure", "reason": "Conflict", "message": "modified", "code": 409});
+        let (storage, request) = server(409, conflict).await;
+        let incident = serde_json::from_value(object("one", json!({"title": "Slow mail"}))).unwrap();
+        assert!(matches!(storage.save_status(&incident).await, Err(DeskError::Conflict(_))));
+        let (line, body) = request.await.unwrap();
+        assert!(line.starts_with("PUT /apis/quorumail.io/v1alpha1/namespaces/mail/mailincidents/one/status"));
+        assert_eq!(serde_json::from_slice::<Value>(&body).unwrap()["metadata"]["resourceVersion"], "7");
+    }
+}

@@ -49,7 +49,8 @@ pub(crate) async fn tick(desk: &Desk, _: Timestamp) -> Result<(), DeskError> {
             result = result.and(desk.records().commit(batch).await);
         }
     }
-    for name in digests.keys() {
+    // A digest that is not known yet may be part of a restore that has not written the copy yet.
+    for name in digests.keys().filter(|name| before.contains(*name)) {
         // An incident that exists but is unreadable keeps its copy.
         if desk.platform.incidents().get(name).await.is_ok_and(|found| found.is_none()) {
             forget(desk, name).await?;
