@@ -8,13 +8,14 @@ import smtplib
 import pytest
 
 import mail
-from console import AGENT, ALICE, BOB, DESK, PASSWORD, VIEWER, Console, documents, eventually, mailbox, manifest
+from console import ADMIN, AGENT, ALICE, BOB, DESK, PASSWORD, VIEWER, Console, documents, eventually, mailbox, manifest
+from repository import Directory
 from test_remote import sink
 
 # The office is at an outside address, which a relay on loopback stands for.
 OFFICE, SECURITY, DEPUTY = "office@outside.example", "security@example.org", "deputy@example.org"
 APPROVERS = {"mailboxes": [OFFICE], "lists": [OFFICE], "permissions": [SECURITY, DEPUTY]}
-STAFF = [{"address": "admin@example.org", "role": "Admin"}, {"address": AGENT, "role": "Agent"}]
+STAFF = [{"address": ADMIN, "role": "Admin"}, {"address": AGENT, "role": "Agent"}]
 STAFF += [{"address": address, "role": "Viewer"} for address in (VIEWER, ALICE, BOB)]
 
 
@@ -95,7 +96,7 @@ def test_a_new_mailbox_is_requested_approved_and_created_in_the_browser(console)
         browser.click("Approvals")
         browser.click("New mailbox")
         browser.fill("Address", carol)
-        browser.fill("Name of the user", "Carol <b>Clerk</b>")
+        browser.fill("Name of the user", "Carol Clerk")
         browser.fill("Aliases", ALICE)
         browser.fill("Quota", "2 GB")
         browser.fill("Phone number", "555 0100")
@@ -117,19 +118,19 @@ def test_a_new_mailbox_is_requested_approved_and_created_in_the_browser(console)
 
         url = link(console, OFFICE, carol)
         browser.open(url)
-        assert "Carol <b>Clerk</b>" in browser.text and "clerk@example.org" in browser.text
+        assert "Carol Clerk" in browser.text and "clerk@example.org" in browser.text
         assert "555 0100" not in browser.text
         assert states(console, carol) == ["pending"] and not receives(console, carol)
         browser.audit_page()
         browser.screenshot("approval-decide")
-        browser.fill("Comment", "Welcome!")
+        browser.fill("Comment", "<b>Welcome!</b>")
         browser.click("Approve")
         assert "Your decision has been recorded" in browser.text
 
         eventually(lambda: states(console, carol) == ["applied"])
         assert receives(console, "clerk@example.org")
         browser.open(page)
-        assert "In force" in browser.text and "Welcome!" in browser.text
+        assert "In force" in browser.text and "<b>Welcome!</b>" in browser.text
         browser.screenshot("approval-applied")
         assert browser.find("a", "Give a first password").get_dom_attribute("href").startswith("/reset/?address=carol")
 
@@ -245,6 +246,44 @@ def test_with_git_the_yaml_is_shown_and_needs_no_second_approval(console):
     console.dev.write("team.yaml", console.json("approval", "show", requests(console, team)[0]["id"])["yaml"])
     eventually(lambda: states(console, team) == ["applied"])
     assert receives(console, team) and len(inbox(console, OFFICE, team)) == 1
+
+
+def test_without_a_review_an_agent_cannot_divert_privileged_mail(tmp_path):
+    desk = {"approvers": {"lists": [SECURITY, "board+lists@example.org"]}}
+    with Console(tmp_path, desk, [mailbox(SECURITY, forwarding={"to": [BOB]})], nodes=1) as console:
+        agent, rights = console.login(AGENT), {"send": "on", "receive": "on", "login": "on", "forward_to": AGENT}
+        for form, fields in [
+            *(("permissions", rights | {"address": address}) for address in (ADMIN, DESK, SECURITY, BOB)),
+            ("permissions", rights | {"address": ALICE, "aliases": "board+lists@example.org"}),
+            ("mailbox", {"address": "board@example.org"}),
+        ]:
+            refused = agent.post(f"/approvals/new/{form}", fields)
+            assert refused.status == 422 and "only an Admin" in refused.visible, fields
+        assert "is not an address" in agent.post("/approvals/new/mailbox", {"address": "a..b@example.org"}).visible
+        assert console.json("approval", "list", "--all")["requests"] == []
+
+        assert agent.post("/approvals/new/mailbox", {"address": "carol@example.org"}).status == 200
+        assert console.login(ADMIN).post("/approvals/new/permissions", rights | {"address": BOB}).status == 200
+        eventually(lambda: states(console, "carol@example.org") + states(console, BOB) == ["applied", "applied"])
+        assert receives(console, "carol@example.org")
+
+
+def test_restored_accounts_need_no_approval_and_requests_come_back(tmp_path):
+    repository, staff = Directory(tmp_path / "backups"), [{"address": AGENT, "role": "Agent"}]
+    desk = {"approvers": {"mailboxes": [ADMIN], "permissions": [ADMIN]}, "staff": staff}
+    resources = [mailbox(ALICE, permissions={"sendAs": ["sales@example.org"]})]
+    with Console(tmp_path / "lost", {"staff": staff}, resources, nodes=1) as lost:
+        lost.apply(desk=desk)
+        eventually(lambda: ADMIN in lost.login(AGENT).get("/approvals/").visible)
+        lost.login(AGENT).post("/approvals/new/mailbox", {"address": "carol@example.org"})
+        assert [request["address"] for request in lost.json("approval", "list")["requests"]] == ["carol@example.org"]
+        repository.backup(lost.dev)
+    with Console(tmp_path / "new", desk, resources, nodes=1) as new:
+        eventually(lambda: states(new, ALICE) == ["pending"])
+        repository.run("restore", "--all", dev=new.dev)
+        new.apply()
+        eventually(lambda: states(new, ALICE) == ["obsolete"])
+        assert may_send_as(new, ALICE, "sales@example.org") and states(new, "carol@example.org") == ["pending"]
 
 
 def test_an_error_in_the_desks_file_does_not_lift_its_approvers(console):

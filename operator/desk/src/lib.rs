@@ -25,6 +25,7 @@ pub mod preview;
 pub mod records;
 pub mod reset;
 pub mod routine;
+pub mod syntax;
 pub mod tenant_view;
 pub mod tickets;
 pub mod units;

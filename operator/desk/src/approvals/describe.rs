@@ -112,7 +112,12 @@ impl Request {
         match &self.proposal.change {
             Change::NewMailbox { display_name, rights: asked } => {
                 details.extend((!display_name.is_empty()).then(|| new(("Name", display_name.clone()))));
-                details.extend(rights(asked).map(new));
+                // Only what sets it apart from an ordinary mailbox.
+                let unusual =
+                    rights(asked).into_iter().filter(|(_, value)| value != "yes" && value != "none");
+                let ordinary = (asked.send && asked.receive && asked.login)
+                    .then(|| ("Rights", "send, receive and log in".to_owned()));
+                details.extend(ordinary.into_iter().chain(unusual).map(new));
             }
             Change::NewList {
                 posting, subscription, members: named, member_count, member_selector, ..

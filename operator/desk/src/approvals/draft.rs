@@ -5,18 +5,19 @@ use kube::ResourceExt as _;
 use quorumail_client::ownership::domain_of;
 use quorumail_core::accounts::change::Proposal;
 use quorumail_crds::{MAX_LIST_LOCAL, MailDomain, MailboxSpec, MailingListSpec, mailinglist::Posting};
-use quorumail_message::Address;
 use quorumail_proto::admin::address_state::Kind;
 use serde_json::{Value, json};
 
 use super::{
     Action, Change, Event, InForce, Origin, Request, Rights, SYSTEM, State, check_comment, fulfil,
+    protection,
     store::{self, Stored},
 };
 use crate::{
     Desk, DeskError,
     platform::Resources,
     records::{Batch, Scan},
+    syntax,
 };
 
 /// Requests of the console that may be under way at one time.
@@ -63,6 +64,7 @@ pub async fn submit(desk: &Desk, actor: &str, draft: Draft, reason: &str) -> Res
     let (proposal, manifest) = propose(desk, &resources, draft).await?;
     let is_gated = !matches!(&proposal.change, Change::Rights { before, after } if Change::rights(before, after).is_none());
     let needs_approval = is_gated && !proposal.change.topic().approvers(&desk.spec().approvers).is_empty();
+    protection::check(desk, actor, &resources, &proposal, needs_approval).await?;
     let now = Timestamp::now();
     let request =
         Request { manifest, open: needs_approval, ..Request::new(proposal, Origin::Console, now, 0) };
@@ -208,11 +210,8 @@ fn free_name(resources: &Resources, namespace: &str, address: &str) -> String {
     }
 }
 
-/// The form that the resources accept: an unquoted local part and a domain name, in lower-case ASCII.
 fn check_address(text: &str) -> Result<(), DeskError> {
-    let is_plain =
-        |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && !b"\"[".contains(&byte);
-    match text.bytes().all(is_plain) && domain_of(text).contains('.') && text.parse::<Address>().is_ok() {
+    match syntax::is_address(text) {
         true => Ok(()),
         false => invalid(format!("{text:?} is not an address of the form alice@example.org")),
     }

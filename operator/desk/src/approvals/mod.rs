@@ -10,6 +10,7 @@ mod fulfil;
 mod gatekeeper;
 mod links;
 mod mailing;
+mod protection;
 mod request;
 mod store;
 

@@ -4,7 +4,7 @@
 
 mod attempts;
 mod facts;
-mod protection;
+pub(crate) mod protection;
 
 use jiff::{SignedDuration, Timestamp};
 use quorumail_client::admin::OneTimePassword;
