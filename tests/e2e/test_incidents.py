@@ -107,11 +107,9 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
         browser.log_in(AGENT, PASSWORD)
         browser.open("/incidents/")
         browser.audit_page()
-        browser.screenshot("incidents")
         browser.click("Probes fail")
         assert "Everybody is affected" in browser.all("#findings")[0].text
         browser.audit_page()
-        browser.screenshot("incident-assess")
         browser.click("Save assessment")
 
         browser.fill("Headline", "Mail is not available")
@@ -147,7 +145,6 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
         eventually(lambda: "Probes Passing Delayed mail Delivered" in admin.get(f"/incidents/{name}").visible)
         browser.click("Check again")
         browser.audit_page()
-        browser.screenshot("incident-verify")
 
         def confirm(session):
             return session.post(f"/incidents/{name}", {"action": "confirm"})
@@ -164,7 +161,8 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
         browser.fill("Prevention", "Move one node to another rack.")
         browser.click("Save review and close")
         browser.audit_page()
-        browser.screenshot("incident-closed")
+        browser.open("/incidents/new/maintenance")
+        browser.audit_page()
 
         eventually(lambda: "Everything is working" in status(console) and "are resolved" in status(console))
         assert "100 % uptime" not in status(console).split("Reading mail")[1].split("Web pages")[0]

@@ -1,7 +1,5 @@
 //! Incidents in the Kubernetes API.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use kube::{
     Api, Client,
@@ -10,10 +8,8 @@ use kube::{
 use quorumail_crds::{MailIncident, MailIncidentSpec};
 
 use super::Storage;
-use crate::DeskError;
+use crate::{DeskError, kubernetes::request};
 
-/// For one request to the API server.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most objects that are listed.
 const MAX_LISTED: u32 = 1000;
 
@@ -66,24 +62,6 @@ impl Storage for KubernetesStorage {
             Err(DeskError::NotFound(_)) => Ok(()),
             result => result.map(drop),
         }
-    }
-}
-
-async fn request<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T, DeskError> {
-    let unavailable = |why: &dyn std::fmt::Display| {
-        DeskError::Unavailable(format!("the Kubernetes API did not answer a request for incidents: {why}"))
-    };
-    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(kube::Error::Api(status))) => Err(match status.code {
-            404 => DeskError::NotFound(format!("{}; is the MailIncident CRD installed?", status.message)),
-            409 => DeskError::Conflict(status.message),
-            400 | 422 => DeskError::Invalid(status.message),
-            401 | 403 => DeskError::Forbidden(status.message),
-            _ => unavailable(&status.message),
-        }),
-        Ok(Err(error)) => Err(unavailable(&error)),
-        Err(elapsed) => Err(unavailable(&elapsed)),
     }
 }
 

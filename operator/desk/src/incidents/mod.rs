@@ -53,7 +53,7 @@ const MAX_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// Attempts of an update that races with others.
 const MAX_ATTEMPTS: u64 = 10;
 /// Time that a confirmation waits for the queues.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The MailIncidents of the desk's namespace.
 #[async_trait]

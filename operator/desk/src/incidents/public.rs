@@ -126,7 +126,9 @@ impl Event {
             }
             None => return None,
         };
-        let recovered = status.recovered.as_ref().or(status.fixed.as_ref()).map(|time| time.0);
+        // If the probes found the outage, only they can say that it is over.
+        let fixed = status.fixed.as_ref().filter(|_| incident.spec.source != Source::Probes);
+        let recovered = status.recovered.as_ref().or(fixed).map(|time| time.0);
         let (stage, end) = match status.phase {
             Phase::Scheduled => (Stage::Scheduled, incident.window().map(|(_, end)| end)),
             Phase::InProgress => (Stage::InProgress, incident.window().map(|(_, end)| end)),

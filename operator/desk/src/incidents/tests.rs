@@ -190,6 +190,11 @@ fn the_public_sees_only_what_was_published() {
         ("Mail is late", Stage::Ongoing, Some(at(1920)))
     );
 
+    let mut fixed = up_to(Phase::Verify);
+    assert_eq!(Event::of(&fixed).unwrap().stage, Stage::Ongoing);
+    fixed.status.recovered = Some(time(at(130)));
+    assert_eq!(Event::of(&fixed).unwrap().stage, Stage::Monitoring);
+
     let dismiss = Action::Dismiss("INTERNAL".into());
     let (mut unannounced, mut announced) = (up_to(Phase::Assess), up_to(Phase::Fix));
     act(&mut unannounced, ALICE, &dismiss).unwrap();
