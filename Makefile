@@ -101,6 +101,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/dead_domains.py
 	$(BENCH) $(PYTHON) tests/bench/mail_log.py
 	$(BENCH) $(PYTHON) tests/bench/trace.py
+	$(BENCH) $(PYTHON) tests/bench/console.py
 	$(BENCH) $(PYTHON) tests/bench/budget.py
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release

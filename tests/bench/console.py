@@ -1,0 +1,155 @@
+"""The console's pages with 10,000 mailboxes and 50,000 tickets against those of an empty desk, and its memory.
+
+BENCH_MAILBOXES, BENCH_TICKETS and BENCH_REQUESTS set the sizes. Nothing here fails because something was slow."""
+
+import http.client
+import json
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from urllib.parse import urlsplit
+
+# First, because the test kit has the name of this script.
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e"))
+
+from console import ADMIN, AGENT, ALICE, PASSWORD, Console, eventually, mailbox, passwords  # noqa: E402
+from dev import BIN  # noqa: E402
+from mail import no_verification  # noqa: E402
+
+MAILBOXES = int(os.environ.get("BENCH_MAILBOXES", "10000"))
+TICKETS = int(os.environ.get("BENCH_TICKETS", "50000"))
+REQUESTS = int(os.environ.get("BENCH_REQUESTS", "30"))
+GOAL_RATIO, GOAL_MIB = 10, 200
+SETUP_TIMEOUT = 1800
+TOPICS = ["password", "printer", "spam", "quota", "forwarding", "newsletter", "phone"]
+
+# {middle} is the ticket in the middle, and {last} the last page of mailboxes.
+PAGES = [
+    "/",
+    "/mailboxes/",
+    "/mailboxes/?page={last}",
+    "/mailboxes/?q=user42",
+    f"/mailboxes/{ALICE}",
+    "/domains/",
+    "/domains/example.org",
+    "/lists/",
+    "/held/",
+    "/queues/",
+    f"/trace/?to={ALICE}",
+    "/quarantine/",
+    "/backups/",
+    "/restore/",
+    "/desk/",
+    "/desk/?state=closed",
+    "/desk/?owner=none",
+    "/desk/?q=printer",
+    "/desk/?q=nowhere",
+    "/desk/{middle}",
+    "/approvals/",
+    "/reset/",
+    "/unused/",
+    "/incidents/",
+    "/checks/",
+    "/reports/",
+    "/audit/",
+    "/status/",
+]
+
+
+def tickets(count: int, mailboxes: int) -> str:
+    """Tickets of the last two years. The newest 2 % are open, and half of those have no owner."""
+    now, lines = datetime.now(UTC).replace(microsecond=0), []
+    for number in range(count):
+        received = now - timedelta(seconds=(count - number) * 730 * 86400 // max(count, 1000))
+        topic = TOPICS[number % len(TOPICS)]
+        ticket = {
+            "requester": f"user{number % max(mailboxes, 1)}@example.org",
+            "subject": f"A question about {topic}, number {number}",
+            "text": f"Since yesterday I have a problem with {topic}. Could you have a look?\n" * 5,
+            "receivedAt": received.isoformat(),
+        }
+        if number < count * 98 // 100:
+            closed = (received + timedelta(hours=3)).isoformat()
+            ticket |= {"owner": AGENT, "respondedAt": closed, "closedAt": closed}
+        elif number % 2:
+            ticket["owner"] = AGENT
+        lines.append(json.dumps(ticket) + "\n")
+    return "".join(lines)
+
+
+@contextmanager
+def desk(mailbox_count: int, ticket_count: int) -> Iterator[Console]:
+    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Console(directory) as console:
+        # A ready-made hash, because hashing 10,000 passwords takes minutes.
+        hashed = subprocess.check_output(["openssl", "passwd", "-6", PASSWORD], text=True).strip()
+        spec = {"passwordSecretRef": {"name": "people", "key": "hash"}}
+        users = [mailbox(f"user{n}@example.org", displayName=f"User {n}", **spec) for n in range(mailbox_count)]
+        if users:
+            console.apply(passwords(hash=hashed), *users)
+            session, last = console.login(ADMIN), max(user["spec"]["address"] for user in users)
+            eventually(lambda: "Messages 0" in session.get(f"/mailboxes/{last}").visible, SETUP_TIMEOUT)
+        command = [BIN / "quorumail", "--dev", console.dev.directory / "data", "ticket", "import", "-"]
+        text = tickets(ticket_count, mailbox_count)
+        subprocess.run(command, input=text, text=True, check=True, stdout=subprocess.DEVNULL, timeout=SETUP_TIMEOUT)
+        yield console
+
+
+def page_times(console: Console, mailbox_count: int, ticket_count: int) -> dict[str, float]:
+    """The median time of each page in milliseconds, on one connection: a TLS handshake would flatter the ratios."""
+    cookies = "; ".join(f"{name}={value}" for name, value in console.login(ADMIN).cookies.items())
+    server, times = urlsplit(console.url), {}
+    connection = http.client.HTTPSConnection(server.hostname, server.port, timeout=120, context=no_verification())
+    with closing(connection):
+        for page in PAGES:
+            path, samples = page.format(middle=(ticket_count + 1) // 2, last=mailbox_count // 50 + 1), []
+            for _ in range(REQUESTS):
+                begun = time.perf_counter()
+                connection.request("GET", path, headers={"Cookie": cookies})
+                response = connection.getresponse()
+                response.read()
+                samples.append((time.perf_counter() - begun) * 1000)
+                if response.status != 200:
+                    raise RuntimeError(f"{path} returned {response.status}")
+            times[page] = statistics.median(samples)
+    return times
+
+
+def memory(console: Console) -> dict[str, float]:
+    """Current and peak resident memory of the process that serves the console, in MiB."""
+    lines = Path(f"/proc/{console.dev.process.pid}/status").read_text().splitlines()
+    fields = dict(line.split(":", 1) for line in lines)
+    return {name: int(fields[key].split()[0]) / 1024 for name, key in [("resident", "VmRSS"), ("peak", "VmHWM")]}
+
+
+def measure(mailbox_count: int, ticket_count: int) -> dict[str, dict[str, float]]:
+    print(f"measuring with {mailbox_count:,} more mailboxes and {ticket_count:,} ticket(s) ...", flush=True)
+    with desk(mailbox_count, ticket_count) as console:
+        return {"ms": page_times(console, mailbox_count, ticket_count), "mib": memory(console)}
+
+
+def main() -> None:
+    # One ticket, so that the page of a ticket has a baseline.
+    empty, full = measure(0, 1), measure(MAILBOXES, TICKETS)
+    ratios = {page: full["ms"][page] / empty["ms"][page] for page in PAGES}
+    print(f"\n{'page':32}{'empty, ms':>12}{'full, ms':>12}{'ratio':>8}")
+    for page, ratio in ratios.items():
+        mark = "  missed" if ratio > GOAL_RATIO else ""
+        print(f"{page:32}{empty['ms'][page]:12.1f}{full['ms'][page]:12.1f}{ratio:8.1f}{mark}")
+    worst = max(ratios, key=ratios.get)
+    print(f"\nhighest ratio: {ratios[worst]:.1f} for {worst} (goal: at most {GOAL_RATIO})")
+    print(
+        f"memory of quorumail dev: {full['mib']['resident']:.0f} MiB, peak {full['mib']['peak']:.0f} MiB; "
+        f"{empty['mib']['resident']:.0f} MiB when empty (goal: under {GOAL_MIB} MiB)"
+    )
+    print("\n" + json.dumps({"mailboxes": MAILBOXES, "tickets": TICKETS, "empty": empty, "full": full}))
+
+
+if __name__ == "__main__":
+    main()
