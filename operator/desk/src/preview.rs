@@ -5,12 +5,15 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 /// Bytes from the start of a message that a preview covers. This also bounds the nesting of its parts.
 pub const PREVIEW_BYTES: u32 = 64 << 10;
 
+/// Hexadecimal digits in a row that may be part of a link's signature, which has 64 and may be wrapped over lines.
+const SIGNATURE_DIGITS: usize = 20;
+
 /// The start of a message as text, without control characters and bidirectional overrides.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Preview {
     /// The header section, undecoded.
     pub header: String,
-    /// The first text part. HTML is converted to text.
+    /// The first text part. HTML is converted to text, and signed links are made unusable.
     pub text: String,
     /// The file names of the attachments.
     pub attachments: Vec<String>,
@@ -30,12 +33,25 @@ impl Preview {
             ..Self::default()
         };
         if let Some(message) = MessageParser::default().parse(start) {
-            preview.text = printable(message.body_text(0).unwrap_or_default().trim());
+            preview.text = without_signatures(&printable(message.body_text(0).unwrap_or_default().trim()));
             let names = message.attachments().map(|part| part.attachment_name().unwrap_or("(no name)"));
             preview.attachments = names.map(printable).collect();
         }
         preview
     }
+}
+
+/// Held mail may carry an approver's link, which the staff who read it must not be able to use.
+fn without_signatures(text: &str) -> String {
+    let hide = |piece: &str| {
+        let rest = piece.trim_start_matches(|c: char| c.is_ascii_hexdigit());
+        if piece.len() - rest.len() >= SIGNATURE_DIGITS {
+            format!("[hidden]{rest}")
+        } else {
+            piece.to_owned()
+        }
+    };
+    text.split_inclusive(|c: char| !c.is_ascii_hexdigit()).map(hide).collect()
 }
 
 /// Replaces what could disguise text, such as a right-to-left override in a file name (Unicode UAX 9, section 2).
@@ -65,6 +81,15 @@ mod tests {
             preview.header.starts_with("Subject: a\u{fffd}[2J\nContent-Type")
                 && !preview.header.contains("Pay")
         );
+    }
+
+    #[test]
+    fn a_signed_link_cannot_be_taken_from_a_preview() {
+        let half = "0123456789abcdef".repeat(2);
+        let message =
+            format!("\r\nOpen /approve/Zm9v.17.{half}{half} or\r\n> 17.{half}\r\n> {half}, café 2026");
+        let text = Preview::of(format!("Subject: s\r\n{message}").as_bytes(), 0).text;
+        assert_eq!(text, "Open /approve/Zm9v.17.[hidden] or\n> 17.[hidden]\n> [hidden], café 2026");
     }
 
     #[test]

@@ -127,3 +127,41 @@ impl Run {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_backup_and_a_rehearsal_are_shown_with_their_results() {
+        let (at, error) = ("2026-07-01T03:00:00Z", "the bucket <b> is gone");
+        let failed = json!({
+            "type": "LastBackupSucceeded", "status": "False", "reason": "Failed", "message": error,
+            "lastTransitionTime": at,
+        });
+        let rehearsal = json!({ "result": "Succeeded", "finished": at, "duration": "4m", "messages": 1200, "mailboxes": 3 });
+        let policy = json!({
+            "metadata": { "name": "nightly" },
+            "spec": { "schedule": "0 3 * * *", "target": { "volume": { "size": "1Gi" } }, "encryptionKeySecretRef": { "name": "key" } },
+            "status": { "conditions": [failed], "lastSuccessfulTime": at, "rehearsal": rehearsal },
+        });
+        let backup = json!({
+            "metadata": { "name": "nightly-1" }, "spec": { "policyRef": { "name": "nightly" } },
+            "status": { "phase": "Failed", "error": "out of space" },
+        });
+        let page = Page::blank();
+        let policies = vec![Policy::new(&page, &serde_json::from_value(policy).unwrap())];
+        let runs = vec![Run::new(&page, &serde_json::from_value(backup).unwrap())];
+        let html = Backups { page, policies, runs, pager: Pager::default() }.render().unwrap();
+        for part in [
+            "Needs attention",
+            "the bucket &#60;b&#62; is gone",
+            "1 Jul 2026, 03:00: restored 1,200 messages of 3 mailboxes in 4m",
+            "out of space",
+        ] {
+            assert!(html.contains(part), "{part} is not in {html}");
+        }
+    }
+}

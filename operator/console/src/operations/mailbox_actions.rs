@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Form, extract::Path};
+use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, SupportDesk, VERSION};
 use quorumail_desk::audit;
@@ -52,12 +53,14 @@ pub(super) async fn delete(
     let (desk, address) = (&staff.desk, &mailbox.spec.address);
     let fate = match mailbox.spec.deletion_policy {
         DeletionPolicy::Delete => "Its mail is erased at once. Only a backup can bring it back.".to_owned(),
-        DeletionPolicy::Retain => format!(
-            "Its mail is kept for {}; until then, the Restore page can bring the mailbox back.",
-            staff
-                .page
-                .duration(i64::try_from(mailbox.spec.grace_period.duration().as_secs()).unwrap_or(i64::MAX))
-        ),
+        DeletionPolicy::Retain => {
+            let end =
+                Timestamp::now().checked_add(mailbox.spec.grace_period.duration()).unwrap_or(Timestamp::MAX);
+            format!(
+                "Its mail is kept until {}. Before then, the Restore page can bring it back.",
+                staff.page.time(end)
+            )
+        }
     };
     if desk.spec().managed_by_git {
         let instruction = format!("To delete {address}, remove this Mailbox from the repository. {fate}");

@@ -6,10 +6,10 @@ use askama::Template;
 use axum::extract::Path;
 use kube::ResourceExt as _;
 use quorumail_crds::{Mailbox, Size};
-use quorumail_desk::{Desk, DeskError, platform::Resources};
+use quorumail_desk::{Desk, DeskError, platform::Resources, units};
 use quorumail_proto::admin::Usage;
 
-use super::{PAGE_ROWS, badge::Badge, extra, parameter, relative};
+use super::{PAGE_ROWS, badge::Badge, extra, parameter};
 use crate::{Page, PageResult, Pager, Staff, render};
 
 #[derive(Template)]
@@ -130,7 +130,7 @@ fn matches(mailbox: &Mailbox, needle: &str) -> bool {
         || spec.display_name.as_ref().is_some_and(|name| name.to_lowercase().contains(needle))
 }
 
-/// By address, in one call; empty while the cluster does not answer.
+/// By address, in two calls; empty while the cluster does not answer.
 async fn usage(desk: &Desk, mailboxes: &[&Arc<Mailbox>]) -> HashMap<String, Usage> {
     let addresses = mailboxes.iter().map(|mailbox| &mailbox.spec.address);
     let addresses: Vec<String> = addresses.filter(|address| desk.covers(address)).cloned().collect();
@@ -138,8 +138,17 @@ async fn usage(desk: &Desk, mailboxes: &[&Arc<Mailbox>]) -> HashMap<String, Usag
     if addresses.is_empty() {
         return HashMap::new();
     }
-    let found = extra(desk.admin.usage(addresses)).await.unwrap_or_default();
-    found.into_iter().map(|usage| (usage.address.to_lowercase(), usage)).collect()
+    let (found, accounts) =
+        tokio::join!(extra(desk.admin.usage(addresses.clone())), extra(desk.admin.accounts(addresses)));
+    let mut found: HashMap<_, _> =
+        found.into_iter().flatten().map(|usage| (usage.address.to_lowercase(), usage)).collect();
+    // The usage has only the logins at the node that answered. The account has those at all nodes, to within a day.
+    for account in accounts.into_iter().flatten() {
+        if let Some(usage) = found.get_mut(&account.address) {
+            usage.last_login = usage.last_login.max(account.last_login / 1000);
+        }
+    }
+    found
 }
 
 /// In bytes: the mailbox's own, or else its domain's default.
@@ -180,7 +189,8 @@ impl Row {
             storage: usage.map(|usage| page.bytes(usage.bytes) + &limit).unwrap_or_default(),
             messages: usage.map(|usage| page.count(usage.messages)).unwrap_or_default(),
             last_login: usage
-                .map(|usage| relative(page, usage.last_login.saturating_mul(1000)))
+                .and_then(|usage| units::instant(usage.last_login.saturating_mul(1000)))
+                .map(|at| page.date(at))
                 .unwrap_or_default(),
             percent,
         }

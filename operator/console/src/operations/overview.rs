@@ -8,6 +8,7 @@ use quorumail_desk::{
     history::{self, History, Sample},
     incidents,
     platform::{ProbeResult, Resources},
+    routine::checks,
     tickets,
 };
 use quorumail_proto::admin::{ClusterStatus, NodeReport};
@@ -124,7 +125,11 @@ fn verdict(
             ("bad", "Users are affected, or mail is at risk.", "See the problems below.")
         }
         Some(Severity::Warning) => ("warn", "The mail service is running.", "Some things need attention."),
-        None => ("ok", "The mail service is healthy.", "Nothing needs attention."),
+        None => (
+            "ok",
+            "The mail service is healthy.",
+            "No problem was found in its nodes, queues, domains or accounts.",
+        ),
     }
 }
 
@@ -187,15 +192,19 @@ impl From<Problem> for ProblemRow {
     }
 }
 
-/// Tickets and approvals are in the mail cluster; incidents are not.
+/// Tickets, approvals and checks are in the mail cluster; incidents are not.
 async fn work_tiles(desk: &Desk, has_quorum: bool, now: Timestamp) -> Vec<Tile> {
     let replicated = async {
         match has_quorum {
-            true => tokio::join!(extra(tickets::counts(desk, now)), extra(approvals::waiting_count(desk))),
-            false => (None, None),
+            true => tokio::join!(
+                extra(tickets::counts(desk, now)),
+                extra(approvals::waiting_count(desk)),
+                extra(checks::schedule(desk, now))
+            ),
+            false => (None, None, None),
         }
     };
-    let ((tickets, approvals), incidents) = tokio::join!(replicated, extra(incidents::list(desk)));
+    let ((tickets, approvals, check), incidents) = tokio::join!(replicated, extra(incidents::list(desk)));
     let tickets = tickets.map(|counts| {
         let more = if counts.overdue >= tickets::MAX_OVERDUE { "+" } else { "" };
         let tone = if counts.overdue > 0 { "bad" } else { "" };
@@ -211,10 +220,15 @@ async fn work_tiles(desk: &Desk, has_quorum: bool, now: Timestamp) -> Vec<Tile> 
         let (open, ongoing) = (open.clone().count(), open.filter(|one| one.is_ongoing()).count());
         (open.to_string(), format!("{ongoing} not resolved"), if ongoing > 0 { "bad" } else { "" })
     });
+    let check = check.map(|schedule| {
+        let (hint, tone) = if schedule.is_overdue() { ("overdue", "warn") } else { ("next due", "") };
+        (schedule.due.strftime("%-d %b").to_string(), hint.to_owned(), tone)
+    });
     vec![
         Tile::new("/desk/", "Open tickets", tickets),
         Tile::new("/approvals/", "Approvals", approvals),
         Tile::new("/incidents/", "Open incidents", incidents),
+        Tile::new("/checks/", "Weekly check", check),
     ]
 }
 
@@ -222,8 +236,9 @@ fn queue_tile(page: &Page, status: Option<&ClusterStatus>) -> Tile {
     let figures = status.map(health::queues).map(|queues| {
         let waiting = || queues.iter().filter(|queue| queue.recipients > 0);
         let oldest = waiting().filter_map(|queue| queue.oldest).min();
-        let hint =
-            oldest.map_or("nothing is waiting".to_owned(), |at| format!("oldest from {}", page.relative(at)));
+        let hint = oldest.map_or("nothing is waiting".to_owned(), |at| {
+            format!("the oldest arrived {}", page.relative(at))
+        });
         (page.count(waiting().map(|queue| queue.recipients).sum::<u64>()), hint, "")
     });
     Tile::new("/queues/", "Queued deliveries", figures)

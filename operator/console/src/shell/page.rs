@@ -68,6 +68,12 @@ impl Page {
         }
     }
 
+    /// A page without a desk or a user.
+    #[cfg(test)]
+    pub(crate) fn blank() -> Self {
+        Self::new(Uri::from_static("/"))
+    }
+
     pub(super) fn set_desk(&mut self, desk: &Desk) {
         self.desk_id = Some(desk.id());
         self.desk_name = desk.name().to_string();
