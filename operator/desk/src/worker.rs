@@ -47,7 +47,7 @@ const JOBS: &[Job] = &[
     job!("monitor", 5, crate::incidents::monitor::tick),
     job!("outbox", 1, crate::outbox::tick),
     job!("routine", 10, crate::routine::tick),
-    job!("samples", 15, crate::routine::samples::tick),
+    job!("samples", 5, crate::routine::samples::tick),
     job!("resources", 60, check_resources),
     job!("ticket intake", 1, crate::tickets::intake::tick),
     job!("ticket warnings", 5, crate::tickets::warnings::tick),
