@@ -18,6 +18,7 @@ mod letters;
 mod links;
 mod model;
 mod opening;
+mod redact;
 mod text;
 mod totals;
 pub mod warnings;
@@ -64,7 +65,8 @@ async fn event(desk: &Desk, number: u64, id: u32) -> Result<Event, DeskError> {
         .ok_or_else(|| DeskError::NotFound(format!("Ticket #{number} has no entry {id}.")))
 }
 
-/// An attachment of a history entry, counted from 1, or with `None` its original message.
+/// An attachment of a history entry, counted from 1, or with `None` its original message. Signed links in
+/// it are made unusable.
 pub async fn download(
     desk: &Desk,
     number: u64,
@@ -74,13 +76,15 @@ pub async fn download(
     let missing = || DeskError::NotFound(format!("Entry {id} of ticket #{number} has no such file."));
     let event = event(desk, number, id).await?;
     let message = event.message.as_ref().ok_or_else(missing)?;
+    let name = match attachment {
+        Some(position) => event.attachments.get(position.wrapping_sub(1)).ok_or_else(missing)?.name.clone(),
+        None => format!("ticket-{number}-{id}.eml"),
+    };
     let _permit = DOWNLOADS.acquire().await;
     let raw = desk.mailbox().fetch(message).await?;
-    let Some(position) = attachment else {
-        return Ok(File { name: format!("ticket-{number}-{id}.eml"), content: raw });
-    };
-    let index = position.checked_sub(1).ok_or_else(missing)?;
-    let name = event.attachments.get(index).ok_or_else(missing)?.name.clone();
-    let content = tokio::task::spawn_blocking(move || incoming::attachment(&raw, index)).await;
-    Ok(File { name, content: content.ok().flatten().ok_or_else(missing)? })
+    let content = tokio::task::spawn_blocking(move || match attachment {
+        Some(position) => incoming::attachment(&raw, position - 1).map(redact::file),
+        None => Some(redact::file(raw)),
+    });
+    Ok(File { name, content: content.await.ok().flatten().ok_or_else(missing)? })
 }

@@ -1,6 +1,8 @@
-//! Turns what users wrote into plain text that is safe in pages, header fields and terminals.
+//! Turns what users wrote into plain text that is safe in pages, header fields and terminals, and has no signed links.
 
 use mail_parser::decoders::html::add_html_token;
+
+use super::redact;
 
 /// Elements whose content is not text.
 const HIDDEN: [&str; 4] = ["script", "style", "template", "title"];
@@ -21,7 +23,7 @@ fn is_unsafe(c: char) -> bool {
 pub(super) fn line(text: &str, max_chars: usize) -> String {
     let words = text.split(char::is_whitespace).map(|word| word.replace(is_unsafe, ""));
     let joined = words.filter(|word| !word.is_empty()).take(max_chars).collect::<Vec<_>>().join(" ");
-    joined.chars().take(max_chars).collect::<String>().trim_end().to_owned()
+    redact::text(joined).chars().take(max_chars).collect::<String>().trim_end().to_owned()
 }
 
 /// Lines that end in LF, without control characters, trailing blanks or runs of empty lines.
@@ -36,7 +38,7 @@ pub(super) fn paragraphs(text: &str) -> String {
         }
     }
     clean.truncate(clean.trim_end().len());
-    clean
+    redact::text(clean)
 }
 
 /// Splits a message into its new text and the quotation that ends it, including the line "... wrote:".
