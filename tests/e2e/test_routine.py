@@ -9,6 +9,7 @@ import pytest
 
 import mail
 from console import ADMIN, AGENT, ALICE, BOB, PASSWORD, VIEWER, Console, eventually, mailbox, manifest, passwords
+from test_domain_auth import Dns
 from test_lists import FAKETIME
 from test_remote import sink
 
@@ -56,18 +57,22 @@ def desk(tmp_path_factory):
     dated = ["env", f"LD_PRELOAD={FAKETIME}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_CACHE_DURATION=1"]
     dated.append("FAKETIME_DONT_FAKE_MONOTONIC=1")
     handler, controller = sink()
+    dns = Dns({})
     spec = {"monthlyReport": {"recipients": [ALICE], "day": 2}}
     try:
-        with Console(directory, spec, resources(controller.port), nodes=1, by=dated) as console:
+        options = {"nodes": 1, "by": dated, "extra": ["--dns-server", dns.address]}
+        with Console(directory, spec, resources(controller.port), **options) as console:
             for address in (AGENT, OWNER):
                 session = console.login(address)
                 eventually(lambda session=session: "Measured on 0" not in latest_report(session))
             console.move_to, console.relay = move_to, handler
+            console.now = lambda: datetime.now(UTC) + timedelta(seconds=int(clock.read_text()))
             move_to(MONTH + timedelta(days=13))
             eventually(lambda: f"{MONTH:%B %Y}" in console.login(AGENT).get("/reports/").visible)
             yield console
     finally:
         controller.stop()
+        dns.close()
 
 
 def latest_report(session):
@@ -138,11 +143,13 @@ def test_the_report_counts_across_a_restart_and_is_mailed_once_on_its_day(desk):
     eventually(lambda: desk.dev.node(0)["pid"] != process and desk.run("audit", "--limit", "1").returncode == 0)
     send_out(desk, ALICE, "550 5.1.1 no such user")
     eventually(lambda: deliveries(agent) == (1, total + 1))
-    assert deliveries(tenant) == (1, 1) and "Backups" not in tenant.get(REPORT).visible
+    eventually(lambda: "SPF of club.example" in tenant.get(REPORT).visible)
+    seen = tenant.get(REPORT).visible
+    assert deliveries(tenant) == (1, 1) and "Backups" not in seen and "example.org" not in seen, seen
     assert [agent.get(f"/reports/{month}").status for month in ("2001-01", "2999-01", "x")] == [404] * 3
 
-    # The uptime history is saved every few minutes.
-    desk.move_to(MONTH + timedelta(days=13, hours=1))
+    # The uptime history is saved every five minutes.
+    desk.move_to(desk.now() + timedelta(minutes=6))
     eventually(lambda: "Test messages watched the service" in agent.get(REPORT).visible)
 
     subject = f"report for {MONTH:%B %Y}"
@@ -152,6 +159,7 @@ def test_the_report_counts_across_a_restart_and_is_mailed_once_on_its_day(desk):
     text = report.get_body().get_content()
     assert re.search(r"Deliverability: \d\d\.\d\d % \(target 98 %\) - MISSED", text), text
     assert re.search(r"Uptime: \d+\.\d\d % \(target 99.9 %\)", text), text
+    assert "SPF compliance: 0.00 % (target 100 %) - MISSED" in text and "DMARC of example.org" in text, text
     assert "Satisfaction: unknown (target 95 %)" in text and "no BackupPolicy" in text
     [attachment] = report.iter_attachments()
     assert attachment.get_payload(decode=True) == desk.login(VIEWER).get(f"{REPORT}/download").body
