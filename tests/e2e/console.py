@@ -15,6 +15,7 @@ from urllib.parse import urlencode, urljoin, urlsplit
 from browser import Browser
 from dev import BIN, Dev
 from mail import no_verification
+from test_domain_auth import Dns
 
 DESK = "support@example.org"
 ADMIN, AGENT, VIEWER = "admin@example.org", "agent@example.org", "viewer@example.org"
@@ -22,6 +23,8 @@ ADMIN, AGENT, VIEWER = "admin@example.org", "agent@example.org", "viewer@example
 ALICE, BOB = "alice@example.org", "bob@example.org"
 STAFF = {ADMIN: "Admin", AGENT: "Agent", VIEWER: "Viewer"}
 PASSWORD = "a password"
+# Creating a context loads the system's certificates, which takes longer than a request.
+TLS = no_verification()
 
 
 def manifest(kind, name, spec, namespace=None):
@@ -104,7 +107,7 @@ class Session:
         url, server = urlsplit(urljoin(self.url, path)), urlsplit(self.url)
         source = self.source and (self.source, 0)
         connection = http.client.HTTPSConnection(
-            server.hostname, server.port, timeout=90, context=no_verification(), source_address=source
+            server.hostname, server.port, timeout=90, context=TLS, source_address=source
         )
         cookies = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
         with contextlib.closing(connection):
@@ -156,13 +159,16 @@ class Session:
 class Console:
     """A cluster with the domain example.org, the mailboxes named above, and a SupportDesk whose spec `desk` amends.
     `resources` are further manifests, as dicts or YAML; a dict replaces the default of the same kind and name. Other
-    keyword arguments go to `Dev`."""
+    keyword arguments go to `Dev`. Unless they name a DNS server, names are resolved by one that knows none."""
 
     def __init__(self, directory, desk=None, resources=(), **options):
         staff = [{"address": address, "role": role} for address, role in STAFF.items()]
         self.spec = {"address": DESK, "displayName": "Example Support", "staff": staff} | (desk or {})
         self.resources = list(resources)
-        self.dev = Dev(directory, {"all.yaml": self._documents()}, **options)
+        self.dns = Dns({})
+        extra = list(options.pop("extra", ()))
+        extra += [] if "--dns-server" in extra else ["--dns-server", self.dns.address]
+        self.dev = Dev(directory, {"all.yaml": self._documents()}, extra=extra, **options)
 
     def _documents(self):
         def identity(each):
@@ -188,12 +194,13 @@ class Console:
             # A new cluster needs a few seconds to reach the format level that the desk's records require.
             eventually(lambda: self.dev.status()["formatLevel"] >= 3)
         except BaseException:
-            self.dev.stop()
+            self.__exit__()
             raise
         return self
 
     def __exit__(self, *_):
         self.dev.stop()
+        self.dns.close()
 
     def password(self, _address):
         return PASSWORD

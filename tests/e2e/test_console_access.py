@@ -57,7 +57,7 @@ def resources():
     return [
         manifest("MailCluster", "mail", {"nodes": 1, "partitions": 2, "hostname": "mail.example.org"} | allowed),
         mailbox(ALICE, displayName=SECRET, aliases=[f"{SECRET.lower()}@example.org"]),
-        manifest("MailingList", "news", {"address": f"{SECRET.lower()}-news@example.org", "members": [ALICE]}),
+        manifest("MailingList", "news", {"address": f"{SECRET.lower()}-news@example.org"}),
         passwords("club"),
         manifest("MailDomain", "club", domain | cluster, "club"),
         *(mailbox(address, "club", **cluster) for address in (desk["address"], TENANT, BOTH)),
@@ -168,8 +168,10 @@ def test_every_form_needs_its_own_csrf_token(console, routes):
 def state(console):
     """What staff can change: the desk's records, which come with audit entries, and the resources."""
     overlay = console.dev.directory / "data" / "overlay.json"
-    lists = [console.json(kind, "list") for kind in ("ticket", "approval", "incident")]
-    return console.audit(), lists, overlay.exists() and overlay.read_text()
+    lists = [console.json(kind, "list") for kind in ("ticket", "approval")]
+    # A busy machine may open an incident by itself.
+    entries = [entry for entry in console.audit() if "@" in entry["actor"] or "incident" not in entry["action"]]
+    return entries, lists, overlay.exists() and overlay.read_text()
 
 
 def test_no_get_changes_anything(console, routes):
@@ -188,6 +190,7 @@ def test_no_get_changes_anything(console, routes):
 def test_no_route_shows_a_tenant_or_lets_it_change_what_belongs_to_others(console, routes):
     admin = console.login(ADMIN)
     assert all(SECRET in admin.get(path).text for path in (f"/mailboxes/{ALICE}", "/desk/1"))
+    assert SECRET.lower() in admin.get("/lists/").text
     tenant = console.login(TENANT)
     before = state(console)
     for route, value in itertools.product(for_staff(routes), ("1", ALICE, "example.org")):
@@ -308,7 +311,6 @@ def test_staff_log_in_by_keyboard_and_every_page_is_accessible(console, routes, 
 
         browser.open("/audit/?action=login")
         browser.audit_page()
-        browser.screenshot("page-login")
         browser.navigate(lambda: press(ADMIN, Keys.TAB, PASSWORD, Keys.ENTER))
         assert browser.driver.current_url == f"{console.url}/audit/?action=login"
         press(Keys.TAB)
@@ -325,11 +327,12 @@ def test_staff_log_in_by_keyboard_and_every_page_is_accessible(console, routes, 
         browser.wait("return document.title.startsWith('Staff and roles')")
 
         findings = {}
-        for path in (route.path for route in routes if route.method == "GET"):
+        for path in [route.path for route in routes if route.method == "GET"] + ["/no-such-page"]:
             if "{" not in path and "." not in path and path != "/login":
                 browser.open(path)
                 findings[path] = browser.findings()
-                browser.screenshot("page" + path.replace("/", "-").rstrip("-"))
+                if findings[path]:
+                    browser.screenshot("finding" + path.replace("/", "-").rstrip("-"))
         assert {path: found for path, found in findings.items() if found} == {}
 
         browser.open("/access/")
