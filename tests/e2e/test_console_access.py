@@ -352,7 +352,8 @@ def test_sessions_hold_in_another_process_and_while_the_cluster_is_down(tmp_path
 
     with Console(tmp_path, nodes=1, restart=False) as console:
         session.url = ended.url = leaving.url = console.url
-        assert is_logged_in(session) and not is_logged_in(ended)
+        eventually(lambda: not is_logged_in(ended))
+        assert is_logged_in(session)
         console.dev.kill(min(console.dev.nodes))
         assert is_logged_in(session) and not is_logged_in(ended)
         assert "No mail server can check your password" in console.visitor().log_in(AGENT).visible

@@ -160,3 +160,44 @@ where
         tracing::debug!(%peer, %error, "a console connection ended early");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorumail_desk::Desk;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    struct NoDesks;
+
+    #[async_trait::async_trait]
+    impl Desks for NoDesks {
+        async fn all(&self) -> Vec<Desk> {
+            Vec::new()
+        }
+    }
+
+    #[tokio::test]
+    async fn without_a_desk_the_pages_say_how_to_create_one() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
+        let server =
+            tokio::spawn(serve(listener, None, Arc::new(NoDesks), Settings::default(), stop.clone()));
+        for (path, status, text) in [
+            ("/", "503", "kind: SupportDesk"),
+            ("/login", "503", "kind: SupportDesk"),
+            ("/status/", "503", "kind: SupportDesk"),
+            ("/assets/console.css", "200", "text/css"),
+            ("/audit?actor=a", "303", "location: /audit/?actor=a"),
+            ("/nothing", "404", "content-security-policy"),
+        ] {
+            let (mut stream, mut response) = (TcpStream::connect(address).await.unwrap(), String::new());
+            let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            stream.read_to_string(&mut response).await.unwrap();
+            assert!(response[9..].starts_with(status) && response.contains(text), "{path}: {response}");
+        }
+        stop.cancel();
+        server.await.unwrap().unwrap();
+    }
+}
