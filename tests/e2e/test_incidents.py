@@ -1,4 +1,4 @@
-"""Incidents: an outage from the failing probes to the review, Alertmanager's webhook, maintenance and the status page."""
+"""Incidents: an outage from the probes to the review, Alertmanager's webhook, maintenance and the status page."""
 
 import contextlib
 import email
@@ -71,7 +71,8 @@ def incident(console, name):
 
 
 def is_delivered(console, name):
-    return all(each["state"] == "Sent" for notice in incident(console, name)["notices"] for each in notice["deliveries"])
+    notices = incident(console, name)["notices"]
+    return all(each["state"] == "Sent" for notice in notices for each in notice["deliveries"])
 
 
 def subjects(console, address):
@@ -190,7 +191,8 @@ def alert(console, state="firing", token=TOKEN, body=None, **labels):
         "startsAt": "2026-01-05T10:00:00.123Z",
         "endsAt": "0001-01-01T00:00:00Z",
     }
-    body = body or json.dumps({"version": "4", "groupKey": '{}:{alertname="QueueStuck"}', "status": state, "alerts": [one]})
+    group = '{}:{alertname="QueueStuck"}'
+    body = body or json.dumps({"version": "4", "groupKey": group, "status": state, "alerts": [one]})
     headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
     return console.visitor().request("POST", "/alertmanager", body, headers)
 
