@@ -1,6 +1,6 @@
 """The console's pages with 10,000 mailboxes and 50,000 tickets against those of an empty desk, and its memory.
 
-BENCH_MAILBOXES, BENCH_TICKETS and BENCH_REQUESTS set the sizes. Nothing here fails because something was slow."""
+BENCH_MAILBOXES, BENCH_TICKETS, BENCH_NODES and BENCH_REQUESTS set the sizes. A missed goal is reported, not raised."""
 
 import http.client
 import json
@@ -19,12 +19,13 @@ from urllib.parse import urlsplit
 # First, because the test kit has the name of this script.
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e"))
 
-from console import ADMIN, AGENT, ALICE, PASSWORD, Console, eventually, mailbox, passwords  # noqa: E402
+from console import ADMIN, AGENT, ALICE, PASSWORD, Console, Response, eventually, mailbox, passwords  # noqa: E402
 from dev import BIN  # noqa: E402
 from mail import no_verification  # noqa: E402
 
 MAILBOXES = int(os.environ.get("BENCH_MAILBOXES", "10000"))
 TICKETS = int(os.environ.get("BENCH_TICKETS", "50000"))
+NODES = int(os.environ.get("BENCH_NODES", "3"))
 REQUESTS = int(os.environ.get("BENCH_REQUESTS", "30"))
 GOAL_RATIO, GOAL_MIB = 10, 200
 SETUP_TIMEOUT = 1800
@@ -86,7 +87,7 @@ def tickets(count: int, mailboxes: int) -> str:
 
 @contextmanager
 def desk(mailbox_count: int, ticket_count: int) -> Iterator[Console]:
-    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Console(directory) as console:
+    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Console(directory, nodes=NODES) as console:
         # A ready-made hash, because hashing 10,000 passwords takes minutes.
         hashed = subprocess.check_output(["openssl", "passwd", "-6", PASSWORD], text=True).strip()
         spec = {"passwordSecretRef": {"name": "people", "key": "hash"}}
@@ -113,10 +114,11 @@ def page_times(console: Console, mailbox_count: int, ticket_count: int) -> dict[
                 begun = time.perf_counter()
                 connection.request("GET", path, headers={"Cookie": cookies})
                 response = connection.getresponse()
-                response.read()
+                body = response.read()
                 samples.append((time.perf_counter() - begun) * 1000)
                 if response.status != 200:
-                    raise RuntimeError(f"{path} returned {response.status}")
+                    text = Response(response.status, path, response.headers, body).visible
+                    raise RuntimeError(f"{path} returned {response.status}: {text}")
             times[page] = statistics.median(samples)
     return times
 

@@ -366,29 +366,28 @@ def test_the_pages_are_accessible_at_both_widths(console):
     receive(console, [BOB], "deleted by mistake")
     expunge_inbox(console, BOB)
     with console.browser(ADMIN) as browser:
-        for name, path, *clicks in [
-            ("overview", "/"),
-            ("mailboxes", "/mailboxes/?q=al"),
-            ("mailbox", f"/mailboxes/{ALICE}"),
-            ("confirm", f"/mailboxes/{ALICE}", "Delete"),
-            ("domains", "/domains/"),
-            ("domain", "/domains/example.org"),
-            ("lists", "/lists/"),
-            ("list", f"/lists/{NEWS}"),
-            ("held", "/held/"),
-            ("held-post", "/held/", "Read"),
-            ("queues", "/queues/"),
-            ("trace", f"/trace/?from={CAROL}"),
-            ("quarantine", "/quarantine/"),
-            ("quarantined", "/quarantine/", "You have won"),
-            ("backups", "/backups/"),
-            ("restore", "/restore/"),
-            ("deleted", f"/restore/messages?address={BOB}"),
+        for path, *clicks in [
+            ["/"],
+            ["/mailboxes/?q=al"],
+            [f"/mailboxes/{ALICE}"],
+            [f"/mailboxes/{ALICE}", "Delete"],
+            ["/domains/"],
+            ["/domains/example.org"],
+            ["/lists/"],
+            [f"/lists/{NEWS}"],
+            ["/held/"],
+            ["/held/", "Read"],
+            ["/queues/"],
+            [f"/trace/?from={CAROL}"],
+            ["/quarantine/"],
+            ["/quarantine/", "You have won"],
+            ["/backups/"],
+            ["/restore/"],
+            [f"/restore/messages?address={BOB}"],
         ]:
             browser.open(path)
             for text in clicks:
                 browser.click(text)
-            browser.screenshot(f"pages-{name}")
             browser.audit_page()
 
 
