@@ -11,7 +11,7 @@ import mail
 import repository
 from console import ADMIN, AGENT, ALICE, BOB, DESK, PASSWORD, Console, eventually, mailbox, manifest
 from test_backup import archiving, complete, instant
-from test_domain_auth import Dns, records, verify_all
+from test_domain_auth import records, verify_all
 from test_remote import sink
 
 PICTURE = b"\x89PNG" + bytes(range(256)) * 6000
@@ -30,16 +30,8 @@ def relay():
 
 
 @pytest.fixture(scope="module")
-def options(relay):
-    """Those of a `Console` that needs no other name server and no other mail server."""
-    dns = Dns({})
-    yield {"resources": [cluster(relay[1])], "nodes": 1, "extra": ["--dns-server", dns.address]}
-    dns.close()
-
-
-@pytest.fixture(scope="module")
-def desk(tmp_path_factory, options):
-    with Console(tmp_path_factory.mktemp("desk"), **options) as console:
+def desk(tmp_path_factory, relay):
+    with Console(tmp_path_factory.mktemp("desk"), resources=[cluster(relay[1])], nodes=1) as console:
         yield console
 
 
@@ -124,7 +116,7 @@ def test_mail_in_junk_is_a_request_only_once_it_is_moved_to_the_inbox(desk):
     eventually(lambda: "Not spam" in tickets(desk))
 
 
-def test_a_lost_cluster_gets_its_tickets_back_and_sends_no_old_mail(desk, options, tmp_path):
+def test_a_lost_cluster_gets_its_tickets_back_and_sends_no_old_mail(desk, relay, tmp_path):
     agent, place = desk.login(AGENT), repository.Directory(tmp_path / "backups")
     number = request(desk, ALICE, "With a picture", attachment=PICTURE)
     eventually(lambda: inbox(desk, ALICE))
@@ -149,7 +141,7 @@ def test_a_lost_cluster_gets_its_tickets_back_and_sends_no_old_mail(desk, option
     may_send(desk, True)
     eventually(lambda: [each for each in inbox(desk, ALICE) if "Held back." in each.get_body().get_content()])
 
-    with Console(tmp_path / "new", **options) as new:
+    with Console(tmp_path / "new", resources=[cluster(relay[1])], nodes=1) as new:
         restore = ["restore", "--all", "--until", instant(until)]
         restored = place.run(*restore, dev=new.dev)
         assert restored["problems"] == [] and restored["deskRecords"] > 0, restored

@@ -9,7 +9,6 @@ import pytest
 
 import mail
 from console import ADMIN, AGENT, ALICE, BOB, PASSWORD, VIEWER, Console, eventually, mailbox, manifest, passwords
-from test_domain_auth import Dns
 from test_lists import FAKETIME
 from test_remote import sink
 
@@ -57,11 +56,9 @@ def desk(tmp_path_factory):
     dated = ["env", f"LD_PRELOAD={FAKETIME}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_CACHE_DURATION=1"]
     dated.append("FAKETIME_DONT_FAKE_MONOTONIC=1")
     handler, controller = sink()
-    dns = Dns({})
     spec = {"monthlyReport": {"recipients": [ALICE], "day": 2}}
     try:
-        options = {"nodes": 1, "by": dated, "extra": ["--dns-server", dns.address]}
-        with Console(directory, spec, resources(controller.port), **options) as console:
+        with Console(directory, spec, resources(controller.port), nodes=1, by=dated) as console:
             for address in (AGENT, OWNER):
                 session = console.login(address)
                 eventually(lambda session=session: "Measured on 0" not in latest_report(session))
@@ -72,7 +69,6 @@ def desk(tmp_path_factory):
             yield console
     finally:
         controller.stop()
-        dns.close()
 
 
 def latest_report(session):
