@@ -1,6 +1,5 @@
 """Tickets: from mail to rating, with hostile input, automatic mail, concurrent agents and a killed node."""
 
-import contextlib
 import email
 import email.policy
 import json
@@ -15,7 +14,6 @@ import pytest
 
 import mail
 from console import ADMIN, AGENT, ALICE, BOB, DESK, PASSWORD, VIEWER, Console, eventually, mailbox
-from test_domain_auth import Dns
 
 # Acknowledgements are limited for each sender, so the tests that count them have senders of their own.
 ROBOT, VICTIM, HURRIED = "robot@example.org", "victim@example.org", "hurried@example.org"
@@ -33,10 +31,8 @@ MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 @pytest.fixture(scope="module")
 def desk(tmp_path_factory):
     users = [mailbox(address) for address in (ROBOT, VICTIM, HURRIED, *CROWD)]
-    with contextlib.closing(Dns({})) as dns:
-        options = {"desk": SPEC, "resources": users, "extra": ["--dns-server", dns.address]}
-        with Console(tmp_path_factory.mktemp("tickets"), **options) as console:
-            yield console
+    with Console(tmp_path_factory.mktemp("tickets"), desk=SPEC, resources=users) as console:
+        yield console
 
 
 def word():
