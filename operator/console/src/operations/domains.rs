@@ -7,7 +7,7 @@ use axum::extract::Path;
 use quorumail_core::dns;
 use quorumail_crds::{
     MailDomain,
-    condition::{find, kind},
+    condition::{find, kind, reason},
     maildomain::{DnsRecord, DnsState},
 };
 
@@ -28,7 +28,7 @@ struct List {
 struct Detail<'a> {
     page: Page,
     row: Row,
-    /// The messages of the conditions that are False.
+    /// The messages of the conditions that are False, except the one that repeats the table of records.
     problems: Vec<&'a str>,
     records: Vec<Record<'a>>,
     zone: String,
@@ -67,8 +67,10 @@ pub(super) async fn show(staff: Staff, Path(name): Path<String>) -> PageResult {
     let page = staff.page.titled(domain.spec.domain.clone());
     let conditions = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let watched = [kind::READY, kind::OWNERSHIP_VERIFIED, kind::DNS_VERIFIED, kind::PROBED];
-    let failing =
-        watched.iter().filter_map(|kind| find(conditions, kind)).filter(|one| one.status == "False");
+    let failing = watched
+        .iter()
+        .filter_map(|kind| find(conditions, kind))
+        .filter(|one| one.status == "False" && one.reason != reason::RECORDS_WRONG);
     let record = |record| Record::new(&page, record);
     render(Detail {
         row: Row::new(domain),
