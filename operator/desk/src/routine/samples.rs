@@ -215,7 +215,9 @@ fn compliance(domain: &MailDomain) -> [Option<bool>; 3] {
     };
     // The condition ignores the records of keys that do not sign, and is False for a domain that does not sign at all.
     let dkim = find(&status.conditions, kind::DKIM_READY).filter(|condition| condition.status != "Unknown");
-    [published("spf"), dkim.map(|condition| condition.status == "True"), published("dmarc")]
+    // `quorumail dev` has only the records.
+    let dkim = dkim.map(|condition| condition.status == "True").or_else(|| published("dkim"));
+    [published("spf"), dkim, published("dmarc")]
 }
 
 /// Takes a sample. Writes only what has changed.
@@ -333,6 +335,7 @@ mod tests {
         let records = [
             record("a.org", "v=spf1 mx -all", "Present"),
             record("alias.org", "v=spf1 mx -all", "Missing"),
+            record("s1._domainkey.a.org", "v=DKIM1", "Present"),
             record("_dmarc.a.org", "v=DMARC1", "Present"),
             record("_dmarc.alias.org", "v=DMARC1", "Unknown"),
         ];
@@ -345,7 +348,7 @@ mod tests {
         for minutes in [0, 59, 60] {
             day.add_dns([&domain], Timestamp::from_second(minutes * 60).unwrap());
         }
-        assert_eq!(day.dns.map(|share| (share.good, share.total)), [(0, 2), (0, 0), (2, 2)]);
+        assert_eq!(day.dns.map(|share| (share.good, share.total)), [(0, 2), (2, 2), (2, 2)]);
         assert_eq!(day.wrong_dns, ["SPF of a.org".to_owned()].into());
     }
 }
