@@ -75,7 +75,14 @@ fn redact(content: &mut Vec<u8>, depth: usize) -> bool {
         if let Some(mut decoded) = decoded
             && redact(&mut decoded, depth - 1)
         {
-            content.splice(part.body, if is_base64 { base64(&decoded) } else { quoted_printable(&decoded) });
+            // The body of an encoded message includes the line break before the next delimiter.
+            let length = content[part.body.clone()].trim_ascii_end().len();
+            let (end, encoded) = if is_base64 {
+                (part.body.start + length, base64(&decoded))
+            } else {
+                (part.body.end, quoted_printable(&decoded))
+            };
+            content.splice(part.body.start..end, encoded);
             is_changed = true;
         }
     }
