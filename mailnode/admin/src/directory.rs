@@ -1,6 +1,9 @@
 //! Accounts: directory changes in batches, the listing for resynchronisation, usage.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -436,8 +439,8 @@ pub(crate) async fn usage(
     for record in asked {
         by_partition.entry(Groups::group(record.partition)).or_default().push(record);
     }
-    let mut usage = Vec::new();
-    for (group, records) in by_partition {
+    let ask = |(group, records): (GroupId, Vec<Arc<MailboxRecord>>)| async move {
+        let mut usage = Vec::new();
         for records in records.chunks(USAGE_BATCH) {
             let query = Query::Usage(records.iter().map(|record| record.id).collect());
             let Reply::Usage(found) = groups.query(group, &query, TIMEOUT).await.map_err(unreadable)? else {
@@ -451,8 +454,10 @@ pub(crate) async fn usage(
                 last_login: auth.last_login(record.id),
             }));
         }
-    }
-    Ok(usage)
+        Ok(usage)
+    };
+    let usage = futures::future::try_join_all(by_partition.into_iter().map(ask)).await?;
+    Ok(usage.into_iter().flatten().collect())
 }
 
 #[cfg(test)]
