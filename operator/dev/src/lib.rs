@@ -233,6 +233,7 @@ impl Service {
             Some(error) = failure.recv() => Err(error),
             () = self.serve(&mut fleet, is_ready) => Ok(()),
         };
+        self.console.stop().await;
         fleet.stop(|_| true).await;
         result.map_err(DevError::Node)
     }

@@ -256,6 +256,11 @@ impl Console {
         }
     }
 
+    /// Ends the console and the background work. Their calls would otherwise delay the shutdown of the nodes.
+    pub(crate) async fn stop(&mut self) {
+        self.tasks.shutdown().await;
+    }
+
     fn listen(&mut self) -> Result<(), String> {
         if self.is_listening {
             return Ok(());
