@@ -96,7 +96,7 @@ def test_a_new_mailbox_is_requested_approved_and_created_in_the_browser(console)
         browser.click("Approvals")
         browser.click("New mailbox")
         browser.fill("Address", carol)
-        browser.fill("Name of the user", "Carol Clerk")
+        browser.fill("Name of the user", "Office clerk")
         browser.fill("Aliases", ALICE)
         browser.fill("Quota", "2 GB")
         browser.fill("Phone number", "555 0100")
@@ -118,7 +118,7 @@ def test_a_new_mailbox_is_requested_approved_and_created_in_the_browser(console)
 
         url = link(console, OFFICE, carol)
         browser.open(url)
-        assert "Carol Clerk" in browser.text and "clerk@example.org" in browser.text
+        assert "Office clerk" in browser.text and "clerk@example.org" in browser.text
         assert "555 0100" not in browser.text
         assert states(console, carol) == ["pending"] and not receives(console, carol)
         browser.audit_page()
