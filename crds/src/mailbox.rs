@@ -232,7 +232,9 @@ pub struct MailboxStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Ready: the mailnodes have applied the spec. NearQuota: more than 90 % of the quota is used. Degraded: present
+    /// Ready: the mailnodes have applied the spec; False with reason AwaitingApproval or ApprovalRefused while a new
+    /// mailbox or a change of its rights lacks the approval that a SupportDesk requires.
+    /// NearQuota: more than 90 % of the quota is used. Degraded: present
     /// while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]

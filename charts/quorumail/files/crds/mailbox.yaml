@@ -207,11 +207,32 @@ spec:
                 x-kubernetes-validations:
                 - message: must be a duration such as 90s, 1h30m or 5d
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+              identity:
+                description: Facts that the support desk checks a caller against before it resets the password.
+                nullable: true
+                properties:
+                  memberNumber:
+                    description: Member or employee number, in quotes.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  phone:
+                    description: Phone number, in quotes. The desk may call back on it.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  postalAddress:
+                    description: Postal address. Case, spacing and punctuation are ignored when it is compared.
+                    maxLength: 256
+                    nullable: true
+                    type: string
+                type: object
               passwordSecretRef:
                 description: |-
                   Secret with the password, in plain text or as a hash from Dovecot or /etc/shadow; prefix a password that looks like
                   a hash with `{PLAIN}`. Changes take effect within seconds. If unset, the operator creates Secret
-                  `<name>-credentials` with keys `address` and `password`.
+                  `<name>-credentials` with keys `address` and `password`. A password that the user or the support desk sets holds
+                  until the value in the Secret changes.
                 nullable: true
                 properties:
                   key:
@@ -319,7 +340,9 @@ spec:
             properties:
               conditions:
                 description: |-
-                  Ready: the mailnodes have applied the spec. NearQuota: more than 90 % of the quota is used. Degraded: present
+                  Ready: the mailnodes have applied the spec; False with reason AwaitingApproval or ApprovalRefused while a new
+                  mailbox or a change of its rights lacks the approval that a SupportDesk requires.
+                  NearQuota: more than 90 % of the quota is used. Degraded: present
                   while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
                 items:
                   properties:

@@ -248,7 +248,9 @@ spec:
                 type: array
               conditions:
                 description: |-
-                  Ready: the mailnodes have applied the spec. Degraded: present while `members` names a local address that does
+                  Ready: the mailnodes have applied the spec; False with reason AwaitingApproval or ApprovalRefused while a new
+                  list or a change of `posting` lacks the approval that a SupportDesk requires.
+                  Degraded: present while `members` names a local address that does
                   not exist, or the list needs or names moderators and none is reachable. Paused: reconciliation is paused by
                   annotation.
                 items:
