@@ -24,8 +24,9 @@ USED = []
 
 def free_offset(nodes=5):
     """An offset at which no port of any node is taken, so that runs can stand side by side."""
-    start = 1000 + (os.getpid() * 37) % 20000
-    for offset in USED + list(range(start, 40000, 100)) + list(range(1000, start, 100)):
+    # Ports above 22100 are for the tests of the server crate, which run at the same time and reserve none.
+    start = 1000 + (os.getpid() * 37) % 11600
+    for offset in USED + list(range(start, 12600, 100)) + list(range(1000, start, 100)):
         try:
             for node in range(nodes):
                 for port in PORTS:

@@ -336,14 +336,14 @@ fn host(node: usize) -> IpAddr {
     IpAddr::from([127, 0, 0, u8::try_from(node + 1).unwrap()])
 }
 
-/// An offset at which all ports of all nodes are free, below the range of ephemeral ports. None of them is another cluster's of
-/// this process.
+/// An offset at which all ports of all nodes are free, above those of tests/e2e/dev.py and below the ephemeral ports.
+/// None of them is another cluster's of this process.
 fn free_offset(nodes: usize) -> u16 {
     static TAKEN: Mutex<Vec<u16>> = Mutex::new(Vec::new());
     let mut taken = TAKEN.lock().unwrap();
     let ports_at = |offset: u16| ALL_PORTS.iter().map(move |port| *port as u16 + offset);
     for _ in 0..200 {
-        let offset = rand::random_range(10_000..20_000);
+        let offset = rand::random_range(20_000..23_000);
         let meets = |other: &u16| ports_at(*other).any(|port| ports_at(offset).any(|own| own == port));
         let is_free = |node| ports_at(offset).all(|port| TcpListener::bind((host(node), port)).is_ok());
         // Not even tried where another is about to listen.
