@@ -18,7 +18,7 @@ use crate::{
     records::Batch,
 };
 
-/// How long a one-time password is valid unless the CLI is told otherwise.
+/// How long a one-time password is valid by default; the CLI can set another time.
 pub const VALIDITY: SignedDuration = SignedDuration::from_hours(24);
 
 /// A mailbox that a caller asks about, as one staff member may see it.
