@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    io::{self, Read as _},
     os::unix::fs::FileExt as _,
     time::{Duration, Instant},
 };
@@ -39,17 +40,13 @@ async fn assert_readable(cluster: &Cluster, node: usize, number: usize) {
     assert!(fetched.contains(&format!("{MARK} {number}.\r\n")), "node {node}: {fetched}");
 }
 
-/// Spoils every copy of a message in a node's journal; answers in how many places.
+/// Corrupts every copy of a message in a node's journal and returns the number of copies.
 fn rot(cluster: &Cluster, node: usize, number: usize) -> usize {
     let wanted = format!("{MARK} {number}.");
     let mut places = 0;
-    for entry in fs::read_dir(cluster.data_dir(node).join("journal")).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_none_or(|extension| extension != "seg" && extension != "kept") {
-            continue;
-        }
-        let bytes = fs::read(&path).unwrap();
-        let file = File::options().write(true).open(&path).unwrap();
+    for mut file in open_journal_files(cluster, node) {
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes).unwrap();
         let candidates = bytes.iter().enumerate().filter(|(_, byte)| **byte == wanted.as_bytes()[0]);
         for (at, _) in candidates.filter(|(at, _)| bytes[*at..].starts_with(wanted.as_bytes())) {
             file.write_all_at(b"#", at as u64).unwrap();
@@ -59,6 +56,26 @@ fn rot(cluster: &Cluster, node: usize, number: usize) -> usize {
         file.sync_data().unwrap();
     }
     places
+}
+
+/// Opens the journal's data files. A running node renames and removes them, so the directory is listed again when one
+/// has disappeared.
+fn open_journal_files(cluster: &Cluster, node: usize) -> Vec<File> {
+    let begun = Instant::now();
+    loop {
+        let opened: io::Result<Vec<File>> = fs::read_dir(cluster.data_dir(node).join("journal"))
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .filter(|path| {
+                path.extension().is_some_and(|extension| extension == "seg" || extension == "kept")
+            })
+            .map(|path| File::options().read(true).write(true).open(path))
+            .collect();
+        match opened {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && begun.elapsed() < PATIENCE => {}
+            opened => return opened.unwrap(),
+        }
+    }
 }
 
 /// Waits until a node shows a metric with this value.
