@@ -13,8 +13,8 @@ PREFIX = "quorumail-"
 # A crate depends only on crates in earlier rows. Dependencies of tests are free.
 MAILNODE = [
     ["proto", "journal", "listener", "volume", "logging", "events", "memory", "metrics", "message", "password"],
-    ["model", "config", "smtp-client", "authentication", "consensus", "screening", "trace", "feedback"],
-    ["smtp", "imap", "store", "delivery", "filter"],
+    ["model", "config", "smtp-client", "authentication", "consensus", "screening", "trace", "feedback", "text"],
+    ["smtp", "imap", "pop3", "managesieve", "sieve", "store", "delivery", "filter"],
     ["replica", "backup"],
     ["access", "net"],
     ["lists", "quarantine"],
@@ -38,7 +38,7 @@ TOOLS = [["bench", "fuzz", "sim"]]
 ROW = {crate: number for number, row in enumerate(MAILNODE + OPERATOR + TOOLS) for crate in row}
 OPERATOR_CRATES = {crate for row in OPERATOR for crate in row}
 
-PROTOCOL_SERVERS = {"smtp", "imap"}
+PROTOCOL_SERVERS = {"smtp", "imap", "pop3", "managesieve"}
 # Direct or indirect dependencies that a crate must not have.
 FORBIDDEN = {
     **{crate: {"consensus", "delivery", "server"} | PROTOCOL_SERVERS for crate in OPERATOR_CRATES},

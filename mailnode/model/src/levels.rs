@@ -14,5 +14,8 @@ pub const RESTORING_LEVEL: u32 = 2;
 pub const RETIRING_LEVEL: u32 = 2;
 /// From this level on, commands and directory records have [tagged fields](crate::tagged).
 pub const TAGGED_LEVEL: u32 = 3;
+/// From this level on, mailboxes have shares, Sieve scripts, metadata, save dates and retention, and one command may
+/// deliver a body to several of them.
+pub const MAILBOX_DATA_LEVEL: u32 = TAGGED_LEVEL;
 /// The levels that this version reads and writes.
 pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=TAGGED_LEVEL;
