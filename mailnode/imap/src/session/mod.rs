@@ -5,12 +5,16 @@
 
 mod appending;
 mod auth;
+mod copy;
+mod fetch;
 mod fetching;
 mod folders;
 mod idle;
 mod listing;
 mod messages;
+mod search;
 mod selecting;
+mod store;
 mod streaming;
 
 use std::{future::Future, net::IpAddr, sync::Arc, time::Instant};
