@@ -19,9 +19,16 @@ pub struct Out {
     pieces: VecDeque<Bytes>,
     tail: BytesMut,
     len: usize,
+    /// Whether folder names are written as UTF-8.
+    utf8: bool,
 }
 
 impl Out {
+    /// From now on, [`folder`] writes UTF-8 instead of modified UTF-7. RFC 9051 5.1, RFC 9755 3.
+    pub fn use_utf8(&mut self) {
+        self.utf8 = true;
+    }
+
     /// Adds octets.
     pub fn put(&mut self, bytes: &[u8]) {
         self.tail.put_slice(bytes);
@@ -117,6 +124,10 @@ pub fn string(out: &mut Out, value: &[u8]) {
         put!(out, "{{{}}}\r\n", value.len());
         return out.put(value);
     }
+    quoted(out, value);
+}
+
+fn quoted(out: &mut Out, value: &[u8]) {
     out.put(b"\"");
     for part in value.split_inclusive(|b| matches!(b, b'"' | b'\\')) {
         match part.split_last() {
@@ -136,14 +147,16 @@ pub fn literal(out: &mut Out, value: Bytes) {
     out.slice(value);
 }
 
-/// A folder name, in modified UTF-7 and quoted unless it is an atom.
+/// A folder name, in the session's encoding and quoted unless it is an atom.
 pub fn folder(out: &mut Out, name: &str) {
-    let wire = mutf7::encode(name);
+    let wire = if out.utf8 { name.to_owned() } else { mutf7::encode(name) };
     let atom =
         |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'/' | b'.' | b'-' | b'_' | b'&' | b'+' | b',');
     // NIL is an atom that stands for something else.
     if !wire.is_empty() && wire.bytes().all(atom) && !wire.eq_ignore_ascii_case("NIL") {
         out.put(wire.as_bytes());
+    } else if out.utf8 && !wire.contains(char::is_control) {
+        quoted(out, wire.as_bytes());
     } else {
         string(out, wire.as_bytes());
     }

@@ -21,11 +21,13 @@ pub(crate) const SYSTEM_FLAGS: [&str; 5] = ["\\Answered", "\\Flagged", "\\Delete
 pub(super) struct Lexer<'a> {
     frame: &'a Bytes,
     at: usize,
+    /// Whether folder names are UTF-8 instead of modified UTF-7.
+    pub(super) utf8: bool,
 }
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(frame: &'a Bytes) -> Self {
-        Self { frame, at: 0 }
+        Self { frame, at: 0, utf8: false }
     }
 
     pub(super) fn peek(&self) -> Option<u8> {
@@ -174,13 +176,13 @@ impl<'a> Lexer<'a> {
 
     /// A folder name. Raw UTF-8 is taken as well as modified UTF-7: there are clients that send it.
     pub(super) fn folder(&mut self) -> Parsed<String> {
-        folder_name(self.text()?)
+        folder_name(self.text()?, self.utf8)
     }
 
     /// The reference of LIST, which is mostly empty.
     pub(super) fn folder_or_empty(&mut self) -> Parsed<String> {
         let text = self.text()?;
-        if text.is_empty() { Ok(text) } else { folder_name(text) }
+        if text.is_empty() { Ok(text) } else { folder_name(text, self.utf8) }
     }
 
     /// A name in a list of header fields: RFC 5322 3.6.8 without what would need quoting in the answer.
@@ -212,7 +214,8 @@ impl<'a> Lexer<'a> {
                 self.frame.slice(start..self.at)
             }
         };
-        folder_name(String::from_utf8(raw.into()).map_err(|_| ParseError("pattern is not valid UTF-8"))?)
+        let text = String::from_utf8(raw.into()).map_err(|_| ParseError("pattern is not valid UTF-8"))?;
+        folder_name(text, self.utf8)
     }
 
     pub(super) fn sequence_set(&mut self) -> Parsed<SequenceSet> {
@@ -268,8 +271,8 @@ impl<'a> Lexer<'a> {
     }
 }
 
-fn folder_name(wire: String) -> Parsed<String> {
-    let name = if wire.is_ascii() {
+fn folder_name(wire: String, utf8: bool) -> Parsed<String> {
+    let name = if !utf8 && wire.is_ascii() {
         mutf7::decode(&wire).ok_or(ParseError("folder name is not valid modified UTF-7"))?
     } else {
         wire

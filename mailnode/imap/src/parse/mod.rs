@@ -31,7 +31,13 @@ pub struct Rejected {
 
 /// Reads one command.
 pub fn parse(frame: &Bytes) -> Result<Tagged, Rejected> {
+    parse_with(frame, false)
+}
+
+/// Reads one command. `utf8`: folder names are UTF-8 instead of modified UTF-7 (RFC 9051 5.1, RFC 9755 3).
+pub fn parse_with(frame: &Bytes, utf8: bool) -> Result<Tagged, Rejected> {
     let mut lexer = Lexer::new(frame);
+    lexer.utf8 = utf8;
     let tag = lexer.tag().map_err(|e| Rejected { tag: None, why: e.0 })?;
     let refuse = |e: ParseError| Rejected { tag: Some(tag.clone()), why: e.0 };
     // RFC 9051 9 (CHAR8, TEXT-CHAR): NUL is nowhere allowed, not in literals either.

@@ -1,39 +1,17 @@
-//! Capabilities, TLS and log-in. RFC 9051 6.1, 6.2; RFC 4616 (PLAIN), RFC 4959 (SASL-IR).
+//! TLS and login. RFC 9051 6.2; RFC 4616 (PLAIN), RFC 4959 (SASL-IR).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::{Done, Reply, Session};
 use crate::{Closed, Event, Limit, LoginFailure};
 
-/// What is served in every state. IMAP4rev2 is not named: it is not complete.
-const ALWAYS: &str = "IMAP4rev1 LITERAL+ SASL-IR ID ENABLE";
-/// What is served after log-in.
-const AFTER_LOGIN: &str = "IDLE NAMESPACE UIDPLUS UNSELECT MOVE CHILDREN SPECIAL-USE CREATE-SPECIAL-USE \
-                           LIST-EXTENDED LIST-STATUS STATUS=SIZE ESEARCH CONDSTORE";
-
 impl Session {
-    pub(super) fn capabilities(&self) -> String {
-        if self.mailbox.is_some() {
-            return format!("{ALWAYS} {AFTER_LOGIN} APPENDLIMIT={}", self.shared.config.max_message_size);
-        }
-        let mut out = ALWAYS.to_owned();
-        if self.tls_offered() {
-            out.push_str(" STARTTLS");
-        }
-        out.push_str(if self.may_log_in() { " AUTH=PLAIN" } else { " LOGINDISABLED" });
-        out
-    }
-
-    pub(super) fn capability_code(&self) -> String {
-        format!("[CAPABILITY {}]", self.capabilities())
-    }
-
-    fn tls_offered(&self) -> bool {
+    pub(super) fn tls_offered(&self) -> bool {
         self.shared.config.tls.is_some() && !self.connection.is_tls()
     }
 
     /// RFC 9051 11.1: no passwords in the clear, except on the way to oneself where that was wished for.
-    fn may_log_in(&self) -> bool {
+    pub(super) fn may_log_in(&self) -> bool {
         let config = &self.shared.config;
         self.connection.is_tls() || (config.allow_plaintext_auth_from_loopback && self.remote.is_loopback())
     }

@@ -5,6 +5,7 @@
 
 mod appending;
 mod auth;
+mod capabilities;
 mod copy;
 mod fetch;
 mod fetching;
@@ -31,6 +32,7 @@ use crate::{
     response::put,
     view::View,
 };
+use capabilities::Enabled;
 
 /// The continuation request for a synchronizing literal. RFC 9051 7.6.
 const CONTINUE: &str = "+ ready for literal data";
@@ -53,6 +55,7 @@ pub(crate) struct Session {
     view: Option<View>,
     /// Whether the client has shown that it knows MODSEQ. RFC 7162 3.1.
     condstore: bool,
+    enabled: Enabled,
     /// Commands in a row that could not be read.
     errors: u32,
     auth_failures: u32,
@@ -146,6 +149,7 @@ impl Session {
             mailbox: None,
             view: None,
             condstore: false,
+            enabled: Enabled::default(),
             errors: 0,
             auth_failures: 0,
             login_until,
@@ -193,7 +197,7 @@ impl Session {
                 self.shared.observer.observe(Event::Limited(Limit::CommandLength));
                 return Err(self.bye(why));
             }
-            Input::Command(frame) => match parse::parse(&frame) {
+            Input::Command(frame) => match self.parse(&frame) {
                 Ok(tagged) => self.tagged(tagged).await?,
                 Err(rejected) => self.not_understood(rejected.tag, rejected.why)?,
             },
@@ -401,14 +405,9 @@ impl Session {
         }
     }
 
-    /// RFC 5161 3.1.
-    fn enable(&mut self, names: &[String]) -> Reply {
-        let condstore = names.iter().any(|name| name == "CONDSTORE");
-        self.connection.out.line(if condstore { "* ENABLED CONDSTORE" } else { "* ENABLED" });
-        if condstore {
-            self.use_condstore();
-        }
-        Reply::ok("done")
+    /// Parses a command, with folder names in the encoding of this session.
+    fn parse(&self, frame: &bytes::Bytes) -> Result<Tagged, parse::Rejected> {
+        parse::parse_with(frame, self.enabled.utf8)
     }
 }
 

@@ -1,0 +1,82 @@
+//! The capabilities that a session advertises, and ENABLE. RFC 9051 6.1.1, 6.3.1; RFC 5161.
+
+use super::{Reply, Session};
+
+/// Advertised in every state.
+const ALWAYS: &str = "IMAP4rev1 LITERAL+ SASL-IR ID ENABLE";
+
+/// Advertised after login.
+const AFTER_LOGIN: &[&str] = &[
+    // Sessions and synchronization.
+    "IDLE NAMESPACE UNSELECT CONDSTORE",
+    // Folders.
+    "CHILDREN SPECIAL-USE CREATE-SPECIAL-USE LIST-EXTENDED LIST-STATUS STATUS=SIZE",
+    // Adding and moving messages.
+    "UIDPLUS MOVE",
+    // Fetching.
+    // Searching.
+    "ESEARCH",
+    // Sorting and threading.
+    // Sharing.
+    // Quota, metadata and notifications.
+];
+
+/// The extensions that the client has switched on with ENABLE.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Enabled {
+    /// IMAP4rev2 (RFC 9051).
+    pub(crate) rev2: bool,
+    /// Folder names and quoted strings are UTF-8: UTF8=ACCEPT (RFC 9755), or IMAP4rev2.
+    pub(crate) utf8: bool,
+    /// QRESYNC (RFC 7162 3.2).
+    pub(crate) qresync: bool,
+}
+
+impl Session {
+    pub(super) fn capabilities(&self) -> String {
+        if self.mailbox.is_some() {
+            let limit = self.shared.config.max_message_size;
+            return format!("{ALWAYS} {} APPENDLIMIT={limit}", AFTER_LOGIN.join(" "));
+        }
+        let mut out = ALWAYS.to_owned();
+        if self.tls_offered() {
+            out.push_str(" STARTTLS");
+        }
+        out.push_str(if self.may_log_in() { " AUTH=PLAIN" } else { " LOGINDISABLED" });
+        out
+    }
+
+    pub(super) fn capability_code(&self) -> String {
+        format!("[CAPABILITY {}]", self.capabilities())
+    }
+
+    /// RFC 5161 3.1: unknown names are ignored, and the response lists what this command enabled.
+    pub(super) fn enable(&mut self, names: &[String]) -> Reply {
+        let named = |name: &&str| names.iter().any(|asked| asked.eq_ignore_ascii_case(name));
+        let mut line = "* ENABLED".to_owned();
+        let mut condstore = false;
+        for name in ["CONDSTORE", "QRESYNC", "IMAP4rev2", "UTF8=ACCEPT"].into_iter().filter(named) {
+            line.push(' ');
+            line.push_str(name);
+            self.enabled.qresync |= name == "QRESYNC";
+            self.enabled.rev2 |= name == "IMAP4rev2";
+            self.enabled.utf8 |= matches!(name, "IMAP4rev2" | "UTF8=ACCEPT");
+            // RFC 7162 3.2.3: QRESYNC implies CONDSTORE.
+            condstore |= matches!(name, "CONDSTORE" | "QRESYNC");
+        }
+        self.connection.out.line(&line);
+        if self.enabled.utf8 {
+            self.connection.out.use_utf8();
+        }
+        if condstore {
+            self.use_condstore();
+        }
+        Reply::ok("done")
+    }
+
+    /// Writes a folder name in the encoding of this session.
+    #[allow(dead_code)]
+    pub(super) fn put_folder_name(&mut self, name: &str) {
+        crate::response::folder(&mut self.connection.out, name);
+    }
+}
