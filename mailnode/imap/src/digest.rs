@@ -4,7 +4,7 @@
 use crate::{envelope, mime, response::Out, structure};
 
 /// Goes up when the octets of a digest change for the same message.
-pub const DIGEST_VERSION: u8 = 1;
+pub const DIGEST_VERSION: u8 = 2;
 /// Octets of a message that mostly hold its header.
 const HEADER_PREFIX: u32 = 16 * 1024;
 
@@ -18,11 +18,24 @@ pub enum Digest {
     Body = 2,
     /// BODYSTRUCTURE.
     BodyStructure = 3,
+    /// The header as it is in the message, with the empty line that ends it.
+    Header = 4,
 }
 
 impl Digest {
-    /// All of them.
+    /// The kinds that nodes of every release compute.
     pub const ALL: [Self; 3] = [Self::Envelope, Self::Body, Self::BodyStructure];
+
+    /// The kind that is kept under a number.
+    pub fn of_number(number: u8) -> Option<Self> {
+        Some(match number {
+            1 => Self::Envelope,
+            2 => Self::Body,
+            3 => Self::BodyStructure,
+            4 => Self::Header,
+            _ => return None,
+        })
+    }
 
     /// The number under which it is kept.
     pub fn number(self) -> u8 {
@@ -32,7 +45,7 @@ impl Digest {
     /// How many octets from the start of a message are enough for most; None: it takes all.
     pub fn prefix(self) -> Option<u32> {
         match self {
-            Self::Envelope => Some(HEADER_PREFIX),
+            Self::Envelope | Self::Header => Some(HEADER_PREFIX),
             Self::Body | Self::BodyStructure => None,
         }
     }
@@ -41,20 +54,19 @@ impl Digest {
     pub fn compute(self, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
         let mut out = Out::default();
         match self {
-            Self::Envelope => {
-                let header = match mime::header_end(octets) {
-                    Some(end) => &octets[..end],
-                    None if whole => octets,
-                    None => return None,
-                };
-                envelope::write(&mut out, header);
-            }
+            Self::Envelope => envelope::write(&mut out, header(octets, whole)?),
+            Self::Header => return header(octets, whole).map(<[u8]>::to_vec),
             Self::Body | Self::BodyStructure if !whole => return None,
             Self::Body => structure::write(&mut out, octets, &mime::walk(octets), false),
             Self::BodyStructure => structure::write(&mut out, octets, &mime::walk(octets), true),
         }
         Some(out.into_bytes())
     }
+}
+
+/// The header of a message; `None` if it does not end within these first octets.
+fn header(octets: &[u8], whole: bool) -> Option<&[u8]> {
+    mime::header_end(octets).map(|end| &octets[..end]).or(whole.then_some(octets))
 }
 
 #[cfg(test)]

@@ -85,9 +85,20 @@ fn extension(out: &mut Out, message: &[u8], part: &Part) {
         }
     }
     out.put(b" ");
-    nstring(out, mime::field(header, "Content-Language").as_deref());
+    languages(out, &mime::parse_languages(&mime::field(header, "Content-Language").unwrap_or_default()));
     out.put(b" ");
     nstring(out, mime::field(header, "Content-Location").as_deref());
+}
+
+fn languages(out: &mut Out, tags: &[Vec<u8>]) {
+    if tags.is_empty() {
+        return nil(out);
+    }
+    for (at, tag) in tags.iter().enumerate() {
+        out.put(if at == 0 { b"(" } else { b" " });
+        string(out, tag);
+    }
+    out.put(b")");
 }
 
 fn parameters(out: &mut Out, parameters: &[(Vec<u8>, Vec<u8>)]) {
@@ -123,6 +134,11 @@ mod tests {
             r#"("text" "plain" NIL NIL NIL "7bit" 10 2)"#
         );
         assert_eq!(shown("\r\n", true), r#"("text" "plain" NIL NIL NIL "7bit" 0 0 NIL NIL NIL NIL)"#);
+    }
+
+    #[test]
+    fn languages_are_a_list() {
+        assert!(shown("Content-Language: en, de\r\n\r\n", true).ends_with(r#" NIL NIL ("en" "de") NIL)"#));
     }
 
     #[test]

@@ -131,8 +131,9 @@ impl Walker<'_> {
         }
         let body = self.at;
         let deeper = depth < MAX_DEPTH && self.parts < MAX_PARTS;
-        let boundary =
-            part.content_type.parameter("boundary").filter(|b| !b.is_empty() && b.len() <= MAX_BOUNDARY);
+        // RFC 2046 5.1.1: white space at the end of a boundary was added in transit.
+        let boundary = part.content_type.parameter("boundary").map(<[u8]>::trim_ascii_end);
+        let boundary = boundary.filter(|b| !b.is_empty() && b.len() <= MAX_BOUNDARY);
         let multipart = part.content_type.kind.eq_ignore_ascii_case(b"multipart");
         if let (true, true, Some(boundary)) = (deeper, multipart, boundary) {
             self.boundaries.push(boundary.to_vec());
@@ -186,6 +187,9 @@ impl Walker<'_> {
 
     /// Goes on to the line after the next delimiter, or to the end.
     fn skip(&mut self) -> Option<Delimiter> {
+        if self.boundaries.is_empty() {
+            self.at = self.message.len();
+        }
         while self.at < self.message.len() {
             if let Some(delimiter) = self.delimiter() {
                 return Some(delimiter);
@@ -194,20 +198,20 @@ impl Walker<'_> {
         None
     }
 
-    /// Takes one line and tells whether it is a delimiter of an open multipart, the innermost first.
+    /// Takes one line and returns it as a delimiter if it starts with the boundary of an open multipart.
+    ///
+    /// RFC 2046 5.1.1: the rest of the line is ignored. Some senders nest boundaries of which one is a prefix of the
+    /// other, so a boundary that fills the line wins, then the longest, then the innermost.
     fn delimiter(&mut self) -> Option<Delimiter> {
         let start = self.at;
         self.at = line_end(self.message, start);
-        let line = self.message[start..self.at].strip_prefix(b"--")?;
-        self.boundaries.iter().enumerate().rev().find_map(|(level, boundary)| {
+        let line = self.message[start..self.at].strip_prefix(b"--")?.trim_ascii_end();
+        let candidates = self.boundaries.iter().enumerate().filter_map(|(level, boundary)| {
             let rest = line.strip_prefix(boundary.as_slice())?;
-            let (rest, closing) = match rest.strip_prefix(b"--") {
-                Some(rest) => (rest, true),
-                None => (rest, false),
-            };
-            // RFC 2046 5.1.1: white space may follow (transport padding).
-            rest.iter().all(u8::is_ascii_whitespace).then_some(Delimiter { start, level, closing })
-        })
+            let rank = if matches!(rest, b"" | b"--") { usize::MAX } else { boundary.len() };
+            Some((rank, Delimiter { start, level, closing: rest.starts_with(b"--") }))
+        });
+        candidates.max_by_key(|(rank, _)| *rank).map(|(_, delimiter)| delimiter)
     }
 
     /// RFC 2046 5.1.1: the line break before a delimiter belongs to the delimiter.
@@ -223,7 +227,7 @@ impl Walker<'_> {
 
 /// The start of the line after the one at `at`.
 fn line_end(bytes: &[u8], at: usize) -> usize {
-    bytes[at..].iter().position(|&b| b == b'\n').map_or(bytes.len(), |lf| at + lf + 1)
+    memchr::memchr(b'\n', &bytes[at..]).map_or(bytes.len(), |lf| at + lf + 1)
 }
 
 /// The fields of a header: name and the octets of the whole field, line breaks and name included. Lines that are no
@@ -276,6 +280,25 @@ pub fn parse_disposition(value: &[u8]) -> Option<ContentType> {
     let mut words = Words { bytes: value, at: 0 };
     let kind = words.token()?;
     Some(ContentType { kind, subtype: Vec::new(), parameters: words.parameters() })
+}
+
+/// Reads the language tags of a Content-Language. RFC 3282 2.
+pub fn parse_languages(value: &[u8]) -> Vec<Vec<u8>> {
+    let mut words = Words { bytes: value, at: 0 };
+    let mut tags = Vec::new();
+    while words.peek().is_some() && tags.len() < MAX_PARAMETERS {
+        match words.token() {
+            Some(tag) => tags.push(tag),
+            // Parameters belong to Accept-Language, but some senders copy them.
+            None if words.peek() == Some(b';') => {
+                while words.peek().is_some_and(|b| b != b',') {
+                    words.at += 1;
+                }
+            }
+            None => words.at += 1,
+        }
+    }
+    tags
 }
 
 /// Tokens and quoted strings of RFC 2045 5.1, with comments (RFC 5322 3.2.2) skipped.

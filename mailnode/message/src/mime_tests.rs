@@ -66,6 +66,47 @@ fn parameters_are_read_as_written_by_real_senders() {
     assert_eq!(parse_content_type(b"text"), None);
 }
 
+fn bodies(message: &str) -> Vec<&str> {
+    fn leaves<'a>(message: &'a str, part: &Part) -> Vec<&'a str> {
+        match &part.content {
+            Content::Multipart(parts) => parts.iter().flat_map(|part| leaves(message, part)).collect(),
+            _ => vec![&message[part.body.clone()]],
+        }
+    }
+    leaves(message, &walk(message.as_bytes()))
+}
+
+#[test]
+fn text_after_a_boundary_is_ignored() {
+    let message =
+        "Content-Type: multipart/mixed; boundary=\"b \"\n\n--b first\n\none\n--bx\n\ntwo\n--b-- end\nrest\n";
+    assert_eq!(bodies(message), ["one", "two"]);
+}
+
+#[test]
+fn nested_boundaries_may_be_prefixes_of_each_other() {
+    for (outer, inner) in [("b", "b1"), ("b1", "b")] {
+        for rest in ["", " text"] {
+            let message = format!(
+                "Content-Type: multipart/mixed; boundary={outer}\n\n--{outer}{rest}\n\
+                 Content-Type: multipart/mixed; boundary={inner}\n\n--{inner}{rest}\n\none\n--{inner}{rest}\n\ntwo\n\
+                 --{outer}{rest}\n\nthree\n--{outer}--{rest}\n"
+            );
+            assert_eq!(bodies(&message), ["one", "two", "three"]);
+            assert!(
+                matches!(walk(message.as_bytes()).content, Content::Multipart(parts) if parts.len() == 2)
+            );
+        }
+    }
+}
+
+#[test]
+fn languages_are_listed_without_comments_and_parameters() {
+    let tags = parse_languages(b"en (English, mostly),de-CH;q=0.5 ,, \"fr\"");
+    assert_eq!(tags, [b"en".as_slice(), b"de-CH", b"fr"]);
+    assert!(parse_languages(b" (none) ").is_empty());
+}
+
 fn check(part: &Part, within: &Range<usize>) {
     assert!(part.header.start >= within.start && part.header.end <= part.body.start);
     assert!(part.body.start <= part.body.end && part.body.end <= within.end, "{part:?} in {within:?}");

@@ -25,11 +25,11 @@ impl quorumail_store::Digests for ImapDigests {
     }
 
     fn prefix(&self, kind: u8) -> Option<u32> {
-        Digest::ALL.into_iter().find(|digest| digest.number() == kind)?.prefix()
+        Digest::of_number(kind)?.prefix()
     }
 
     fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
-        Digest::ALL.into_iter().find(|digest| digest.number() == kind)?.compute(octets, whole)
+        Digest::of_number(kind)?.compute(octets, whole)
     }
 }
 
