@@ -1,6 +1,6 @@
 //! Mailbox: an account, its credentials and its limits.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -114,6 +114,17 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filters: Option<crate::verdicts::RecipientFilters>,
 
+    /// A Sieve script (RFC 5228) that filters incoming mail while the user has no active script of their own. A script
+    /// that does not compile is left out and reported in condition Ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32768))]
+    pub sieve: Option<String>,
+
+    /// Out-of-office reply. Each sender gets it at most once in 7 days. A `vacation` action of the Sieve script takes
+    /// precedence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_reply: Option<AutoReply>,
+
     /// Overrides the MailCluster's `smtp.sendingLimits`; `{}` means unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sending_limits: Option<crate::mailcluster::limits::SendingLimits>,
@@ -190,6 +201,29 @@ pub struct Forwarding {
     /// Whether to keep a copy of forwarded mail in this mailbox.
     #[serde(default = "yes")]
     pub keep_copy: bool,
+}
+
+/// Out-of-office reply of a mailbox.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.start) || !has(self.end) || self.start < self.end").message("autoReply.end must be later than autoReply.start"))]
+pub struct AutoReply {
+    /// Subject of the reply. Defaults to `Auto: ` and the subject of the incoming message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub subject: Option<String>,
+
+    /// Plain text of the reply.
+    #[schemars(length(min = 1, max = 8192))]
+    pub text: String,
+
+    /// Mail that arrives earlier gets no reply. A time with its zone, as in `2027-07-01T00:00:00+02:00`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<Time>,
+
+    /// Mail that arrives at this time or later gets no reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<Time>,
 }
 
 /// Permissions of a mailbox.

@@ -134,6 +134,9 @@ fn at_level(mut op: Op, level: u32) -> (Op, Option<&'static str>) {
              does not",
         );
     }
+    if let Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } = &mut op {
+        lacks = lacks.or(crate::sieve::remove_below_level(record, level));
+    }
     match op {
         Op::PutForwardingMailbox { record, partitions, .. } if level < FORWARDING_LEVEL => {
             // Its mail stays there meanwhile. By its revision nobody takes it for what was wanted.
@@ -346,6 +349,8 @@ fn mailbox(put: admin::Mailbox) -> Result<MailboxRecord, String> {
         suspended: put.suspended,
         permissions: Permissions { send: put.may_send, receive: put.may_receive, login: put.may_login },
         recipients_per_hour: put.recipients_per_hour,
+        sieve: crate::sieve::checked_script(put.sieve)?,
+        auto_reply: put.auto_reply.map(crate::sieve::auto_reply).transpose()?,
         send_as: put.send_as.iter().map(|sender| address(sender)).collect::<Result<_, _>>()?,
         filters: filter_policy::from_proto(put.filters)?,
         revision: put.revision,
@@ -379,6 +384,7 @@ fn listed_revision(record: &MailboxRecord) -> String {
     let fingerprint = Revision::parse(&record.revision).fingerprint;
     if (fingerprint.ends_with(Revision::SEND_AS_SUFFIX) && record.send_as.is_empty())
         || (fingerprint.contains(Revision::SENDING_LIMIT_MARK) && record.recipients_per_hour == 0)
+        || crate::sieve::was_dropped(fingerprint, record)
         || filter_policy::was_dropped(&record.revision, &record.filters)
     {
         format!("{}-", record.revision)

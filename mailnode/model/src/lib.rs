@@ -3,6 +3,7 @@
 //! This crate does no I/O. `quorumail-store` applies the commands and answers the queries; a crate that only builds or
 //! reads them depends on this one instead. `docs/reference/formats.md` describes the encodings and how to change them.
 
+mod auto_reply;
 mod command;
 mod credentials;
 mod desk;
@@ -30,6 +31,7 @@ pub mod uids;
 use quorumail_message::Address;
 pub use quorumail_message::MailParameters;
 
+pub use auto_reply::AutoReply;
 pub use command::{Command, CommandError, TAGGED_COMMAND_FORMAT};
 pub use credentials::{LoginHistory, MAX_RECORDED_LOGINS, PasswordChange, PasswordOverride};
 pub use desk::{

@@ -98,6 +98,12 @@ pub struct MailboxRecord {
     /// [`TAGGED_LEVEL`](crate::TAGGED_LEVEL) on.
     #[serde(skip)]
     pub recipients_per_hour: u32,
+    /// The Sieve script of its resource; empty: none. Stored from [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
+    #[serde(skip)]
+    pub sieve: String,
+    /// The out-of-office reply of its resource.
+    #[serde(skip)]
+    pub auto_reply: Option<crate::AutoReply>,
 }
 
 impl MailboxRecord {

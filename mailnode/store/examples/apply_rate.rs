@@ -97,6 +97,8 @@ fn directory(store: &Store) -> Result<(), Box<dyn std::error::Error>> {
             suspended: false,
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
+            sieve: String::new(),
+            auto_reply: None,
             send_as: Vec::new(),
             filters: Default::default(),
             revision: format!("{n:032}"),

@@ -331,6 +331,10 @@ pub struct DesiredMailbox {
     pub keep_forwarded: bool,
     /// Addresses that it may send as besides its own, in lower case.
     pub send_as: Vec<String>,
+    /// Its Sieve script; may be empty.
+    pub sieve: String,
+    /// Its out-of-office reply.
+    pub auto_reply: Option<admin::AutoReply>,
     /// Its spam settings, if it overrides any.
     pub filters: Option<admin::FilterPolicy>,
 }
@@ -362,6 +366,13 @@ impl DesiredMailbox {
             forward_to: spec.forwarding.as_ref().map(|forwarding| sorted(&forwarding.to)).unwrap_or_default(),
             keep_forwarded: spec.forwarding.as_ref().is_some_and(|forwarding| forwarding.keep_copy),
             send_as: sorted(&spec.permissions.send_as),
+            sieve: spec.sieve.clone().unwrap_or_default(),
+            auto_reply: spec.auto_reply.as_ref().map(|reply| admin::AutoReply {
+                subject: reply.subject.clone().unwrap_or_default(),
+                text: reply.text.clone(),
+                start: reply.start.as_ref().map(|start| start.0.as_millisecond()),
+                end: reply.end.as_ref().map(|end| end.0.as_millisecond()),
+            }),
             filters: crate::filter_policy::to_proto(spec.filters.as_ref()),
         }
     }
@@ -513,13 +524,14 @@ impl FingerprintKey {
             hash.list(&mailbox.forward_to);
             hash.number(u64::from(mailbox.keep_forwarded));
         }
+        let marks = limit.to_owned() + hash.sieve(mailbox);
         let filters = hash.filters(mailbox.filters.as_ref());
         if mailbox.send_as.is_empty() {
-            return mailbox.owner.mark(&(hash.finish() + limit + filters));
+            return mailbox.owner.mark(&(hash.finish() + &marks + filters));
         }
         hash.text("sendAs");
         hash.list(&mailbox.send_as);
-        mailbox.owner.mark(&(hash.finish() + limit + filters + quorumail_model::Revision::SEND_AS_SUFFIX))
+        mailbox.owner.mark(&(hash.finish() + &marks + filters + quorumail_model::Revision::SEND_AS_SUFFIX))
     }
 
     /// The revision of a mailing list.
@@ -574,6 +586,23 @@ impl Fields {
     fn list(&mut self, list: &[String]) {
         self.number(list.len() as u64);
         list.iter().for_each(|item| self.text(item));
+    }
+
+    /// Adds a mailbox's script and automatic reply, if it has one of them, and returns the mark for its revision.
+    fn sieve(&mut self, mailbox: &DesiredMailbox) -> &'static str {
+        if mailbox.sieve.is_empty() && mailbox.auto_reply.is_none() {
+            return "";
+        }
+        self.text("sieve");
+        self.text(&mailbox.sieve);
+        if let Some(reply) = &mailbox.auto_reply {
+            self.text(&reply.subject);
+            self.text(&reply.text);
+            for time in [reply.start, reply.end] {
+                self.text(&time.map(|millis| millis.to_string()).unwrap_or_default());
+            }
+        }
+        quorumail_model::Revision::SIEVE_MARK
     }
 
     /// Adds the settings, if there are any, and returns the mark that announces them in the fingerprint.
@@ -718,6 +747,8 @@ impl Step {
                 forward_to: mailbox.forward_to.clone(),
                 keep_forwarded: mailbox.keep_forwarded,
                 send_as: mailbox.send_as.clone(),
+                sieve: mailbox.sieve.clone(),
+                auto_reply: mailbox.auto_reply.clone(),
                 filters: mailbox.filters.clone(),
             }),
             Self::DeleteMailbox { address, keep_seconds } => Change::DeleteMailbox(admin::DeleteMailbox {

@@ -607,6 +607,8 @@ impl Client {
             suspended: false,
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
+            sieve: String::new(),
+            auto_reply: None,
             send_as: Vec::new(),
             filters: Default::default(),
             revision: self.next.to_string(),

@@ -54,6 +54,8 @@ fn of_every_kind_at(level: u32) -> Node {
         suspended: true,
         permissions: Permissions { send: true, receive: false, login: true },
         recipients_per_hour: 0,
+        sieve: String::new(),
+        auto_reply: None,
         send_as: Vec::new(),
         filters: Default::default(),
         revision: "2".to_owned(),

@@ -13,13 +13,14 @@ use super::{
     wire::{Fields, WireType, write_field},
 };
 use crate::{
-    Command, CommandError, CommandId, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
-    FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
-    LoginHistory, MailboxId, MailboxRecord, ModSeq, Op, PartitionId, PasswordChange, PasswordOverride,
-    Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage,
-    QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite,
-    RestorePlace, SpecialUse, StoreFlags, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList,
-    StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity, UploadId, UploadedMessage,
+    AutoReply, Command, CommandError, CommandId, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag,
+    FolderId, FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole,
+    ListSecret, LoginHistory, MailboxId, MailboxRecord, ModSeq, Op, PartitionId, PasswordChange,
+    PasswordOverride, Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason,
+    QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
+    RecordCondition, RecordWrite, RestorePlace, SpecialUse, StoreFlags, StoredKeys, StoredMailbox,
+    StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity,
+    UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -51,7 +52,10 @@ messages! {
         11 => send_as,
         12 => filters,
         13 => recipients_per_hour,
+        35 => sieve,
+        36 => auto_reply,
     }
+    AutoReply { 1 => subject, 2 => text, 3 => start, 4 => end }
     FilterPolicy { 1 => junk, 2 => quarantine, 3 => reject, 4 => allow, 5 => deny }
     Quota { 1 => bytes, 2 => messages }
     Permissions { 1 => send, 2 => receive, 3 => login }

@@ -40,6 +40,8 @@ pub fn every_kind() -> Vec<(Op, &'static [u8])> {
         suspended: true,
         permissions: Permissions { send: true, receive: false, login: true },
         recipients_per_hour: 0,
+        sieve: String::new(),
+        auto_reply: None,
         send_as: Vec::new(),
         filters: Default::default(),
         revision: "r2".to_owned(),

@@ -59,6 +59,8 @@ fn put_mailbox(text: &str, alias: &str) -> Op {
         suspended: false,
         permissions: Permissions { send: true, receive: true, login: true },
         recipients_per_hour: 0,
+        sieve: String::new(),
+        auto_reply: None,
         send_as: Vec::new(),
         filters: Default::default(),
         revision: String::new(),

@@ -410,6 +410,8 @@ pub fn mailbox(text: &str, aliases: &[&str]) -> Op {
             suspended: false,
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
+            sieve: String::new(),
+            auto_reply: None,
             send_as: Vec::new(),
             filters: Default::default(),
             revision: "1".to_owned(),
