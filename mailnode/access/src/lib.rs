@@ -7,6 +7,7 @@
 
 pub mod auth;
 pub mod credential;
+pub mod data;
 pub mod disk;
 pub mod groups;
 mod login_cache;

@@ -17,6 +17,7 @@ pub mod legacy;
 mod levels;
 mod limits;
 mod lists;
+pub mod mailbox_data;
 mod op;
 mod outcome;
 mod parameters;

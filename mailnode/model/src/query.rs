@@ -217,6 +217,15 @@ pub enum Query {
         /// What to read.
         query: crate::RecordQuery,
     },
+    /// When messages were put into their folder (RFC 8514). From level 3. [`Reply::SaveDates`].
+    SaveDates {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Which folder.
+        folder: FolderId,
+        /// Which messages.
+        uids: Vec<Uid>,
+    },
 }
 
 /// How much of a message's octets is wanted.
@@ -271,6 +280,8 @@ pub enum Reply {
     Reports(Vec<crate::StoredReport>),
     /// Of [`Query::Records`].
     Records(crate::RecordPage),
+    /// In the order asked; `None` for a message that is gone. A message stored below level 3 has its internal date.
+    SaveDates(Vec<Option<Timestamp>>),
 }
 
 /// A folder as SELECT shows it.

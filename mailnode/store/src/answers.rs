@@ -112,6 +112,9 @@ pub(crate) fn answer(
         }
         Query::Records { space, query } => Reply::Records(crate::desk::answer(view, space, query)?),
         Query::QueueCounts => Reply::QueueCounts(index.counts),
+        Query::SaveDates { mailbox, folder, uids } => {
+            Reply::SaveDates(crate::save_date::answer(view, *mailbox, *folder, uids)?)
+        }
         Query::Deleted { mailbox, after, limit, prefix } => {
             let (page, kept) = vault::page(view, &bodies, *mailbox, *after, *limit, *prefix)?;
             Reply::Deleted(page, kept)
@@ -141,6 +144,7 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::Records { query, .. } => Reply::Records(crate::desk::nothing(query)),
         Query::ListPosts(_) => Reply::ListPosts(Vec::new()),
         Query::ListPost { .. } => Reply::ListPost(None),
+        Query::SaveDates { uids, .. } => Reply::SaveDates(vec![None; uids.len()]),
         Query::Subscribers(_) | Query::Subscriber { .. } => Reply::Subscribers(Vec::new()),
         Query::Quarantine(query) => quarantine::nothing(query),
         Query::Deleted { .. } => Reply::Deleted(Vec::new(), Usage::default()),

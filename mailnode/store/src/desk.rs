@@ -1,4 +1,4 @@
-//! The record spaces of support desks, each in the partition that the proposer chose for it.
+//! The record spaces of support desks and of mailboxes, each in the partition that the proposer chose for it.
 //!
 //! A key of the index is the space's name, a NUL and the record's key. Its value is the version (big endian) and the
 //! record's value.
@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 1 << 20;
 /// A count stops here, which bounds the time of a query.
 const MAX_COUNT: u64 = 1_000_000;
 
-fn record_key(space: &str, key: &str) -> Vec<u8> {
+pub(crate) fn record_key(space: &str, key: &str) -> Vec<u8> {
     [&[DESK_RECORD], space.as_bytes(), &[0], key.as_bytes()].concat()
 }
 
@@ -46,6 +46,7 @@ fn record(key: String, value: &[u8]) -> Result<StoredRecord, StoreError> {
 /// Applies all writes, or none if a condition does not hold.
 pub(crate) fn commit(txn: &mut Txn<'_>, commit: RecordCommit, at: Timestamp) -> Result<Applied, Stop> {
     commit.check().map_err(Refusal::Invalid)?;
+    crate::data_cleanup::check_folders(txn, &commit)?;
     let RecordCommit { space, conditions, writes } = commit;
     for condition in conditions {
         if version_at(txn, &record_key(&space, &condition.key))? != condition.version {
@@ -146,7 +147,7 @@ fn scan(
 }
 
 impl Store {
-    /// The record spaces of a group, each with the highest version that it has given, for a restore.
+    /// The support desks' record spaces in a group, each with the highest version that it has given, for a restore.
     ///
     /// # Errors
     /// When the index cannot be read.
@@ -154,7 +155,10 @@ impl Store {
         let Some(view) = self.view(group)? else { return Ok(Vec::new()) };
         let mut spaces = Vec::new();
         view.scan(&[DESK_SPACE], &[DESK_SPACE], &mut |key, value| {
-            spaces.push((text(&key[1..])?, split(value)?.0));
+            let space = text(&key[1..])?;
+            if crate::mailbox_data::owner(&space).is_none() {
+                spaces.push((space, split(value)?.0));
+            }
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(spaces)

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use crate::{
     Applied, FolderId, MailboxId, ModSeq, Refusal, SpecialUse, StoreError, Timestamp, Uid, UidValidity,
+    data_cleanup,
     error::Stop,
     folder_name::{self, INBOX, SEPARATOR},
     keys,
@@ -263,6 +264,9 @@ impl<'t, 'a> Mailbox<'t, 'a> {
             self.forget_sources(folder.id, FORGET_AT_ONCE)?;
             return Ok(Applied::More);
         }
+        if data_cleanup::drop_folder(self.txn, self.id, folder.id)? == Applied::More {
+            return Ok(Applied::More);
+        }
         self.remove_folder(&folder)?;
         self.list_changed();
         Ok(Applied::Done)
@@ -365,6 +369,9 @@ pub(crate) fn purge(
 ) -> Result<Applied, Stop> {
     txn.remove(keys::mailbox(keys::SENT, mailbox));
     txn.effects.changes.push(Change::FolderList { group, mailbox });
+    if data_cleanup::drop_mailbox(txn, mailbox)? == Applied::More {
+        return Ok(Applied::More);
+    }
     if mailbox_head(txn, mailbox)?.is_none() {
         return Ok(Applied::Done);
     }

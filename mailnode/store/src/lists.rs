@@ -190,6 +190,7 @@ pub(crate) fn archive(
         internal_date: post.arrived,
         // What nobody can change is not to be counted as unread for ever.
         flags: FlagSet::new(&[Flag("\\Seen".to_owned())].into())?,
+        saved: mailbox.saved_now(),
     };
     mailbox.add(&mut folder, &message)?;
     mailbox.save_folder(&folder);

@@ -43,7 +43,8 @@ impl Mailbox<'_, '_> {
         let mut folder = self.named(name)?;
         let body = arrived.body();
         self.check_quota(quota, 1, u64::from(body.len))?;
-        let message = Message { body, mod_seq: self.next_mod_seq(), internal_date, flags };
+        let message =
+            Message { body, mod_seq: self.next_mod_seq(), internal_date, flags, saved: self.saved_now() };
         let uid = self.add(&mut folder, &message)?;
         body_table::add(self.txn, &arrived);
         self.save_folder(&folder);
@@ -166,6 +167,7 @@ impl Mailbox<'_, '_> {
         for (uid, message) in &messages {
             let mut copy = message.clone();
             copy.mod_seq = mod_seq;
+            copy.saved = self.saved_now();
             let new = self.add(&mut target, &copy)?;
             pairs.push((*uid, new));
             let digests = |folder, uid| keys::by_uid(keys::DIGESTS, self.id, folder, uid);

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     BodyId, FolderId, FolderInfo, ListPost, MessageMeta, ModSeq, QueueEntry, SpecialUse, StoreError,
-    Timestamp, Uid, UidValidity, Usage, body_table::Body, flags::FlagSet,
+    Timestamp, Uid, UidValidity, Usage, body_table::Body, flags::FlagSet, save_date::SaveDate,
 };
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -87,6 +87,8 @@ pub(crate) struct Message {
     pub(crate) mod_seq: ModSeq,
     pub(crate) internal_date: Timestamp,
     pub(crate) flags: FlagSet,
+    /// Must stay the last field.
+    pub(crate) saved: SaveDate,
 }
 
 impl Message {

@@ -252,7 +252,8 @@ impl Mailbox<'_, '_> {
         }
         let body = arrived.body();
         self.check_quota(quota, 1, u64::from(body.len))?;
-        let message = Message { body, mod_seq: self.next_mod_seq(), internal_date, flags };
+        let message =
+            Message { body, mod_seq: self.next_mod_seq(), internal_date, flags, saved: self.saved_now() };
         let uid = match place {
             RestorePlace::Uid { uid, .. } => {
                 self.take_reserved(folder.id, uid)?;

@@ -167,7 +167,13 @@ impl Mailbox<'_, '_> {
             // A folder that was made meanwhile has a higher one.
             let mod_seq = if folder.state.highest_mod_seq > mod_seq { self.next_mod_seq() } else { mod_seq };
             let flags = kept.flags.stored(StoreFlags::Remove, &deleted)?;
-            let message = Message { body: kept.body, mod_seq, internal_date: kept.internal_date, flags };
+            let message = Message {
+                body: kept.body,
+                mod_seq,
+                internal_date: kept.internal_date,
+                flags,
+                saved: self.saved_now(),
+            };
             self.add(&mut folder, &message)?;
             self.save_folder(&folder);
             self.folder_changed(folder.id);

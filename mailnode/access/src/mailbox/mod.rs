@@ -7,6 +7,7 @@
 mod archives;
 mod body;
 mod copies;
+mod save_dates;
 mod types;
 
 use std::{sync::Arc, time::Duration};
@@ -26,6 +27,7 @@ pub use self::{
     types::{Changes, Folder, FolderKey, MailboxError, Selection, Since, Stored},
 };
 use crate::{
+    data::MailboxData,
     disk::Disk,
     groups::{self, CommandFailure, Groups, INBOX, QueryFailure},
     watch::Watchers,
@@ -101,6 +103,11 @@ impl Mailbox {
             }
             _ => unexpected("Folders"),
         }
+    }
+
+    /// The key-value data of the user's own mailbox.
+    pub fn data(&self) -> MailboxData {
+        MailboxData::in_group(self.groups.clone(), self.group, self.id)
     }
 
     /// One folder by name.

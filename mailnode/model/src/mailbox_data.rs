@@ -1,0 +1,57 @@
+//! Names in a mailbox's key-value data: Sieve scripts, annotations, subscriptions and the like. The data is a record
+//! space in the mailbox's partition. Used from [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
+
+use crate::{FolderId, MailboxId};
+
+/// Prefix of the keys that a restore leaves out.
+pub const STATE_PREFIX: &str = "state/";
+const SPACE_PREFIX: &str = "mailbox/";
+const FOLDER_PREFIX: &str = "folder/";
+
+/// The name of a mailbox's record space. It has no `@`, so it is never the name of a support desk's space.
+pub fn space(mailbox: MailboxId) -> String {
+    format!("{SPACE_PREFIX}{}", mailbox.0)
+}
+
+/// The mailbox that a record space belongs to; `None` for a support desk's.
+pub fn owner(space: &str) -> Option<MailboxId> {
+    space.strip_prefix(SPACE_PREFIX).and_then(decimal).map(MailboxId)
+}
+
+/// The prefix of the keys that belong to a folder. So do those that have [`STATE_PREFIX`] before it.
+pub fn folder_prefix(folder: FolderId) -> String {
+    format!("{FOLDER_PREFIX}{}/", folder.0)
+}
+
+/// Splits a key that starts with a [`folder_prefix`] into the folder and the rest.
+pub fn split_folder_key(key: &str) -> Option<(FolderId, &str)> {
+    let (folder, rest) = key.strip_prefix(FOLDER_PREFIX)?.split_once('/')?;
+    Some((FolderId(decimal(folder)?), rest))
+}
+
+/// Reads a number that has no sign and no leading zeros.
+fn decimal(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|number: &u64| number.to_string() == text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_address_names_the_space_of_a_mailbox() {
+        assert_eq!(owner(&space(MailboxId(12))), Some(MailboxId(12)));
+        for desk in ["help@example.org", "mailbox/12@example.org", "mailbox/012", "mailbox/+12", "mailbox/"] {
+            assert_eq!(owner(desk), None, "{desk}");
+        }
+    }
+
+    #[test]
+    fn a_folder_key_is_split_after_the_folder() {
+        let key = folder_prefix(FolderId(7)) + "metadata/private/comment";
+        assert_eq!(split_folder_key(&key), Some((FolderId(7), "metadata/private/comment")));
+        for other in ["folder/7", "folder/x/y", "metadata/folder/7/x"] {
+            assert_eq!(split_folder_key(other), None, "{other}");
+        }
+    }
+}
