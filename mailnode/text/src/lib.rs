@@ -1,1 +1,20 @@
 //! The text of messages as people read it: decoded headers and bodies, previews, subjects and stable ids.
+//!
+//! Pure functions on bytes. Decoding is lenient and never fails, because stored mail is often slightly malformed.
+//! RFC 2045 (transfer encodings), RFC 2047 (encoded words), RFC 2231 (parameters), RFC 8474 (ids), RFC 8970 (previews).
+
+mod body;
+mod charset;
+mod fold;
+mod header;
+mod ids;
+mod searchable;
+mod transfer;
+
+pub use body::{MAX_PREVIEW_CHARS, body_text, part_text, preview};
+pub use charset::decode_charset;
+pub use fold::fold;
+pub use header::{decode_header, decode_parameter};
+pub use ids::{content_hash, email_id, email_id_of, folder_id, thread_id};
+pub use searchable::{Searchable, searchable_field, squeeze};
+pub use transfer::decode_transfer;

@@ -1,0 +1,76 @@
+//! Ids of messages, threads and folders (RFC 8474). They are derived from content, so they need no storage and survive
+//! copy, move, backup and restore. Clients keep them: the derivation must never change.
+
+use quorumail_message::mime;
+
+/// A hash of all octets of a message.
+pub fn content_hash(octets: &[u8]) -> [u8; 16] {
+    let mut hash = [0; 16];
+    hash.copy_from_slice(&blake3::hash(octets).as_bytes()[..16]);
+    hash
+}
+
+/// The EMAILID of a message.
+pub fn email_id(octets: &[u8], internal_date_millis: i64) -> String {
+    email_id_of(content_hash(octets), internal_date_millis)
+}
+
+/// The EMAILID of a message with this [`content_hash`]. The date counts in whole seconds, as IMAP shows it.
+pub fn email_id_of(hash: [u8; 16], internal_date_millis: i64) -> String {
+    id('M', &[&hash, &internal_date_millis.div_euclid(1000).to_be_bytes()])
+}
+
+/// The THREADID of a message, derived from the id of the thread's first message. `header` may be followed by the body.
+pub fn thread_id(header: &[u8]) -> String {
+    let header = &header[..mime::header_end(header).unwrap_or(header.len())];
+    let root = ["References", "In-Reply-To", "Message-ID"]
+        .iter()
+        .find_map(|name| first_message_id(&mime::field(header, name)?));
+    id('T', &[root.as_deref().unwrap_or(header)])
+}
+
+/// The MAILBOXID of a folder.
+pub fn folder_id(owner_address: &str, uid_validity: u32) -> String {
+    id('F', &[&uid_validity.to_be_bytes(), owner_address.as_bytes()])
+}
+
+fn first_message_id(value: &[u8]) -> Option<Vec<u8>> {
+    value.split(|&octet| octet == b'<').skip(1).find_map(|rest| {
+        let inner = &rest[..memchr::memchr(b'>', rest)?];
+        let id: Vec<u8> = inner.iter().copied().filter(|octet| !octet.is_ascii_whitespace()).collect();
+        (!id.is_empty()).then_some(id)
+    })
+}
+
+/// RFC 8474 8.1: ids start with a letter, and do not differ by case alone.
+fn id(kind: char, inputs: &[&[u8]]) -> String {
+    let mut hasher = blake3::Hasher::new();
+    for input in inputs {
+        hasher.update(input);
+    }
+    format!("{kind}{}", &hasher.finalize().to_hex()[..32])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_share_the_thread_of_the_first_message() {
+        let first = thread_id(b"Message-ID: <1@x>\r\n\r\nReferences: <body@x>\r\n");
+        assert_eq!(
+            thread_id(b"Message-ID: <2@x>\r\nIn-Reply-To: your mail <1@x>\r\nReferences:\r\n\r\n"),
+            first
+        );
+        assert_eq!(thread_id(b"In-Reply-To: <2@x>\r\nReferences: <1@x>\r\n <2@x>\r\n\r\n"), first);
+        assert_ne!(thread_id(b"Message-ID: <2@x>\r\n\r\n"), first);
+        assert_ne!(thread_id(b"Subject: a\r\n\r\n"), thread_id(b"Subject: b\r\n\r\n"));
+    }
+
+    #[test]
+    fn an_email_id_depends_on_the_content_and_the_second() {
+        assert_eq!(email_id(b"a", 1000), email_id(b"a", 1999));
+        assert_ne!(email_id(b"a", 1000), email_id(b"a", 2000));
+        assert_ne!(email_id(b"a", 1000), email_id(b"b", 1000));
+    }
+}
