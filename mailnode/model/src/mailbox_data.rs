@@ -1,10 +1,12 @@
 //! Names in a mailbox's key-value data: Sieve scripts, annotations, subscriptions and the like. The data is a record
 //! space in the mailbox's partition. Used from [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
 
-use crate::{FolderId, MailboxId};
+use crate::{FolderId, MailboxId, Refusal};
 
 /// Prefix of the keys that a restore leaves out.
 pub const STATE_PREFIX: &str = "state/";
+/// The key whose value is the name of the user's active Sieve script; absent without one.
+pub const ACTIVE_SCRIPT_KEY: &str = "sieve/active";
 const SPACE_PREFIX: &str = "mailbox/";
 const FOLDER_PREFIX: &str = "folder/";
 
@@ -27,6 +29,11 @@ pub fn folder_prefix(folder: FolderId) -> String {
 pub fn split_folder_key(key: &str) -> Option<(FolderId, &str)> {
     let (folder, rest) = key.strip_prefix(FOLDER_PREFIX)?.split_once('/')?;
     Some((FolderId(decimal(folder)?), rest))
+}
+
+/// The refusal of an [`Op::Unfiltered`](crate::Op::Unfiltered).
+pub fn has_active_script() -> Refusal {
+    Refusal::Conflict("the mailbox has an active Sieve script".to_owned())
 }
 
 /// Reads a number that has no sign and no leading zeros.

@@ -437,6 +437,17 @@ pub enum Op {
     },
     /// Merges these histories into the stored ones. Unknown mailboxes are skipped.
     RecordLogins(Vec<crate::LoginHistory>),
+
+    // ---- Sieve, from level 3 ----
+    /// A delivery that did not run a script of the user. If the mailbox has an active one, it is refused with
+    /// [`has_active_script`](crate::mailbox_data::has_active_script), and that refusal is not remembered. Delivery
+    /// therefore needs no quorum read for a mailbox without a script. May be wrapped in [`Op::WithUpload`].
+    Unfiltered {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// The delivery.
+        op: Box<Op>,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.
@@ -490,6 +501,7 @@ impl Op {
     pub fn uploads(&self) -> Vec<UploadId> {
         match self {
             Self::WithUpload { upload, .. } => vec![*upload],
+            Self::Unfiltered { op, .. } => op.uploads(),
             Self::RestoreMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             _ => Vec::new(),
         }

@@ -48,7 +48,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         Err(Stop::Refused(refusal)) => {
             txn.roll_back();
             discard(txn, &uploads)?;
-            if refusal == Refusal::Incomplete {
+            if refusal == Refusal::Incomplete || refusal == crate::mailbox_data::has_active_script() {
                 return Ok(encode_outcome(&Err(refusal)));
             }
             Err(refusal)
@@ -145,12 +145,17 @@ fn execute(
                     | Op::RestoreMessage { .. }
                     | Op::PostToList(_)
                     | Op::Quarantine { change: QuarantineChange::Hold { .. }, .. }
+                    | Op::Unfiltered { .. }
                     | Op::BringBack(_)
             );
             if !takes_body {
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());
             }
             let arrived = chunks::take(txn, arrived.id, upload, chunks)?;
+            execute(txn, group, at, encoded, *op, arrived)
+        }
+        Op::Unfiltered { mailbox, op } => {
+            crate::desk::require_no_script(txn, mailbox)?;
             execute(txn, group, at, encoded, *op, arrived)
         }
         Op::BringBack(op) => {

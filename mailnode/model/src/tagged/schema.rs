@@ -211,6 +211,7 @@ oneofs! {
         100 => CommitRecords(commit),
         110 => SetPassword { 1 => mailbox, 2 => password, 3 => change },
         111 => RecordLogins(histories),
+        170 => Unfiltered { 1 => mailbox, 2 => op },
     }
     PasswordChange {
         1 => Reset,
