@@ -23,6 +23,7 @@ pub mod mailincident;
 pub mod mailinglist;
 pub mod mailrestore;
 pub mod reference;
+pub mod retention;
 mod schema;
 pub mod supportdesk;
 pub mod unit;

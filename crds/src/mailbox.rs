@@ -105,6 +105,11 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
 
+    /// Empties Trash and Junk after a time, and moves old mail to Archive. Defaults to the MailDomain's
+    /// `defaultRetention`; `{}` turns that off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<crate::retention::Retention>,
+
     /// Forwards incoming mail to other addresses. Bounces (DSNs) and forged mail are not forwarded and stay in this
     /// mailbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]

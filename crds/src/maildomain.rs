@@ -83,6 +83,10 @@ pub struct MailDomainSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_quota: Option<Quota>,
 
+    /// Retention for mailboxes in the domain that set no `retention` of their own. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_retention: Option<crate::retention::Retention>,
+
     /// Spam thresholds and sender lists for the domain's mailboxes and mailing lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filters: Option<crate::verdicts::RecipientFilters>,

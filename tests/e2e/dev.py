@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("QUORUMAIL_BIN", ROOT / "target" / "debug")).resolve()
-PORTS = [2525, 2587, 2465, 2143, 2993, 8080, 8081, 8090, 8443, 9443, 9444]
+PORTS = [2525, 2587, 2465, 2143, 2993, 2995, 4190, 8080, 8081, 8090, 8443, 9443, 9444]
 
 
 # By port: abstract sockets that reserve it against parallel test processes, also while its node is down.

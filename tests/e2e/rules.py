@@ -219,6 +219,10 @@ MADE = [
     *((kind, {quota: {"messages": number}}, f"{quota}.messages") for number in [0, 1 << 32]
       for kind, quota in [("Mailbox", "quota"), ("MailDomain", "defaultQuota")]),
     ("Mailbox", {"quota": {"storage": "1Gi", "messages": 1}}, None),
+    *((kind, {f"{retention}.{folder}": span}, words)
+      for kind, retention in [("Mailbox", "retention"), ("MailDomain", "defaultRetention")]
+      for folder in ["trash", "junk", "archiveAfter"]
+      for span, words in [("1 month", SPAN), ("0d", "omit it to keep the mail"), ("30d", None)]),
     ("Mailbox", {"metadata.name": "m" * 241}, "at most 240 characters"),
     ("Mailbox", {"metadata.name": "m" * 240}, None),
 

@@ -33,12 +33,21 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
 
-    /// Ports to expose: smtp (25), submission (587), submissions (465), imap (143), imaps (993), web (80) and https
-    /// (443). Defaults to all. If any is left out, the ClusterIP Service `<name>-internal` offers all of them inside
-    /// Kubernetes.
+    /// Ports to expose: smtp (25), submission (587), submissions (465), imap (143), imaps (993), web (80), https (443),
+    /// managesieve (4190) and pop3s (995). Defaults to all that are enabled; listing one of the last two enables it. If
+    /// an enabled port is left out, the ClusterIP Service `<name>-internal` offers all of them inside Kubernetes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "set"))]
     pub ports: Vec<PublicPort>,
+
+    /// Enable the port managesieve (4190), on which mail clients and webmail edit filters and out-of-office replies. A
+    /// change triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub manage_sieve: bool,
+
+    /// Enable the port pop3s (995): POP3 over TLS. A change triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pop3: bool,
 
     /// The load balancer implementation, such as `service.k8s.aws/nlb`. Kubernetes cannot change it on an existing
     /// load balancer: after a change, delete the Service, and the operator recreates it.
@@ -71,14 +80,28 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Whether the Service has this port.
-    pub fn exposes(&self, port: PublicPort) -> bool {
-        self.ports.is_empty() || self.ports.contains(&port)
+    /// Whether this port is offered at all, by the Service or only inside Kubernetes.
+    pub fn enables(&self, port: PublicPort) -> bool {
+        match port {
+            PublicPort::ManageSieve => self.manage_sieve || self.ports.contains(&port),
+            PublicPort::Pop3s => self.pop3 || self.ports.contains(&port),
+            _ => true,
+        }
     }
 
-    /// Whether the Service has every port.
+    /// The enabled ports, in the order of the Service.
+    pub fn enabled_ports(&self) -> impl Iterator<Item = PublicPort> {
+        PublicPort::ALL.into_iter().chain(PublicPort::OPTIONAL).filter(|port| self.enables(*port))
+    }
+
+    /// Whether the Service has this port.
+    pub fn exposes(&self, port: PublicPort) -> bool {
+        (self.ports.is_empty() && self.enables(port)) || self.ports.contains(&port)
+    }
+
+    /// Whether the Service has every enabled port.
     pub fn exposes_all(&self) -> bool {
-        PublicPort::ALL.into_iter().all(|port| self.exposes(port))
+        self.enabled_ports().all(|port| self.exposes(port))
     }
 }
 
@@ -123,10 +146,16 @@ pub enum PublicPort {
     Web,
     /// HTTPS for MTA-STS, client autoconfiguration and unsubscribe links.
     Https,
+    /// ManageSieve with STARTTLS.
+    ManageSieve,
+    /// POP3 with implicit TLS.
+    Pop3s,
 }
 
 impl PublicPort {
-    /// All ports, in the order of the Service.
+    /// The ports that a MailCluster has only if it enables them.
+    pub const OPTIONAL: [Self; 2] = [Self::ManageSieve, Self::Pop3s];
+    /// The ports that every MailCluster has, in the order of the Service.
     pub const ALL: [Self; 7] =
         [Self::Smtp, Self::Submission, Self::Submissions, Self::Imap, Self::Imaps, Self::Web, Self::Https];
 
@@ -140,6 +169,8 @@ impl PublicPort {
             Self::Imaps => "imaps",
             Self::Web => "web",
             Self::Https => "https",
+            Self::ManageSieve => "managesieve",
+            Self::Pop3s => "pop3s",
         }
     }
 
@@ -153,6 +184,8 @@ impl PublicPort {
             Self::Imaps => 993,
             Self::Web => 80,
             Self::Https => 443,
+            Self::ManageSieve => 4190,
+            Self::Pop3s => 995,
         }
     }
 }

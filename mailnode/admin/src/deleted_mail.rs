@@ -115,6 +115,7 @@ pub(crate) fn as_it_was(record: &MailboxRecord) -> admin::Mailbox {
         may_receive: record.permissions.receive,
         may_login: record.permissions.login,
         recipients_per_hour: record.recipients_per_hour,
+        retention: crate::retention::to_proto(record.retention),
         sieve: record.sieve.clone(),
         auto_reply: record.auto_reply.as_ref().map(crate::sieve::auto_reply_to_proto),
         send_as: record.send_as.iter().map(ToString::to_string).collect(),

@@ -136,6 +136,7 @@ fn at_level(mut op: Op, level: u32) -> (Op, Option<&'static str>) {
     }
     if let Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } = &mut op {
         lacks = lacks.or(crate::sieve::remove_below_level(record, level));
+        lacks = lacks.or(crate::retention::remove_below_level(record, level));
     }
     match op {
         Op::PutForwardingMailbox { record, partitions, .. } if level < FORWARDING_LEVEL => {
@@ -349,6 +350,7 @@ fn mailbox(put: admin::Mailbox) -> Result<MailboxRecord, String> {
         suspended: put.suspended,
         permissions: Permissions { send: put.may_send, receive: put.may_receive, login: put.may_login },
         recipients_per_hour: put.recipients_per_hour,
+        retention: crate::retention::from_proto(put.retention),
         sieve: crate::sieve::checked_script(put.sieve)?,
         auto_reply: put.auto_reply.map(crate::sieve::auto_reply).transpose()?,
         send_as: put.send_as.iter().map(|sender| address(sender)).collect::<Result<_, _>>()?,
@@ -385,6 +387,7 @@ fn listed_revision(record: &MailboxRecord) -> String {
     if (fingerprint.ends_with(Revision::SEND_AS_SUFFIX) && record.send_as.is_empty())
         || (fingerprint.contains(Revision::SENDING_LIMIT_MARK) && record.recipients_per_hour == 0)
         || crate::sieve::was_dropped(fingerprint, record)
+        || crate::retention::was_dropped(fingerprint, record)
         || filter_policy::was_dropped(&record.revision, &record.filters)
     {
         format!("{}-", record.revision)

@@ -19,6 +19,7 @@ mod ordered_import;
 pub mod quarantine;
 mod queue;
 pub mod reports;
+mod retention;
 mod sieve;
 mod status;
 pub mod trace;

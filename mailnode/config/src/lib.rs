@@ -220,11 +220,27 @@ pub struct Listen {
     pub host: IpAddr,
     /// Added to every port of [`Port`].
     pub port_offset: u16,
+    /// Whether ManageSieve is served.
+    pub manage_sieve: bool,
+    /// Whether POP3 is served. Absent: only if `host` is a loopback address, so that `quorumail dev` gets it from a file
+    /// that older mailnodes can read too.
+    pub pop3: Option<bool>,
 }
 
 impl Default for Listen {
     fn default() -> Self {
-        Self { host: IpAddr::from([0, 0, 0, 0]), port_offset: 0 }
+        Self { host: IpAddr::from([0, 0, 0, 0]), port_offset: 0, manage_sieve: true, pop3: None }
+    }
+}
+
+impl Listen {
+    /// Whether the node listens on this port.
+    pub fn serves(&self, port: Port) -> bool {
+        match port {
+            Port::ManageSieve => self.manage_sieve,
+            Port::Pop3Tls => self.pop3.unwrap_or(self.host.is_loopback()),
+            _ => true,
+        }
     }
 }
 
@@ -243,6 +259,8 @@ pub enum Port {
     Https = 8443,
     Admin = 9443,
     Peer = 9444,
+    ManageSieve = 4190,
+    Pop3Tls = 2995,
 }
 
 /// A node of the cluster.
@@ -435,9 +453,9 @@ pub struct Limits {
     pub smtp_connections: Option<usize>,
     /// SMTP sessions at a time from one address.
     pub smtp_connections_per_address: Option<usize>,
-    /// IMAP sessions at a time on each listener.
+    /// Sessions at a time on each listener of IMAP, POP3 and ManageSieve.
     pub imap_connections: Option<usize>,
-    /// IMAP sessions at a time from one address.
+    /// Sessions at a time from one address, on each of those listeners.
     pub imap_connections_per_address: Option<usize>,
     /// Bytes of memory that the node sizes its buffers for. Absent: the limit of its cgroup, or 2 GiB without one.
     pub memory: Option<u64>,
@@ -757,6 +775,23 @@ smtp:
     fn what_is_no_duration_is_refused() {
         for text in ["", "h", "5", "5x", "1h 30m", "99999999999999999999d", "-5s"] {
             assert_eq!(parse_duration(text), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn pop3_is_served_on_loopback_or_on_request_and_managesieve_unless_turned_off() {
+        for (text, expected) in [
+            ("{}", [true, false]),
+            ("{host: 127.0.0.2}", [true, true]),
+            ("{pop3: true}", [true, true]),
+            ("{host: 127.0.0.2, pop3: false, manageSieve: false}", [false, false]),
+        ] {
+            let listen: Listen = serde_yaml::from_str(text).unwrap();
+            assert_eq!(
+                [Port::ManageSieve, Port::Pop3Tls].map(|port| listen.serves(port)),
+                expected,
+                "{text}"
+            );
         }
     }
 }

@@ -25,6 +25,7 @@ mod quarantine;
 mod query;
 mod records;
 mod reports;
+mod retention;
 mod revision;
 pub mod tagged;
 pub mod uids;
@@ -72,5 +73,6 @@ pub use records::{
     QueueEntry, QueueRecipient, Quota, SpecialUse, StoreFlags, StsMode, Subscription, Usage,
 };
 pub use reports::{MAX_DAILY_REPORT_BYTES, MAX_DAILY_REPORTS, REPORT_RETENTION_DAYS, StoredReport};
+pub use retention::Retention;
 pub use revision::Revision;
 pub use uids::FolderUids;

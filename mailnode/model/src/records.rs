@@ -104,6 +104,9 @@ pub struct MailboxRecord {
     /// The out-of-office reply of its resource.
     #[serde(skip)]
     pub auto_reply: Option<crate::AutoReply>,
+    /// When old mail is deleted or archived. Stored from [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
+    #[serde(skip)]
+    pub retention: crate::Retention,
 }
 
 impl MailboxRecord {

@@ -30,6 +30,8 @@ impl<'a> Revision<'a> {
     pub const SENDING_LIMIT_MARK: &'static str = "+limit";
     /// Part of the fingerprint of a mailbox with a Sieve script or an automatic reply, for the same reason.
     pub const SIEVE_MARK: &'static str = "+sieve";
+    /// Part of the fingerprint of a mailbox with a retention, for the same reason.
+    pub const RETENTION_MARK: &'static str = "+retention";
 
     /// Any text is a revision.
     pub fn parse(text: &'a str) -> Self {

@@ -97,6 +97,7 @@ fn directory(store: &Store) -> Result<(), Box<dyn std::error::Error>> {
             suspended: false,
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
+            retention: Default::default(),
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

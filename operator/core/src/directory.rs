@@ -317,6 +317,8 @@ pub struct DesiredMailbox {
     pub quota_messages: u64,
     /// Its own sending limit, as in [`MailboxRecord::recipients_per_hour`](quorumail_model::MailboxRecord).
     pub recipients_per_hour: u32,
+    /// When its old mail is deleted or archived.
+    pub retention: Option<admin::Retention>,
     /// Nobody can log in or send.
     pub suspended: bool,
     /// May submit mail.
@@ -359,6 +361,7 @@ impl DesiredMailbox {
             recipients_per_hour: spec.sending_limits.map_or(0, |limits| {
                 limits.recipients_per_hour.unwrap_or(quorumail_model::MailboxRecord::UNLIMITED)
             }),
+            retention: crate::retention::to_proto(spec.retention.as_ref()),
             suspended: spec.suspended,
             may_send: spec.permissions.send,
             may_receive: spec.permissions.receive,
@@ -524,7 +527,7 @@ impl FingerprintKey {
             hash.list(&mailbox.forward_to);
             hash.number(u64::from(mailbox.keep_forwarded));
         }
-        let marks = limit.to_owned() + hash.sieve(mailbox);
+        let marks = limit.to_owned() + hash.sieve(mailbox) + hash.retention(mailbox.retention);
         let filters = hash.filters(mailbox.filters.as_ref());
         if mailbox.send_as.is_empty() {
             return mailbox.owner.mark(&(hash.finish() + &marks + filters));
@@ -603,6 +606,16 @@ impl Fields {
             }
         }
         quorumail_model::Revision::SIEVE_MARK
+    }
+
+    /// Adds a mailbox's retention, if it has one, and returns the mark for its revision.
+    fn retention(&mut self, retention: Option<admin::Retention>) -> &'static str {
+        let Some(admin::Retention { trash_seconds, junk_seconds, archive_seconds }) = retention else {
+            return "";
+        };
+        self.text("retention");
+        [trash_seconds, junk_seconds, archive_seconds].into_iter().for_each(|seconds| self.number(seconds));
+        quorumail_model::Revision::RETENTION_MARK
     }
 
     /// Adds the settings, if there are any, and returns the mark that announces them in the fingerprint.
@@ -739,6 +752,7 @@ impl Step {
                 quota_bytes: mailbox.quota_bytes,
                 quota_messages: mailbox.quota_messages,
                 recipients_per_hour: mailbox.recipients_per_hour,
+                retention: mailbox.retention,
                 suspended: mailbox.suspended,
                 may_send: mailbox.may_send,
                 may_receive: mailbox.may_receive,

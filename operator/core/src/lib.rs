@@ -23,6 +23,7 @@ pub mod mailnode_config;
 pub mod names;
 pub mod probe_account;
 pub mod relays_config;
+pub mod retention;
 pub mod scaling;
 pub mod schedule;
 pub mod secret_keys;

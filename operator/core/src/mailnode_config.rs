@@ -26,6 +26,10 @@ pub mod port {
     pub const IMAP: u16 = Port::Imap as u16;
     /// IMAP with TLS from the start. RFC 8314 3.2.
     pub const IMAPS: u16 = Port::ImapTls as u16;
+    /// ManageSieve with STARTTLS. RFC 5804 1.8.
+    pub const MANAGESIEVE: u16 = Port::ManageSieve as u16;
+    /// POP3 with TLS from the start. RFC 8314 3.1.
+    pub const POP3S: u16 = Port::Pop3Tls as u16;
     /// /livez, /readyz, /metrics.
     pub const HTTP: u16 = Port::Http as u16;
     /// HTTP of the public parts alone.
@@ -112,6 +116,9 @@ pub struct Listen {
     /// Added to every port.
     #[serde(default)]
     pub port_offset: u16,
+    /// Written only to enable POP3, because mailnodes of version 0.1.0 refuse the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pop3: Option<bool>,
 }
 
 /// A node and where it is reached.
@@ -296,7 +303,7 @@ mod tests {
             node: None,
             hostname: "mail.example.org".into(),
             data_dir: DATA_DIR.into(),
-            listen: Listen { host: "0.0.0.0".into(), port_offset: 0 },
+            listen: Listen { host: "0.0.0.0".into(), port_offset: 0, pop3: Some(true) },
             peers: (0..2)
                 .map(|node| Peer {
                     node,

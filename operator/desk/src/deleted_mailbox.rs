@@ -37,6 +37,8 @@ pub fn resource(was: &admin::Mailbox, name: &str, cluster: Option<Value>, defaul
     say("quota", quota.into(), (was.quota_bytes, was.quota_messages) != (storage, messages));
     let filters = was.filters.as_ref().map(quorumail_core::filter_policy::from_proto);
     say("filters", json!(filters), filters.is_some());
+    let retention = was.retention.as_ref().map(quorumail_core::retention::from_proto);
+    say("retention", json!(retention), retention.is_some());
     say("suspended", true.into(), was.suspended);
     let limits = match was.recipients_per_hour {
         u32::MAX => json!({}),

@@ -183,9 +183,22 @@ pub fn cluster(spec: &MailClusterSpec) -> Vec<String> {
     problems
 }
 
+/// The problems in the retention at `path`.
+fn retention(path: &str, retention: Option<&quorumail_crds::retention::Retention>) -> Vec<String> {
+    let Some(retention) = retention else { return Vec::new() };
+    [("trash", &retention.trash), ("junk", &retention.junk), ("archiveAfter", &retention.archive_after)]
+        .into_iter()
+        .filter(|(_, span)| span.as_ref().is_some_and(|span| span.duration().is_zero()))
+        .map(|(field, _)| {
+            format!("{path}.{field} must be greater than zero, as in 30d; omit it to keep the mail")
+        })
+        .collect()
+}
+
 /// What is wrong with the values of a MailDomain.
 pub fn domain(spec: &MailDomainSpec) -> Vec<String> {
     let mut problems = crate::check_verdicts::senders(spec.filters.as_ref());
+    problems.extend(retention("spec.defaultRetention", spec.default_retention.as_ref()));
     if !is_host_name(&spec.domain) {
         problems.push(format!("spec.domain {}", advice(&spec.domain, HOST_NAME)));
     }
@@ -208,6 +221,7 @@ pub fn domain(spec: &MailDomainSpec) -> Vec<String> {
 /// What is wrong with the values of a Mailbox.
 pub fn mailbox(spec: &MailboxSpec) -> Vec<String> {
     let mut problems = crate::check_verdicts::senders(spec.filters.as_ref());
+    problems.extend(retention("spec.retention", spec.retention.as_ref()));
     if !is_address(&spec.address) {
         let wanted = advice(&spec.address, ADDRESS);
         problems.push(format!("spec.address {:?} {wanted}", spec.address));

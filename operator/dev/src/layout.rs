@@ -65,6 +65,8 @@ pub struct Endpoints {
     submissions: String,
     imap: String,
     imaps: String,
+    managesieve: String,
+    pop3s: String,
     /// For `/readyz`.
     pub http: String,
     web: String,
@@ -89,6 +91,8 @@ impl Place {
             submissions: self.at(port::SUBMISSIONS),
             imap: self.at(port::IMAP),
             imaps: self.at(port::IMAPS),
+            managesieve: self.at(port::MANAGESIEVE),
+            pop3s: self.at(port::POP3S),
             http: self.at(port::HTTP),
             web: self.at(port::WEB),
             https: self.at(port::HTTPS),
@@ -114,6 +118,8 @@ impl Place {
             port::SUBMISSIONS,
             port::IMAP,
             port::IMAPS,
+            port::MANAGESIEVE,
+            port::POP3S,
             port::HTTP,
             port::WEB,
             port::HTTPS,
@@ -173,6 +179,7 @@ mod tests {
             line,
             "{\"node\":0,\"pid\":7,\"smtp\":\"127.0.0.1:2625\",\"submission\":\"127.0.0.1:2687\",\
              \"submissions\":\"127.0.0.1:2565\",\"imap\":\"127.0.0.1:2243\",\"imaps\":\"127.0.0.1:3093\",\
+             \"managesieve\":\"127.0.0.1:4290\",\"pop3s\":\"127.0.0.1:3095\",\
              \"http\":\"127.0.0.1:8180\",\"web\":\"127.0.0.1:8181\",\"https\":\"127.0.0.1:8543\",\"admin\":\"127.0.0.1:9543\",\"peer\":\"127.0.0.1:9544\",\
              \"console\":\"127.0.0.1:8190\"}"
         );

@@ -445,7 +445,7 @@ fn prepare(
             node: Some(place.node),
             hostname: hostname(spec),
             data_dir: dir.join("data").display().to_string(),
-            listen: Listen { host: place.host.to_string(), port_offset: place.offset },
+            listen: Listen { host: place.host.to_string(), port_offset: place.offset, pop3: None },
             peers: peers.clone(),
             generation: cluster.shape.generation,
             founders: (0..cluster.shape.founders).collect(),

@@ -54,6 +54,7 @@ fn of_every_kind_at(level: u32) -> Node {
         suspended: true,
         permissions: Permissions { send: true, receive: false, login: true },
         recipients_per_hour: 0,
+        retention: Default::default(),
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),

@@ -18,7 +18,7 @@ use crate::{
     ListSecret, LoginHistory, MailboxId, MailboxRecord, ModSeq, Op, PartitionId, PasswordChange,
     PasswordOverride, Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason,
     QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
-    RecordCondition, RecordWrite, RestorePlace, SpecialUse, StoreFlags, StoredKeys, StoredMailbox,
+    RecordCondition, RecordWrite, RestorePlace, Retention, SpecialUse, StoreFlags, StoredKeys, StoredMailbox,
     StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity,
     UploadId, UploadedMessage,
 };
@@ -54,9 +54,11 @@ messages! {
         13 => recipients_per_hour,
         35 => sieve,
         36 => auto_reply,
+        40 => retention,
     }
     AutoReply { 1 => subject, 2 => text, 3 => start, 4 => end }
     FilterPolicy { 1 => junk, 2 => quarantine, 3 => reject, 4 => allow, 5 => deny }
+    Retention { 1 => trash_seconds, 2 => junk_seconds, 3 => archive_seconds }
     Quota { 1 => bytes, 2 => messages }
     Permissions { 1 => send, 2 => receive, 3 => login }
     Forwarding { 1 => to, 2 => keep_copy }

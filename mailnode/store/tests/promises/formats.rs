@@ -40,6 +40,7 @@ pub fn every_kind() -> Vec<(Op, &'static [u8])> {
         suspended: true,
         permissions: Permissions { send: true, receive: false, login: true },
         recipients_per_hour: 0,
+        retention: Default::default(),
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),

@@ -410,6 +410,7 @@ pub fn mailbox(text: &str, aliases: &[&str]) -> Op {
             suspended: false,
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
+            retention: Default::default(),
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

@@ -54,8 +54,10 @@ pub fn policy(cluster: &MailCluster, operator_namespace: &str) -> Option<Network
     let asked = cluster.spec.network_policy.as_ref().filter(|asked| asked.enabled)?;
     let mut admins = vec![own_pods(cluster), operator(operator_namespace)];
     admins.extend(asked.admin_from.clone().map(namespaces));
+    let optional = super::service::optional_listeners(cluster).map(|(_, port)| port);
+    let public: Vec<u16> = PUBLIC.into_iter().chain(optional).collect();
     let mut rules = vec![
-        rule(None, &PUBLIC),
+        rule(None, &public),
         rule(Some(vec![own_pods(cluster)]), &[port::PEER]),
         rule(Some(admins), &[port::ADMIN]),
     ];
@@ -137,6 +139,12 @@ mod tests {
         assert_eq!((rules.len(), from), (1, vec!["mailnode".to_owned(), "quorumail".to_owned()]));
         cluster.spec.network_policy = None;
         assert_eq!(policy_for_volumes(&cluster, "quorumail-system"), None);
+    }
+
+    #[test]
+    fn optional_ports_are_admitted_only_if_they_are_enabled() {
+        let found = made("{networkPolicy: {enabled: true}, service: {pop3: true}}").unwrap();
+        assert!(found.contains("2995") && !found.contains("4190"), "{found}");
     }
 
     #[test]

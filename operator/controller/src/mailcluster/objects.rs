@@ -226,7 +226,11 @@ pub fn config(
         hostname: hostname(cluster),
         data_dir: quorumail_core::mailnode_config::DATA_DIR.to_owned(),
         // Mailnodes take it to include IPv6. Version 0.1.0 would fail with `::` on a host without IPv6.
-        listen: Listen { host: "0.0.0.0".to_owned(), port_offset: 0 },
+        listen: Listen {
+            host: "0.0.0.0".to_owned(),
+            port_offset: 0,
+            pop3: spec.service.enables(quorumail_crds::mailcluster::PublicPort::Pop3s).then_some(true),
+        },
         peers: topology.nodes.into_iter().map(peer).collect(),
         generation: topology.generation,
         founders: topology.founders,

@@ -202,9 +202,9 @@ fn container(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -
         ("admin", port::ADMIN),
         ("peer", port::PEER),
     ];
-    let container_port = |(name, port): &(&str, u16)| ContainerPort {
-        name: Some((*name).to_owned()),
-        container_port: i32::from(*port),
+    let container_port = |(name, port): (&str, u16)| ContainerPort {
+        name: Some(name.to_owned()),
+        container_port: i32::from(port),
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
     };
@@ -225,7 +225,13 @@ fn container(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -
             }),
             ..EnvVar::default()
         }]),
-        ports: Some(listens.iter().map(container_port).collect()),
+        ports: Some(
+            listens
+                .into_iter()
+                .chain(super::service::optional_listeners(cluster))
+                .map(container_port)
+                .collect(),
+        ),
         resources: Some(resources(cluster)),
         // A node that replays its journal is alive from the first second; it has two minutes to say so.
         startup_probe: Some(probe("/livez", 2, 60)),

@@ -5,7 +5,10 @@ use k8s_openapi::{
     apimachinery::pkg::util::intstr::IntOrString,
 };
 use kube::{ResourceExt as _, api::ObjectMeta};
-use quorumail_core::names::internal_service;
+use quorumail_core::{
+    mailnode_config::port::{MANAGESIEVE, POP3S},
+    names::internal_service,
+};
 use quorumail_crds::{
     MailCluster,
     mailcluster::{IpFamily, IpFamilyPolicy, PublicPort, ServiceType, TrafficPolicy},
@@ -24,8 +27,17 @@ pub(super) fn port(name: &str, number: u16) -> ServicePort {
     }
 }
 
-fn ports(wanted: impl Fn(PublicPort) -> bool) -> Vec<ServicePort> {
-    let chosen = PublicPort::ALL.into_iter().filter(|public| wanted(*public));
+/// The name and container port of each optional listener that the MailCluster enables. The others appear in no object,
+/// so a new protocol neither restarts nor exposes an existing cluster.
+pub(super) fn optional_listeners(cluster: &MailCluster) -> impl Iterator<Item = (&'static str, u16)> {
+    [(PublicPort::ManageSieve, MANAGESIEVE), (PublicPort::Pop3s, POP3S)]
+        .into_iter()
+        .filter(|(public, _)| cluster.spec.service.enables(*public))
+        .map(|(public, number)| (public.name(), number))
+}
+
+fn ports(cluster: &MailCluster, wanted: impl Fn(PublicPort) -> bool) -> Vec<ServicePort> {
+    let chosen = cluster.spec.service.enabled_ports().filter(|public| wanted(*public));
     chosen.map(|public| port(public.name(), public.number())).collect()
 }
 
@@ -65,7 +77,7 @@ pub(super) fn public(cluster: &MailCluster) -> Service {
             ip_family_policy: family_policy.map(str::to_owned),
             ip_families: unless_empty(families.collect()),
             selector: Some(selector(cluster)),
-            ports: Some(ports(|public| spec.exposes(public))),
+            ports: Some(ports(cluster, |public| spec.exposes(public))),
             ..ServiceSpec::default()
         }),
         ..Service::default()
@@ -80,7 +92,7 @@ pub(super) fn internal(cluster: &MailCluster) -> Option<Service> {
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
             selector: Some(selector(cluster)),
-            ports: Some(ports(|_| true)),
+            ports: Some(ports(cluster, |_| true)),
             ..ServiceSpec::default()
         }),
         ..Service::default()
@@ -127,6 +139,20 @@ mod tests {
         assert_eq!(client_host(&chosen, PublicPort::Smtp), "mc.ns.svc");
         assert_eq!(client_host(&chosen, PublicPort::Submission), "mc-internal.ns.svc");
         assert_eq!(internal(&cluster("{type: LoadBalancer}")), None);
+    }
+
+    #[test]
+    fn managesieve_and_pop3_are_offered_only_on_request() {
+        let always = [25, 587, 465, 143, 993, 80, 443];
+        assert_eq!(numbers(public(&cluster("{}"))), always);
+        assert_eq!(optional_listeners(&cluster("{}")).count(), 0);
+        let both = cluster("{manageSieve: true, pop3: true}");
+        assert_eq!(numbers(public(&both)), [&always[..], &[4190, 995]].concat());
+        assert_eq!(optional_listeners(&both).collect::<Vec<_>>(), [("managesieve", 4190), ("pop3s", 2995)]);
+        assert_eq!(internal(&both), None);
+        let for_webmail = cluster("{manageSieve: true, ports: [smtp, pop3s]}");
+        assert_eq!(numbers(public(&for_webmail)), [25, 995]);
+        assert_eq!(numbers(internal(&for_webmail).unwrap()), [&always[..], &[4190, 995]].concat());
     }
 
     #[test]

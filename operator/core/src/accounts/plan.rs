@@ -60,6 +60,8 @@ pub struct Plan {
     pub verifications: BTreeMap<String, Verification>,
     /// Limits of mailboxes that have none of their own, by domain.
     default_quotas: BTreeMap<String, Quota>,
+    /// Retention of mailboxes that have none of their own, by domain.
+    default_retentions: BTreeMap<String, quorumail_crds::retention::Retention>,
     /// Who has each domain and alias of a domain.
     domains: Claims,
     /// Who has each address of a mailbox or a mailing list.
@@ -300,6 +302,9 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
         // Also where it does without an alias: its mailboxes must not be without limits.
         if let Some(quota) = domain.spec.default_quota.as_ref().filter(|_| is_its_own) {
             plan.default_quotas.insert(wanted.domain.clone(), quota.clone());
+        }
+        if let Some(retention) = domain.spec.default_retention.as_ref().filter(|_| is_its_own) {
+            plan.default_retentions.insert(wanted.domain.clone(), retention.clone());
         }
         // Its keys cannot be told for now: it goes on with those that the mailnodes have.
         let is_unsigned = signing.is_none() && seen.listing.domains.contains_key(&wanted.domain);
@@ -545,6 +550,9 @@ fn judge_mailbox(
     };
     let quota = plan.default_quota(&address);
     let mut wanted = DesiredMailbox::new(&mailbox.spec, owner.clone(), credential, quota);
+    if mailbox.spec.retention.is_none() {
+        wanted.retention = crate::retention::to_proto(plan.default_retentions.get(domain_of(&address)));
+    }
     let mut lacks = None;
     wanted.aliases.retain(|alias| {
         let domain = domain_of(alias);

@@ -388,6 +388,27 @@ fn a_domain_that_is_served_is_nobodys_new_alias_and_no_mailbox_loses_its_limits(
     assert_eq!((quota("a@x.org"), quota("b@y.org")), (1024, 2048));
 }
 
+#[test]
+fn a_mailbox_has_the_retention_of_its_domain_unless_it_sets_its_own() {
+    let domains =
+        [md("x", "{domain: x.org, defaultRetention: {trash: 1m, junk: 2m}}"), md("y", "{domain: y.org}")];
+    let mailboxes = [
+        object("a", 1, "{address: a@x.org}", ""),
+        object("b", 1, "{address: b@x.org, retention: {archiveAfter: 3m}}", ""),
+        object("c", 1, "{address: c@x.org, retention: {}}", ""),
+        object("d", 1, "{address: d@y.org}", ""),
+    ];
+    let plan = run(&domains, &mailboxes, &Listing::default());
+    let seconds = |address: &str| {
+        let retention = plan.desired.mailboxes[address].retention?;
+        Some((retention.trash_seconds, retention.junk_seconds, retention.archive_seconds))
+    };
+    assert_eq!(
+        ["a@x.org", "b@x.org", "c@x.org", "d@y.org"].map(seconds),
+        [Some((60, 120, 0)), Some((0, 0, 180)), None, None]
+    );
+}
+
 /// Whoever changes what the mailnodes are told of resources sees it in `snapshots/`: CONTRIBUTING.md says how to accept it.
 #[test]
 fn what_the_mailnodes_are_told_changes_only_on_purpose() {

@@ -410,6 +410,11 @@ fn put_mailbox(
         may_receive: record.permissions.receive && !locked,
         may_login: record.permissions.login && !locked,
         recipients_per_hour: record.recipients_per_hour,
+        retention: (!locked && !record.retention.is_off()).then_some(admin::Retention {
+            trash_seconds: record.retention.trash_seconds,
+            junk_seconds: record.retention.junk_seconds,
+            archive_seconds: record.retention.archive_seconds,
+        }),
         sieve: if locked { String::new() } else { record.sieve.clone() },
         auto_reply: record.auto_reply.as_ref().filter(|_| !locked).map(|reply| admin::AutoReply {
             subject: reply.subject.clone(),
@@ -456,6 +461,7 @@ mod tests {
             suspended: false,
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
+            retention: Default::default(),
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

@@ -27,12 +27,14 @@ use tonic::transport::Channel;
 pub const PATIENCE: Duration = Duration::from_secs(40);
 pub const PASSWORD: &str = "correct horse";
 /// All that a node listens on: a port that is missing here is another cluster's one day.
-const ALL_PORTS: [Port; 10] = [
+const ALL_PORTS: [Port; 12] = [
     Port::SmtpMx,
     Port::Submission,
     Port::SubmissionTls,
     Port::Imap,
     Port::ImapTls,
+    Port::ManageSieve,
+    Port::Pop3Tls,
     Port::Http,
     Port::Web,
     Port::Https,
