@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         [
             "proto/accounts.proto",
             "proto/admin.proto",
+            "proto/changes.proto",
             "proto/desk.proto",
             "proto/inspect.proto",
             "proto/peer.proto",

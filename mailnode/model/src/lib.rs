@@ -54,11 +54,12 @@ pub use levels::{
     FORWARDING_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL, RETIRING_LEVEL, TAGGED_LEVEL,
 };
 pub use limits::{
-    BOUNCE_MEMORY_MILLIS, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO, MAX_HELD_POSTS,
-    MAX_LIST_BYTES, MAX_LIST_MEMBERS, MAX_RESTORED, MAX_SUBSCRIBERS, MAX_UNDELETED, SUSPENDING_BOUNCES,
+    BOUNCE_MEMORY_MILLIS, MAX_APPENDED, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO,
+    MAX_HELD_POSTS, MAX_LIST_BYTES, MAX_LIST_MEMBERS, MAX_RESTORED, MAX_SUBSCRIBERS, MAX_UNDELETED,
+    SUSPENDING_BOUNCES,
 };
 pub use lists::{ListPart, ListPost, PostState, Subscriber, SubscriberChange};
-pub use op::{FolderSource, Op, RestorePlace, UploadedMessage};
+pub use op::{FolderSource, MessageKey, Op, RestorePlace, StagedMessage, UploadedMessage};
 pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
 pub use quarantine::{
     MAX_QUARANTINE_BATCH, MAX_QUARANTINED_BYTES, MAX_QUARANTINED_MESSAGES, QuarantineChange, QuarantineKey,

@@ -24,3 +24,5 @@ pub const BOUNCE_MEMORY_MILLIS: i64 = 14 * 24 * 60 * 60 * 1000;
 pub const MAX_RESTORED: usize = 1000;
 /// Most messages that one command brings back.
 pub const MAX_UNDELETED: usize = 1000;
+/// Most messages that one command appends.
+pub const MAX_APPENDED: usize = 1000;

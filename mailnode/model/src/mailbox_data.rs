@@ -7,6 +7,8 @@ use crate::{FolderId, MailboxId, Refusal};
 pub const STATE_PREFIX: &str = "state/";
 /// The key whose value is the name of the user's active Sieve script; absent without one.
 pub const ACTIVE_SCRIPT_KEY: &str = "sieve/active";
+/// Written with every change of annotations. Watchers of the mailbox are woken by it.
+pub const METADATA_REVISION: &str = "state/metadata";
 const SPACE_PREFIX: &str = "mailbox/";
 const FOLDER_PREFIX: &str = "folder/";
 

@@ -448,6 +448,23 @@ pub enum Op {
         /// The delivery.
         op: Box<Op>,
     },
+
+    // ---- MULTIAPPEND and REPLACE, from level 3 ----
+    /// Adds all messages to a folder, under consecutive UIDs, or none. [`Applied::Appended`] with the first UID.
+    AppendMessages {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Full folder name.
+        folder: String,
+        /// At most [`MAX_APPENDED`](crate::MAX_APPENDED).
+        messages: Vec<StagedMessage>,
+        /// A message that is expunged in the same step. Refused with [`Refusal::Conflict`] if it is gone.
+        replaces: Option<MessageKey>,
+        /// Refused with [`Refusal::OverQuota`] when the mailbox would grow beyond it.
+        quota: Quota,
+    },
+    /// Drops uploads that no command will take.
+    DropUploads(Vec<UploadId>),
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.
@@ -461,6 +478,27 @@ pub struct UploadedMessage {
     pub flags: Flags,
     /// RFC 9051 2.3.3.
     pub internal_date: Timestamp,
+}
+
+/// A message of an [`Op::AppendMessages`]. Its body came before, as the one [`Op::Chunk`] of an upload; for a large body,
+/// that chunk is wrapped in [`Op::WithUpload`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagedMessage {
+    /// Which upload.
+    pub upload: UploadId,
+    /// Initial flags.
+    pub flags: Flags,
+    /// RFC 9051 2.3.3.
+    pub internal_date: Timestamp,
+}
+
+/// Identifies a message within its mailbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageKey {
+    /// Its folder.
+    pub folder: FolderId,
+    /// Its UID there.
+    pub uid: Uid,
 }
 
 /// The folder that another is restored from.
@@ -503,6 +541,8 @@ impl Op {
             Self::WithUpload { upload, .. } => vec![*upload],
             Self::Unfiltered { op, .. } => op.uploads(),
             Self::RestoreMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
+            Self::AppendMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
+            Self::DropUploads(uploads) => uploads.clone(),
             _ => Vec::new(),
         }
     }

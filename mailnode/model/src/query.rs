@@ -226,6 +226,13 @@ pub enum Query {
         /// Which messages.
         uids: Vec<Uid>,
     },
+    /// The number and size of a folder's messages with `\Deleted`. From level 3. [`Reply::Usage`] with one element.
+    MarkedDeleted {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Which folder.
+        folder: FolderId,
+    },
 }
 
 /// How much of a message's octets is wanted.

@@ -112,6 +112,9 @@ pub(crate) fn answer(
         }
         Query::Records { space, query } => Reply::Records(crate::desk::answer(view, space, query)?),
         Query::QueueCounts => Reply::QueueCounts(index.counts),
+        Query::MarkedDeleted { mailbox, folder } => {
+            Reply::Usage(vec![crate::multiappend::marked_deleted(view, *mailbox, *folder)?])
+        }
         Query::SaveDates { mailbox, folder, uids } => {
             Reply::SaveDates(crate::save_date::answer(view, *mailbox, *folder, uids)?)
         }
@@ -136,6 +139,7 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::Messages { uids, .. } => Reply::Messages(vec![None; uids.len()]),
         Query::Usage(mailboxes) => Reply::Usage(vec![Default::default(); mailboxes.len()]),
         Query::QueueDue { .. } | Query::QueueList { .. } => Reply::Queue(Vec::new()),
+        Query::MarkedDeleted { .. } => Reply::Usage(vec![Usage::default()]),
         Query::QueueEntry(_) => Reply::QueueEntry(None),
         Query::QueueCounts => Reply::QueueCounts(QueueIndex::default().counts()),
         Query::QueueFrom { .. } => Reply::Queue(Vec::new()),

@@ -148,7 +148,8 @@ fn execute(
                     | Op::Unfiltered { .. }
                     | Op::BringBack(_)
             );
-            if !takes_body {
+            let is_staged = txn.level >= crate::MAILBOX_DATA_LEVEL && matches!(*op, Op::Chunk { .. });
+            if !takes_body && !is_staged {
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());
             }
             let arrived = chunks::take(txn, arrived.id, upload, chunks)?;
@@ -171,6 +172,10 @@ fn execute(
             execute(txn, group, at, encoded, *op, arrived)
         }
         Op::Chunk { upload, number } => chunks::add(txn, upload, number, at, &arrived),
+        Op::DropUploads(uploads) => {
+            discard(txn, &uploads)?;
+            Ok(Applied::Done)
+        }
         Op::DropChunks(before) => chunks::drop_before(txn, before),
         Op::PutDomain(record) => accounts::put_domain(txn, source.record(record)?, None),
         Op::PutSigningDomain { record, keys, sts } => {
@@ -213,7 +218,14 @@ fn execute(
         Op::ForgetRetiredList { address, list } => accounts::forget_list(txn, &address, list, at),
         Op::AddReport(report) => crate::reports::add(txn, &report, at),
         Op::DropReports => crate::reports::drop_expired(txn, at),
-        Op::CommitRecords(commit) => crate::desk::commit(txn, commit, at),
+        Op::CommitRecords(commit) => {
+            if commit.writes.iter().any(|write| write.key == crate::mailbox_data::METADATA_REVISION)
+                && let Some(mailbox) = crate::mailbox_data::owner(&commit.space)
+            {
+                txn.effects.changes.push(crate::Change::FolderList { group, mailbox });
+            }
+            crate::desk::commit(txn, commit, at)
+        }
         Op::SetPassword { mailbox, password, change } => {
             crate::credentials::set_password(txn, mailbox, password, &change)
         }
@@ -235,6 +247,7 @@ fn execute(
         }
         Op::OpenMailbox(mailbox)
         | Op::Append { mailbox, .. }
+        | Op::AppendMessages { mailbox, .. }
         | Op::CreateFolder { mailbox, .. }
         | Op::DeleteFolder { mailbox, .. }
         | Op::RenameFolder { mailbox, .. }
@@ -266,6 +279,9 @@ fn in_mailbox(open: &mut Mailbox<'_, '_>, op: Op, arrived: Arrived) -> Result<Ap
         }
         Op::Append { folder, flags, internal_date, quota, .. } => {
             open.append(&folder, &flags, internal_date, quota, arrived)
+        }
+        Op::AppendMessages { folder, messages, replaces, quota, .. } => {
+            open.append_messages(&folder, messages, replaces.map(|old| (old.folder, old.uid)), quota)
         }
         Op::CreateFolder { folder, special_use, .. } => open.create_folder(&folder, special_use),
         Op::DeleteFolder { folder, .. } => open.delete_folder(&folder),

@@ -38,6 +38,7 @@ mod live;
 #[cfg(feature = "simulation")]
 mod memory;
 mod messages;
+mod multiappend;
 mod quarantine;
 mod queue;
 mod queue_parameters;

@@ -208,7 +208,12 @@ impl Mailbox<'_, '_> {
     }
 
     /// Expunges messages and saves the folder.
-    fn take_out(&mut self, mut folder: Folder, messages: &[(Uid, Message)], fate: Fate) -> Result<(), Stop> {
+    pub(crate) fn take_out(
+        &mut self,
+        mut folder: Folder,
+        messages: &[(Uid, Message)],
+        fate: Fate,
+    ) -> Result<(), Stop> {
         if messages.is_empty() {
             return Ok(());
         }

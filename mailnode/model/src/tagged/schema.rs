@@ -15,12 +15,12 @@ use super::{
 use crate::{
     AutoReply, Command, CommandError, CommandId, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag,
     FolderId, FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole,
-    ListSecret, LoginHistory, MailboxId, MailboxRecord, ModSeq, Op, PartitionId, PasswordChange,
+    ListSecret, LoginHistory, MailboxId, MailboxRecord, MessageKey, ModSeq, Op, PartitionId, PasswordChange,
     PasswordOverride, Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason,
     QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
-    RecordCondition, RecordWrite, RestorePlace, Retention, SpecialUse, StoreFlags, StoredKeys, StoredMailbox,
-    StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidValidity,
-    UploadId, UploadedMessage,
+    RecordCondition, RecordWrite, RestorePlace, Retention, SpecialUse, StagedMessage, StoreFlags, StoredKeys,
+    StoredMailbox, StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid,
+    UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -141,6 +141,8 @@ messages! {
     RecordCommit { 1 => space, 2 => conditions, 3 => writes }
     RecordCondition { 1 => key, 2 => version }
     RecordWrite { 1 => key, 2 => value, 3 => version }
+    StagedMessage { 1 => upload, 2 => flags, 3 => internal_date }
+    MessageKey { 1 => folder, 2 => uid }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
     FolderSource { 1 => uid_validity, 2 => uid_next, 3 => highest_mod_seq, 4 => keep }
 }
@@ -213,6 +215,8 @@ oneofs! {
         100 => CommitRecords(commit),
         110 => SetPassword { 1 => mailbox, 2 => password, 3 => change },
         111 => RecordLogins(histories),
+        160 => AppendMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => replaces, 5 => quota },
+        161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
     }
     PasswordChange {
