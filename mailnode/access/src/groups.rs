@@ -18,6 +18,8 @@ use quorumail_store::{
     RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL, Timestamp, UploadId, decode_outcome,
 };
 
+use crate::read_scope;
+
 /// The group that holds the directory.
 pub const DIRECTORY: GroupId = GroupId(0);
 /// Where mail that arrives is put; the one folder that is always there (RFC 9051 5.1).
@@ -260,26 +262,96 @@ impl Groups {
         }
         let command = Command { id, at: now(), op: at_level(op, level), body }.encode_at(level);
         // Boxed: the compiler cannot see through all that lies below, and callers nest this future deeply.
-        let answer = self.consensus.propose(group, command, within).boxed().await.map_err(unavailable)?;
+        let answer = self.consensus.propose(group, command, within).boxed().await;
+        read_scope::wrote(group);
+        let answer = answer.map_err(unavailable)?;
         let outcome =
             decode_outcome(&answer).map_err(|error| CommandFailure::Unavailable(error.to_string()))?;
         Ok(outcome?)
     }
 
-    /// Reads what was acknowledged before the call.
+    /// Reads what was acknowledged before the call or, within a [`read_scope`], before the scope began.
     pub async fn query(
         &self,
         group: GroupId,
         query: &Query,
         within: Duration,
     ) -> Result<Reply, QueryFailure> {
-        let answer = self.consensus.query(group, query.encode(), within).boxed().await;
-        let answer = answer.map_err(|error| QueryFailure::Unavailable(error.to_string()))?;
-        match Reply::decode(&answer) {
-            Ok(Reply::Unreadable(reason)) => Err(QueryFailure::Unreadable(reason)),
-            Ok(reply) => Ok(reply),
+        let deadline = Instant::now() + within;
+        let mut local = None;
+        if read_scope::confirmation(group).is_some() && self.consensus.holds(group) {
+            let query = query.clone();
+            local = self.read_local(group, within, move |store| store.query(group.0, &query)).await?;
+        }
+        let reply = match local {
+            Some(reply) => reply,
+            None => {
+                let within = deadline.saturating_duration_since(Instant::now());
+                let answer = self.query_encoded(group, query.encode(), within).await?;
+                Reply::decode(&answer).map_err(|error| QueryFailure::Unavailable(error.to_string()))?
+            }
+        };
+        match reply {
+            Reply::Unreadable(reason) => Err(QueryFailure::Unreadable(reason)),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Like [`Groups::query`], for whatever [`Store::query_bytes`] answers.
+    pub async fn query_bytes(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, QueryFailure> {
+        if read_scope::confirmation(group).is_some() {
+            let query = query.clone();
+            let read = self.read_local(group, within, move |store| store.query_bytes(group.0, query));
+            if let Some(answer) = read.await? {
+                return Ok(answer);
+            }
+        }
+        self.query_encoded(group, query, within).await
+    }
+
+    /// Runs blocking work on this node's replica, which is as current as for [`Groups::query`]. `None`: this node has no
+    /// usable replica of the group.
+    pub async fn read_local<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        within: Duration,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<Option<T>, QueryFailure> {
+        let (before, store) = (read_scope::confirmation(group).unwrap_or_default(), self.store.clone());
+        match self.consensus.read_local(group, before.point, within, move || work(&store)).boxed().await {
+            Ok((value, point)) => {
+                read_scope::confirm(group, before, Some(point));
+                Ok(Some(value))
+            }
+            Err(ProposeError::NoReplica) => Ok(None),
             Err(error) => Err(QueryFailure::Unavailable(error.to_string())),
         }
+    }
+
+    /// Asks whichever replica consensus chooses.
+    async fn query_encoded(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, QueryFailure> {
+        let answer = match read_scope::confirmation(group).filter(|_| self.consensus.level() >= TAGGED_LEVEL)
+        {
+            None => self.consensus.query(group, query, within).boxed().await,
+            Some(before) => {
+                let answer = self.consensus.query_from(group, query, before.point, within).boxed().await;
+                answer.map(|(answer, point)| {
+                    read_scope::confirm(group, before, point);
+                    answer
+                })
+            }
+        };
+        answer.map_err(|error| QueryFailure::Unavailable(error.to_string()))
     }
 
     /// The group of a partition.

@@ -17,6 +17,7 @@ pub mod membership;
 pub mod metrics;
 pub mod password;
 pub mod password_change;
+pub mod read_scope;
 mod revocation;
 pub mod signer;
 mod slow_lane;

@@ -59,6 +59,7 @@ mod propose;
 mod quiescence;
 mod quiescence_state;
 mod rate_limit;
+mod read_point;
 mod record;
 mod rejoin;
 mod replica_tasks;
@@ -90,6 +91,7 @@ pub use node::Consensus;
 pub use open::{OpenError, RecoveredLog, open_log, open_log_on};
 pub use placement::{Current, DIRECTORY_VOTERS, Placement, founding, placement};
 pub use propose::{MAX_COMMAND_BYTES, ProposeError};
+pub use read_point::ReadPoint;
 pub use record::{COMMAND_OFFSET, command_index};
 pub use runtime::offload;
 #[cfg(feature = "simulation")]

@@ -27,6 +27,7 @@ use crate::node_core::Core;
 use crate::open::RecoveredLog;
 use crate::placement::Placement;
 use crate::propose::ProposeError;
+use crate::read_point::ReadPoint;
 use crate::runtime::{offload, random_number};
 use crate::service::PeerService;
 use crate::start_error::StartError;
@@ -104,6 +105,37 @@ impl Consensus {
     /// When it could not be answered within the time given.
     pub async fn query(&self, group: GroupId, query: Bytes, within: Duration) -> Result<Bytes, ProposeError> {
         self.0.proposer.query(group, query, within).await
+    }
+
+    /// Like [`Consensus::query`], but without a quorum round if the replica of `known` answers. The answer then contains
+    /// everything acknowledged before the call that returned `known`. Needs format level 3.
+    ///
+    /// # Errors
+    /// When it could not be answered within the time given.
+    pub async fn query_from(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        known: Option<ReadPoint>,
+        within: Duration,
+    ) -> Result<(Bytes, Option<ReadPoint>), ProposeError> {
+        self.0.proposer.query_from(group, query, known, within).await
+    }
+
+    /// Runs blocking work that reads this node's replica, once that is current. No quorum round is needed if `known`
+    /// names this replica.
+    ///
+    /// # Errors
+    /// [`ProposeError::NoReplica`] if there is no replica here or it is still being filled; otherwise as
+    /// [`Consensus::catch_up`].
+    pub async fn read_local<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        known: Option<ReadPoint>,
+        within: Duration,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, ReadPoint), ProposeError> {
+        self.0.proposer.read_local(group, known, within, work).await
     }
 
     /// Whether this node has a replica of the group, voting or not.

@@ -25,6 +25,7 @@ use crate::group::Group;
 use crate::machine::{GroupId, NodeId};
 use crate::node_core::Core;
 use crate::quiescence;
+use crate::read_point::{ReadPoint, split_index, with_index};
 use crate::runtime::offload;
 use crate::types::{Command, TypeConfig};
 use crate::wire::MAX_MESSAGE_BYTES;
@@ -74,6 +75,21 @@ pub(crate) enum Attempt<T> {
     /// Another node leads, perhaps this one.
     NotLeader(Option<NodeId>),
     Failed(String),
+}
+
+impl<T> Attempt<T> {
+    fn and_then<U>(self, next: impl FnOnce(T) -> Attempt<U>) -> Attempt<U> {
+        match self {
+            Attempt::Done(value) => next(value),
+            Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
+            Attempt::Failed(reason) => Attempt::Failed(reason),
+        }
+    }
+}
+
+/// The index of the last entry that the replica has applied.
+fn applied(group: &Group) -> u64 {
+    group.applied.borrow().last.map_or(0, |last| last.index)
 }
 
 fn not_leader<T>(forward: ForwardToLeader<TypeConfig>) -> Attempt<T> {
@@ -181,15 +197,70 @@ impl Proposer {
         answer
     }
 
+    pub(crate) async fn query_from(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        known: Option<ReadPoint>,
+        within: Duration,
+    ) -> Result<(Bytes, Option<ReadPoint>), ProposeError> {
+        let (deadline, query) = (Instant::now() + within, &query);
+        let attempt = |node: NodeId| async move {
+            if node == self.core.config.node {
+                let answer = self.try_query(group, node, query.clone(), deadline).await;
+                return answer.and_then(|answer| Attempt::Done((answer, None)));
+            }
+            let index = known.filter(|point| point.node == node).map_or(0, |point| point.index);
+            let within = deadline.saturating_duration_since(Instant::now());
+            let answer =
+                self.forward(group, node, Kind::QueryFrom, with_index(query.clone(), index), within).await;
+            answer.and_then(|answer| match split_index(&answer) {
+                Some((answer, index)) => Attempt::Done((answer, Some(ReadPoint { node, index }))),
+                None => Attempt::Failed("the response has no log index".into()),
+            })
+        };
+        let answer = self.until_done(group, deadline, attempt).await;
+        if !matches!(&answer, Ok((_, point)) if known.is_some() && *point == known) {
+            self.core.counters.queried(answer.is_ok());
+        }
+        answer
+    }
+
+    pub(crate) async fn read_local<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        known: Option<ReadPoint>,
+        within: Duration,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, ReadPoint), ProposeError> {
+        let node = self.core.config.node;
+        let held = self.core.group(group).filter(|held| !held.is_joining()).ok_or(ProposeError::NoReplica)?;
+        let point = match known.filter(|point| point.node == node && point.index <= applied(&held)) {
+            Some(point) => point,
+            None => {
+                let current = self.catch_up(group, within).await;
+                if current != Err(ProposeError::NoReplica) {
+                    self.core.counters.queried(current.is_ok());
+                }
+                current?;
+                ReadPoint { node, index: applied(&held) }
+            }
+        };
+        let _thread = timeout(QUERY_THREAD_TIMEOUT, self.query_threads.acquire()).await;
+        let value = offload(work).await.map_err(|_| ProposeError::Stopping)?;
+        // The state of a replica that is being removed may be gone already.
+        if held.stop.is_cancelled() { Err(ProposeError::NoReplica) } else { Ok((value, point)) }
+    }
+
     /// Repeats attempts, each at the node that seems to lead, until one is done.
-    async fn until_done<Trying>(
+    async fn until_done<T, Trying>(
         &self,
         group: GroupId,
         deadline: Instant,
         attempt: impl Fn(NodeId) -> Trying,
-    ) -> Result<Bytes, ProposeError>
+    ) -> Result<T, ProposeError>
     where
-        Trying: Future<Output = Attempt<Bytes>>,
+        Trying: Future<Output = Attempt<T>>,
     {
         if group.0 > self.core.config.partitions {
             return Err(ProposeError::NoSuchGroup);
@@ -386,7 +457,7 @@ impl Proposer {
         if mutation::is(Mutation::ReadWithoutMajority)
             && group.leader.borrow().node == Some(self.core.config.node)
         {
-            return Attempt::Done(group.applied.borrow().last.map_or(0, |last| last.index));
+            return Attempt::Done(applied(group));
         }
         match timeout(within, group.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
             Ok(Ok(linearizer)) => Attempt::Done(linearizer.read_log_id().index()),
@@ -407,6 +478,30 @@ impl Proposer {
     ) -> Attempt<Bytes> {
         match self.read_index_here(group, within).await {
             Attempt::Done(index) => self.query_at(group, query, index).await,
+            Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
+            Attempt::Failed(reason) => Attempt::Failed(reason),
+        }
+    }
+
+    /// Answers a forwarded query that ends with the index of an earlier answer from this replica, or with zero.
+    pub(crate) async fn query_here_from(
+        &self,
+        group: &Arc<Group>,
+        payload: &Bytes,
+        within: Duration,
+    ) -> Attempt<Bytes> {
+        let Some((query, known)) = split_index(payload) else {
+            return Attempt::Failed("the query has no log index".into());
+        };
+        let index = match (1..=applied(group)).contains(&known) && !group.stop.is_cancelled() {
+            true => Attempt::Done(known),
+            false => self.read_index_here(group, within).await,
+        };
+        match index {
+            Attempt::Done(index) => {
+                let answer = self.query_at(group, query, index).await;
+                answer.and_then(|answer| Attempt::Done(with_index(answer, index)))
+            }
             Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
             Attempt::Failed(reason) => Attempt::Failed(reason),
         }

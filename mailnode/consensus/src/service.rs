@@ -300,6 +300,7 @@ async fn serve(node: &Components, request: ForwardRequest) -> forward_reply::Out
     let attempt = match request.kind() {
         Kind::Propose => node.proposer.propose_here(&group, request.payload, within).await,
         Kind::Query => node.proposer.query_here(&group, request.payload, within).await,
+        Kind::QueryFrom => node.proposer.query_here_from(&group, &request.payload, within).await,
         Kind::Unspecified => Attempt::Failed("neither a command nor a query".to_owned()),
     };
     match attempt {

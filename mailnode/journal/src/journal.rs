@@ -251,15 +251,22 @@ impl Journal {
         }
     }
 
-    /// A part of a payload. The whole record is read to verify its checksum. Blocking I/O.
+    /// A part of a payload. The first read verifies the whole record; while the checksums of its blocks stay cached, a
+    /// short range reads and verifies only the blocks that cover it. Blocking I/O.
     ///
     /// # Errors
     /// As [`Journal::read`], and when the range does not lie within the payload.
     pub fn read_range(&self, position: Position, offset: u32, len: u32) -> Result<Bytes, ReadError> {
-        match offset.checked_add(len) {
-            Some(end) if end <= position.len => Ok(self.read(position)?.slice(offset as usize..end as usize)),
-            _ => Err(ReadError::OutOfRange { offset, len, payload: position.len }),
+        let Some(end) = offset.checked_add(len).filter(|end| *end <= position.len) else {
+            return Err(ReadError::OutOfRange { offset, len, payload: position.len });
+        };
+        let range = offset as usize..end as usize;
+        if (1..position.len / 2).contains(&len)
+            && let Some(bytes) = self.shared.reader.read_blocks(position, range.clone())
+        {
+            return Ok(bytes);
         }
+        Ok(self.read(position)?.slice(range))
     }
 
     /// Writes records to kept segments, in order, and returns when they are on disk, with their positions. They are not

@@ -18,6 +18,7 @@
 //! A failed write or sync ends the process: after a failed `fsync` the kernel may have dropped the dirty pages and
 //! marked them clean, so that trying again would report success for data that is not on disk.
 
+mod block_checksums;
 mod catalog;
 mod disk;
 mod error;

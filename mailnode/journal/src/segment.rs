@@ -4,6 +4,7 @@ use std::{
     collections::VecDeque,
     hash::{BuildHasher, Hasher, RandomState},
     io,
+    ops::Range,
     sync::Arc,
 };
 
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 
 use crate::{
     Class, Position, ReadError,
+    block_checksums::{self, BlockChecksums, ChecksumCache},
     disk::{Disk, DiskFile},
     format::{Kind, RECORD_HEADER, RecordHeader, SEGMENT_HEADER, SegmentHeader},
 };
@@ -105,11 +107,16 @@ struct OpenSegment {
 pub(crate) struct Reader {
     disk: Arc<dyn Disk>,
     open: Mutex<VecDeque<Arc<OpenSegment>>>,
+    checksums: ChecksumCache,
 }
 
 impl Reader {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> Reader {
-        Reader { disk, open: Mutex::new(VecDeque::with_capacity(OPEN_SEGMENTS)) }
+        Reader {
+            disk,
+            open: Mutex::new(VecDeque::with_capacity(OPEN_SEGMENTS)),
+            checksums: ChecksumCache::default(),
+        }
     }
 
     /// The payload of a record that has been written.
@@ -128,10 +135,28 @@ impl Reader {
             ReadError::NotFound { .. } => damaged(position),
             other => other,
         })?;
-        if crc32c::crc32c(&payload) != header.payload_crc {
+        let blocks = (position.len >= block_checksums::MIN_PAYLOAD).then(|| BlockChecksums::of(&payload));
+        if blocks.as_ref().map_or_else(|| crc32c::crc32c(&payload), BlockChecksums::total)
+            != header.payload_crc
+        {
             return Err(damaged(position));
         }
+        if let Some(blocks) = blocks {
+            self.checksums.insert(position, blocks);
+        }
         Ok(Bytes::from(payload))
+    }
+
+    /// A range of a payload, read and verified by its blocks. `None` if their checksums are not cached or anything
+    /// fails: [`Reader::read`] then finds the cause.
+    pub(crate) fn read_blocks(&self, position: Position, range: Range<usize>) -> Option<Bytes> {
+        let checksums = self.checksums.get(position)?;
+        let blocks = block_checksums::covering(&range, position.len as usize);
+        let mut bytes = vec![0; blocks.len()];
+        let offset = position.offset + (RECORD_HEADER + blocks.start) as u64;
+        self.segment(position).ok()?.file.read_at(&mut bytes, offset).ok()?;
+        let wanted = range.start - blocks.start..range.end - blocks.start;
+        checksums.verify(blocks.start, &bytes).then(|| Bytes::from(bytes).slice(wanted))
     }
 
     /// The header of a segment.
