@@ -67,6 +67,7 @@ pub struct Groups {
     memory: Arc<Budget>,
     barrier: Barrier,
     spread: AtomicU64,
+    pub(crate) uploads: crate::shared_body::Uploads,
 }
 
 /// What recipients in a queue are counted as.
@@ -96,6 +97,7 @@ impl Groups {
             memory: Arc::default(),
             barrier: Barrier::default(),
             spread: AtomicU64::new(rand::random()),
+            uploads: Default::default(),
         }
     }
 
@@ -203,6 +205,25 @@ impl Groups {
         }
         let deadline = Instant::now() + within;
         let left = || deadline.saturating_duration_since(Instant::now());
+        let (upload, chunks) = self.upload_chunks(group, &body, within).await?;
+        let op = Op::WithUpload { upload, chunks, op: Box::new(op) };
+        match self.propose_one(group, id, op, Bytes::new(), left()).await {
+            Err(CommandFailure::Refused(refusal @ Refusal::Incomplete)) => {
+                Err(CommandFailure::Unavailable(refusal.to_string()))
+            }
+            other => other,
+        }
+    }
+
+    /// Uploads a body of any length for a later command, and returns the upload and the number of its chunks.
+    pub(crate) async fn upload_chunks(
+        &self,
+        group: GroupId,
+        body: &Bytes,
+        within: Duration,
+    ) -> Result<(UploadId, u32), CommandFailure> {
+        let deadline = Instant::now() + within;
+        let left = || deadline.saturating_duration_since(Instant::now());
         let upload = UploadId(rand::random());
         let count = body.len().div_ceil(CHUNK_BYTES);
         let chunks = (0u32..).zip((0..count).map(|n| {
@@ -220,13 +241,7 @@ impl Groups {
             .await
             .map_err(|error| CommandFailure::Unavailable(error.to_string()))?;
         let chunks = u32::try_from(count).expect("a body has fewer than 2^32 chunks");
-        let op = Op::WithUpload { upload, chunks, op: Box::new(op) };
-        match self.propose_one(group, id, op, Bytes::new(), left()).await {
-            Err(CommandFailure::Refused(refusal @ Refusal::Incomplete)) => {
-                Err(CommandFailure::Unavailable(refusal.to_string()))
-            }
-            other => other,
-        }
+        Ok((upload, chunks))
     }
 
     /// Brings a body of at most [`CHUNK_BYTES`] to a group, for a command that takes it by its name.

@@ -156,15 +156,15 @@ struct Span {
 }
 
 impl Span {
-    /// Takes a record in when it is close enough.
+    /// Takes a record in when it is close enough, on either side: shared chunks lie before the header fields that
+    /// precede them in a message.
     fn take(&mut self, record: Position) -> bool {
-        let end = self.range.end.max(end_of(record));
-        let near = self.range.start..=self.range.end.saturating_add(GAP_BYTES);
-        let fits = record.segment == self.origin
-            && near.contains(&record.offset)
-            && end - self.range.start <= SPAN_BYTES;
+        let (start, end) = (self.range.start.min(record.offset), self.range.end.max(end_of(record)));
+        let gap =
+            record.offset.saturating_sub(self.range.end).max(self.range.start.saturating_sub(end_of(record)));
+        let fits = record.segment == self.origin && gap <= GAP_BYTES && end - start <= SPAN_BYTES;
         if fits {
-            self.range.end = end;
+            self.range = start..end;
             self.bodies += 1;
         }
         fits
@@ -224,6 +224,12 @@ mod tests {
             cut(&[(1, 24, 76), (1, 24, 76), (1, 150, 50), (1, far, 10), (1, 24, 76), (2, 100, 5)]),
             [(1, 24..200, 3), (1, far..far + 10, 1), (1, 24..100, 1), (2, 100..105, 1)]
         );
+    }
+
+    #[test]
+    fn shared_chunks_are_fetched_with_the_header_fields_behind_them() {
+        let places = [(1, 200_000, 500), (1, 0, 200_000), (1, 400_500, 500), (1, 200_500, 200_000)];
+        assert_eq!(cut(&places), [(1, 0..200_500, 2), (1, 200_500..401_000, 2)]);
     }
 
     #[test]

@@ -9,7 +9,10 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use quorumail_journal::Position;
-use quorumail_store::{BodyRef, LogCommand, PairKind, StateLoader, Store, Timestamp};
+use quorumail_store::{
+    BodyRef, KNOWN_LEVELS, LogCommand, PairKind, StateLoader, Store, TAGGED_COMMAND_FORMAT, TAGGED_LEVEL,
+    Timestamp,
+};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -172,6 +175,12 @@ fn runs_until(
         chain.truncate(enough + 1);
     }
     Ok(chain.into_iter().filter(|run| !run.is_empty() && run.first_at <= until).cloned().collect())
+}
+
+/// The format level at which a command is replayed. Archives do not record levels, but a tagged command was committed at
+/// [`TAGGED_LEVEL`] or later, and may rely on that level's limits.
+fn level_of(command: &[u8]) -> u32 {
+    if command.first() == Some(&TAGGED_COMMAND_FORMAT) { TAGGED_LEVEL } else { *KNOWN_LEVELS.start() }
 }
 
 async fn open(dir: PathBuf, bodies: Arc<RepositoryBodies>) -> Result<Store, RepositoryError> {
@@ -354,22 +363,19 @@ impl Loading<'_> {
                     continue;
                 }
                 if batch.len() >= REPLAYED_AT_ONCE || bytes >= REPLAYED_BYTES {
-                    store.apply(number, std::mem::take(&mut batch), &position)?;
+                    store.apply_at_levels(number, std::mem::take(&mut batch), &position)?;
                     bytes = 0;
                 }
                 let len = u32::try_from(command.command.len()).expect("a run is shorter than 4 GiB");
                 let record = Position { segment, offset: command.offset as u64, len };
                 let range = command.offset..command.offset + command.command.len();
-                batch.push(LogCommand {
-                    index: command.index,
-                    command: plain.slice(range),
-                    record,
-                    offset: 0,
-                });
+                let logged =
+                    LogCommand { index: command.index, command: plain.slice(range), record, offset: 0 };
+                batch.push((level_of(command.command), logged));
                 bytes += command.command.len();
                 last = command.index;
             }
-            store.apply(number, batch, &position)?;
+            store.apply_at_levels(number, batch, &position)?;
             Ok(last)
         })
         .await

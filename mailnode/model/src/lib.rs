@@ -27,6 +27,7 @@ mod records;
 mod reports;
 mod retention;
 mod revision;
+mod shared_body;
 pub mod tagged;
 pub mod uids;
 
@@ -76,4 +77,5 @@ pub use records::{
 pub use reports::{MAX_DAILY_REPORT_BYTES, MAX_DAILY_REPORTS, REPORT_RETENTION_DAYS, StoredReport};
 pub use retention::Retention;
 pub use revision::Revision;
+pub use shared_body::{ContentHash, SharedBody};
 pub use uids::FolderUids;

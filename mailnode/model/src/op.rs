@@ -465,6 +465,17 @@ pub enum Op {
     },
     /// Drops uploads that no command will take.
     DropUploads(Vec<UploadId>),
+
+    // ---- messages with several recipients, from level 3 ----
+    /// An [`Op::Append`] or a quarantine hold, possibly [`Op::Unfiltered`], whose message is this command's body followed
+    /// by bytes that the partition stores once. Refused with [`Refusal::Incomplete`] if the partition does not have
+    /// them and `op` would have succeeded.
+    WithSharedBody {
+        /// The end of the message.
+        shared: crate::SharedBody,
+        /// What to do with the message.
+        op: Box<Op>,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.
@@ -539,6 +550,7 @@ impl Op {
     pub fn uploads(&self) -> Vec<UploadId> {
         match self {
             Self::WithUpload { upload, .. } => vec![*upload],
+            Self::WithSharedBody { shared, .. } => shared.upload.into_iter().collect(),
             Self::Unfiltered { op, .. } => op.uploads(),
             Self::RestoreMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             Self::AppendMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),

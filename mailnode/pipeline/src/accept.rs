@@ -269,6 +269,7 @@ impl Pipeline {
             decision,
             received: at,
             command: groups::random_command(),
+            is_shared: false,
         };
         match local::deliver(&self.groups, &self.verdicts.metrics, delivery, ACCEPT_TIMEOUT).await {
             Ok(uid) => Ok(Accepted::Stored { id, uid }),

@@ -40,6 +40,8 @@ pub(crate) struct LocalDelivery<'a> {
     pub(crate) received: Timestamp,
     /// Deduplicates the delivery: repeated with the same id, it stores the message once.
     pub(crate) command: CommandId,
+    /// Whether other mailboxes in the partition probably get the message too, so that it is stored once for all.
+    pub(crate) is_shared: bool,
 }
 
 /// The fields that final delivery puts first: Return-Path (RFC 5321 4.4), X-Original-To for each envelope recipient
@@ -136,7 +138,7 @@ async fn store(
         detail: delivery.decision.reason.clone(),
         score: delivery.decision.score.map(Score::points),
     };
-    quarantine::hold(groups, hold, timeout).await?;
+    quarantine::hold_copy(groups, hold, delivery.is_shared, timeout).await?;
     Ok((Verdict::Quarantine, QUARANTINE.to_owned(), None))
 }
 
@@ -154,7 +156,13 @@ async fn append(
         internal_date: *received,
         quota: mailbox.quota,
     };
-    match groups.propose(Groups::group(mailbox.partition), *command, op, message.clone(), timeout).await? {
+    let group = Groups::group(mailbox.partition);
+    let applied = if delivery.is_shared {
+        groups.propose_shared(group, *command, op, message.clone(), timeout).await?
+    } else {
+        groups.propose(group, *command, op, message.clone(), timeout).await?
+    };
+    match applied {
         Applied::Appended { uid, .. } => Ok(Some(uid)),
         _ => Ok(None),
     }

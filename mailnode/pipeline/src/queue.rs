@@ -238,6 +238,18 @@ impl DeliveryQueue {
         }
     }
 
+    /// Whether another mailbox in this one's partition probably gets the message too. A mailing list queues an entry
+    /// for each member, so its copies always count.
+    fn is_shared(&self, entry: &QueueEntry, recipient: &Address, mailbox: &MailboxRecord) -> bool {
+        let directory = self.groups.directory();
+        let is_neighbour = |other: &QueueRecipient| {
+            other.class == QueueClass::Local
+                && other.address != *recipient
+                && matches!(directory.resolve(&other.address), Resolution::Mailbox(to) if to.partition == mailbox.partition)
+        };
+        entry.recipients.iter().any(is_neighbour) || self.lists.origin(entry, recipient).is_some()
+    }
+
     /// Delivers the copy of a queued message that the mailbox itself keeps.
     async fn keep(
         &self,
@@ -251,8 +263,16 @@ impl DeliveryQueue {
         let top =
             local::delivery_fields(entry.reverse_path.as_ref(), std::slice::from_ref(recipient), mailbox);
         let message: Bytes = [top.as_bytes(), body].concat().into();
-        let delivery =
-            LocalDelivery { id: entry.id, mailbox, message, decision, received: groups::now(), command };
+        let is_shared = self.is_shared(entry, recipient, mailbox);
+        let delivery = LocalDelivery {
+            id: entry.id,
+            mailbox,
+            message,
+            decision,
+            received: groups::now(),
+            command,
+            is_shared,
+        };
         match local::deliver(&self.groups, &self.verdicts.metrics, delivery, TIMEOUT).await {
             Ok(_) => Ok(()),
             Err(CommandFailure::Refused(Refusal::OverQuota)) => Err(LocalFailure::OverQuota),

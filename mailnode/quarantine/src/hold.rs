@@ -50,6 +50,16 @@ pub(crate) fn unavailable() -> String {
 
 /// Holds a message and waits until a majority has it on disk. A full quarantine evicts its oldest messages.
 pub async fn hold(groups: &Groups, hold: Hold<'_>, timeout: Duration) -> Result<(), CommandFailure> {
+    hold_copy(groups, hold, false, timeout).await
+}
+
+/// Like [`hold`]. If the message `is_shared` with other mailboxes in the partition, it is stored once for all of them.
+pub async fn hold_copy(
+    groups: &Groups,
+    hold: Hold<'_>,
+    is_shared: bool,
+    timeout: Duration,
+) -> Result<(), CommandFailure> {
     let Hold { mailbox, message: body, received, command, id, reason, detail, score } = hold;
     let (from, subject) = sender_and_subject(&body);
     let message = QuarantinedMessage {
@@ -65,7 +75,7 @@ pub async fn hold(groups: &Groups, hold: Hold<'_>, timeout: Duration) -> Result<
         subject,
         size: 0,
     };
-    propose(groups, mailbox, command, hold_op(mailbox, message), body, timeout).await
+    propose(groups, mailbox, command, hold_op(mailbox, message), body, is_shared, timeout).await
 }
 
 /// The operation that holds a message. Its texts are made safe to show here, once, for all who read them.
@@ -84,12 +94,18 @@ pub(crate) async fn propose(
     command: CommandId,
     op: Op,
     body: Bytes,
+    is_shared: bool,
     timeout: Duration,
 ) -> Result<(), CommandFailure> {
     if !is_available(groups) {
         return Err(CommandFailure::Unavailable(unavailable()));
     }
-    let applied = groups.propose(Groups::group(mailbox.partition), command, op, body, timeout).await?;
+    let group = Groups::group(mailbox.partition);
+    let applied = if is_shared {
+        groups.propose_shared(group, command, op, body, timeout).await?
+    } else {
+        groups.propose(group, command, op, body, timeout).await?
+    };
     let evicted = mail_log::departed(applied);
     if !evicted.is_empty() {
         let mailbox = mailbox.address.to_string();

@@ -21,7 +21,7 @@ use quorumail_config::{Config, Port};
 use quorumail_message::Domain;
 use quorumail_store::{QuarantinedMessage, Refusal, Timestamp};
 
-pub use hold::{Hold, hold, is_available};
+pub use hold::{Hold, hold, hold_copy, is_available};
 pub use manage::{MessageId, Releaser};
 pub use quorumail_store::QuarantineReason;
 

@@ -150,7 +150,9 @@ impl Quarantine {
         body: Bytes,
     ) -> Result<bool, QuarantineError> {
         let op = Op::BringBack(Box::new(hold::hold_op(mailbox, message)));
-        match hold::propose(&self.groups, mailbox, groups::random_command(), op, body, 3 * TIMEOUT).await {
+        match hold::propose(&self.groups, mailbox, groups::random_command(), op, body, false, 3 * TIMEOUT)
+            .await
+        {
             Ok(()) => Ok(true),
             Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => Ok(false),
             Err(failure) => Err(failure.into()),

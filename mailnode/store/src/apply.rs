@@ -159,6 +159,11 @@ fn execute(
             crate::desk::require_no_script(txn, mailbox)?;
             execute(txn, group, at, encoded, *op, arrived)
         }
+        Op::WithSharedBody { shared, op } => {
+            crate::shared_bodies::apply(txn, &arrived, shared, *op, |txn, op, body| {
+                execute(txn, group, at, encoded, op, body)
+            })
+        }
         Op::BringBack(op) => {
             let id = match &*op {
                 Op::Enqueue(entry) => entry.id,

@@ -137,6 +137,9 @@ pub(crate) const PASSWORD: u8 = 110;
 /// Mailbox, in the directory: its login history.
 pub(crate) const LOGINS: u8 = 111;
 
+/// A slot of the table that finds shared chunks by their hash (`shared_bodies.rs`).
+pub(crate) const SHARED_BODY: u8 = 120;
+
 /// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
@@ -151,6 +154,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
+            | SHARED_BODY
             | PASSWORD..=LOGINS
             | DESK_RECORD..=DESK_SPACE
     )

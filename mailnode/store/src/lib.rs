@@ -50,6 +50,7 @@ mod restore;
 mod save_date;
 mod scrub;
 mod sending;
+mod shared_bodies;
 mod snapshot;
 mod store;
 mod tenancy;

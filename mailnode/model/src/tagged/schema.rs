@@ -13,14 +13,14 @@ use super::{
     wire::{Fields, WireType, write_field},
 };
 use crate::{
-    AutoReply, Command, CommandError, CommandId, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag,
-    FolderId, FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole,
-    ListSecret, LoginHistory, MailboxId, MailboxRecord, MessageKey, ModSeq, Op, PartitionId, PasswordChange,
-    PasswordOverride, Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason,
-    QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
-    RecordCondition, RecordWrite, RestorePlace, Retention, SpecialUse, StagedMessage, StoreFlags, StoredKeys,
-    StoredMailbox, StoredReport, StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid,
-    UidValidity, UploadId, UploadedMessage,
+    AutoReply, Command, CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord,
+    FilterPolicy, Flag, FolderId, FolderSource, Forwarding, Founding, ListId, ListMember, ListPost,
+    ListRecord, ListRole, ListSecret, LoginHistory, MailboxId, MailboxRecord, MessageKey, ModSeq, Op,
+    PartitionId, PasswordChange, PasswordOverride, Permissions, PostState, Posting, QuarantineChange,
+    QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
+    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, SharedBody, SpecialUse,
+    StagedMessage, StoreFlags, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StsMode,
+    SubscriberChange, Subscription, Timestamp, Uid, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -143,6 +143,7 @@ messages! {
     RecordWrite { 1 => key, 2 => value, 3 => version }
     StagedMessage { 1 => upload, 2 => flags, 3 => internal_date }
     MessageKey { 1 => folder, 2 => uid }
+    SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
     FolderSource { 1 => uid_validity, 2 => uid_next, 3 => highest_mod_seq, 4 => keep }
 }
@@ -215,6 +216,7 @@ oneofs! {
         100 => CommitRecords(commit),
         110 => SetPassword { 1 => mailbox, 2 => password, 3 => change },
         111 => RecordLogins(histories),
+        120 => WithSharedBody { 1 => shared, 2 => op },
         160 => AppendMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => replaces, 5 => quota },
         161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
@@ -264,6 +266,7 @@ enums! {
 
 newtypes! {
     CommandId(u128),
+    ContentHash([u8; 32]),
     Flag(String),
     FolderId(u64),
     Founding(u64),
