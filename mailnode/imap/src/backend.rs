@@ -1,6 +1,8 @@
 //! What an IMAP session asks of the rest. Names follow IMAP except that its "mailbox" is a folder here: a mailbox is
 //! the account that holds the folders.
 
+mod folder_state;
+
 use std::{
     collections::BTreeSet,
     net::IpAddr,
@@ -13,6 +15,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_memory::Budget;
 
+pub use self::folder_state::{FolderCounts, FolderMarks, FolderState};
 use crate::{digest::Digest, uid_set::UidSet};
 
 /// Milliseconds since 1970-01-01 UTC.
@@ -266,6 +269,10 @@ pub trait Mailbox: Send + Sync + 'static {
     async fn delete(&self, folder: &str) -> Result<(), Failure>;
     /// Renames a folder and those below it; of INBOX it moves the messages.
     async fn rename(&self, from: &str, to: &str) -> Result<(), Failure>;
+    /// Recent messages and subscriptions by name. By default none.
+    fn folder_state(&self) -> Option<&dyn FolderState> {
+        None
+    }
     /// Sets whether LSUB shows the name.
     async fn subscribe(&self, folder: &str, subscribed: bool) -> Result<(), Failure>;
     /// Changes flags, of all messages or (when it fails) of none.

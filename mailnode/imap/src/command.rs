@@ -1,8 +1,11 @@
 //! Commands as the parser hands them to the session. RFC 9051 6 and RFC 3501 6 with the extensions that
 //! [`crate::session`] advertises.
 
+mod qresync;
+
 use bytes::Bytes;
 
+pub use self::qresync::Qresync;
 use crate::{FlagChange, Flags, Millis, SpecialUse, sequence::SequenceSet};
 
 /// A command with its tag.
@@ -42,6 +45,16 @@ pub enum Command {
         read_only: bool,
         condstore: bool,
     },
+    /// SELECT and EXAMINE with the QRESYNC parameter. RFC 7162 3.2.5.
+    SelectQresync {
+        folder: String,
+        read_only: bool,
+        known: Qresync,
+    },
+    /// UID FETCH with the VANISHED modifier. RFC 7162 3.2.6.
+    FetchVanished(Fetch),
+    /// COMPRESS DEFLATE. RFC 4978.
+    Compress,
     Create {
         folder: String,
         special_use: Vec<SpecialUse>,
@@ -97,8 +110,9 @@ impl Command {
             Self::Enable(_) => "ENABLE",
             Self::Id => "ID",
             Self::Namespace => "NAMESPACE",
-            Self::Select { read_only: false, .. } => "SELECT",
-            Self::Select { .. } => "EXAMINE",
+            Self::Select { read_only: false, .. } | Self::SelectQresync { read_only: false, .. } => "SELECT",
+            Self::Select { .. } | Self::SelectQresync { .. } => "EXAMINE",
+            Self::Compress => "COMPRESS",
             Self::Create { .. } => "CREATE",
             Self::Delete(_) => "DELETE",
             Self::Rename { .. } => "RENAME",
@@ -114,7 +128,7 @@ impl Command {
             Self::Unselect => "UNSELECT",
             Self::Expunge(_) => "EXPUNGE",
             Self::Search(_) => "SEARCH",
-            Self::Fetch(_) => "FETCH",
+            Self::Fetch(_) | Self::FetchVanished(_) => "FETCH",
             Self::Store(_) => "STORE",
             Self::Copy { remove: false, .. } => "COPY",
             Self::Copy { .. } => "MOVE",
@@ -154,6 +168,8 @@ pub enum StatusItem {
     UidNext,
     UidValidity,
     Unseen,
+    /// RFC 9051 6.3.11.
+    Deleted,
     /// RFC 8438.
     Size,
     /// RFC 7162 3.1.7.

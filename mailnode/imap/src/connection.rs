@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::TcpStream,
@@ -19,12 +19,15 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Closed,
     codec::{Framer, Input, LongAppend, READ_LITERAL},
+    compression::{self, Inflater},
     config::TlsSource,
     response::Out,
 };
 
 /// Octets of an answer that are gathered before they are written.
 const WRITE_FROM: usize = 32 * 1024;
+/// Octets that are compressed before other tasks get their turn.
+const COMPRESS_AT_ONCE: usize = 2 * WRITE_FROM;
 /// Octets that TLS buffers for a slow client: one record (RFC 8446 5.1).
 const TLS_BUFFER: usize = 16 * 1024;
 /// Unsent octets in the kernel's buffer of a socket. That buffer counts against a container's memory limit, and would
@@ -89,6 +92,8 @@ pub(crate) struct Connection {
     stream: Stream,
     pub(crate) framer: Framer,
     pub(crate) out: Out,
+    /// After COMPRESS, which applies to both directions.
+    inflater: Option<Box<Inflater>>,
     write: Duration,
     /// Whether a write failed. A part of the output is lost then, so nothing may follow it.
     broken: bool,
@@ -113,6 +118,7 @@ impl Connection {
             stream: Stream::Plain(stream),
             framer,
             out: Out::default(),
+            inflater: None,
             write,
             broken: false,
             shutdown,
@@ -129,7 +135,8 @@ impl Connection {
         let Stream::Plain(plain) = std::mem::replace(&mut self.stream, Stream::Between) else {
             return Err(Closed::Handshake);
         };
-        let handshake = TlsAcceptor::from(source.current()).accept(plain);
+        // Boxed, so that a session's task does not keep its space.
+        let handshake = Box::pin(TlsAcceptor::from(source.current()).accept(plain));
         let mut stream =
             timeout(limit, handshake).await.map_err(|_| Closed::TimedOut)?.map_err(|_| Closed::Handshake)?;
         stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER));
@@ -137,8 +144,30 @@ impl Connection {
         Ok(())
     }
 
+    pub(crate) fn is_compressed(&self) -> bool {
+        self.inflater.is_some()
+    }
+
+    /// Compresses everything after the output at hand and the command just read. RFC 4978 3.
+    pub(crate) async fn start_compression(&mut self, max_message: usize) -> Result<(), Closed> {
+        self.flush().await?;
+        let received = self.framer.buffer().split();
+        self.inflater = Some(Box::new(Inflater::new(received, max_message)));
+        Ok(())
+    }
+
+    /// Called when a command has been executed.
+    pub(crate) fn command_completed(&mut self) {
+        if let Some(inflater) = &mut self.inflater {
+            inflater.command_completed();
+        }
+    }
+
     /// Writes all of the answer at hand. A client that does not read for too long is given up.
     pub(crate) async fn flush(&mut self) -> Result<(), Closed> {
+        if self.is_compressed() {
+            self.write_compressed().await.inspect_err(|_| self.broken = true)?;
+        }
         while let Some(mut piece) = self.out.next_piece() {
             while !piece.is_empty() {
                 let part = piece.split_to(piece.len().min(WRITE_FROM));
@@ -149,7 +178,27 @@ impl Connection {
         flushed.map_err(|_| Closed::TimedOut)?.map_err(|_| Closed::Lost)
     }
 
-    async fn write_all(&mut self, part: &Bytes) -> Result<(), Closed> {
+    async fn write_compressed(&mut self) -> Result<(), Closed> {
+        let mut piece = Bytes::new();
+        while !piece.is_empty() || !self.out.is_empty() {
+            // Pieces are gathered, because each is compressed without reference to the one before.
+            let mut plain = Vec::with_capacity((piece.len() + self.out.len()).min(COMPRESS_AT_ONCE));
+            while plain.len() < COMPRESS_AT_ONCE {
+                if piece.is_empty() {
+                    let Some(next) = self.out.next_piece() else { break };
+                    piece = next;
+                }
+                plain.extend_from_slice(&piece.split_to(piece.len().min(COMPRESS_AT_ONCE - plain.len())));
+            }
+            let compressed = compression::deflate(&plain).map_err(|_| Closed::Lost)?;
+            drop(plain);
+            self.write_all(&compressed).await?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn write_all(&mut self, part: &[u8]) -> Result<(), Closed> {
         let written = timeout(self.write, self.stream.write_all(part)).await;
         written.map_err(|_| Closed::TimedOut)?.map_err(|_| Closed::Lost)
     }
@@ -201,11 +250,40 @@ impl Connection {
 
     /// Reads a piece. Can be cancelled without losing anything.
     pub(crate) async fn read(&mut self, until: Instant) -> Result<(), Closed> {
+        // The wait may be long: buffers that the last command has grown are not kept.
+        self.out.release();
+        if self.framer.buffer().is_empty() {
+            *self.framer.buffer() = BytesMut::new();
+        }
         self.read_up_to(self.framer.read_at_once(), until).await
     }
 
     async fn read_up_to(&mut self, at_once: usize, until: Instant) -> Result<(), Closed> {
-        let buffer = self.framer.buffer();
+        while let Some(inflater) = &mut self.inflater {
+            // Little input can be much work.
+            tokio::task::yield_now().await;
+            match inflater.inflate(self.framer.buffer(), at_once) {
+                Ok(0) => self.receive(at_once, until).await?,
+                Ok(_) => return Ok(()),
+                Err(error) => {
+                    self.out.line(&format!("* BYE {error}"));
+                    return Err(Closed::Ended);
+                }
+            }
+        }
+        self.receive(at_once, until).await
+    }
+
+    /// Reads from the stream, for the inflater if there is one, or else for the framer.
+    async fn receive(&mut self, at_once: usize, until: Instant) -> Result<(), Closed> {
+        // A timeout only ends a read that waits, and endless input need not amount to a command.
+        if Instant::now() >= until {
+            return Err(Closed::TimedOut);
+        }
+        let buffer = match &mut self.inflater {
+            Some(inflater) => &mut inflater.input,
+            None => self.framer.buffer(),
+        };
         buffer.reserve(at_once);
         let mut limited = (&mut self.stream).take(at_once as u64);
         tokio::select! {

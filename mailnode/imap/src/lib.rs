@@ -7,13 +7,12 @@
 //! backend and its view of the selected folder, and [`response`] encodes the answer. Messages are shown to the byte:
 //! [`mime`] finds parts as ranges of octets, [`envelope`] and [`structure`] describe them; their [digests](Digest) are kept.
 //!
-//! Served: IMAP4rev1 (RFC 3501) with LITERAL+ (7888), SASL-IR (4959), ID (2971), ENABLE (5161), IDLE (2177), NAMESPACE
-//! (2342), UIDPLUS (4315), UNSELECT (3691), MOVE (6851), CHILDREN (3348), SPECIAL-USE and CREATE-SPECIAL-USE (6154),
-//! LIST-EXTENDED (5258), LIST-STATUS (5819), STATUS=SIZE (8438), ESEARCH (4731), CONDSTORE (7162), APPENDLIMIT (7889).
+//! IMAP4rev1 (RFC 3501) and IMAP4rev2 (RFC 9051) are served side by side. `docs/reference/rfcs.md` lists the extensions.
 
 mod backend;
 pub mod codec;
 pub mod command;
+mod compression;
 mod config;
 mod connection;
 mod date;
@@ -35,6 +34,7 @@ pub use backend::{
     Backend, Body, Changes, Failure, FlagChange, Flags, Folder, Found, LoginFailure, Mailbox, Message,
     Millis, Octets, SHARED_NAMESPACE, Selection, Since, SpecialUse, Stored,
 };
+pub use backend::{FolderCounts, FolderMarks, FolderState};
 pub use config::{Config, Limits, TlsSource};
 pub use digest::{DIGEST_VERSION, Digest};
 pub use observer::{Closed, Event, Limit, Observer, Status, Unobserved};

@@ -58,6 +58,13 @@ impl Out {
         self.pieces.push_back(bytes);
     }
 
+    /// Frees the buffers if nothing waits.
+    pub(crate) fn release(&mut self) {
+        if self.is_empty() {
+            (self.pieces, self.tail) = (VecDeque::new(), BytesMut::new());
+        }
+    }
+
     /// Octets waiting.
     pub fn len(&self) -> usize {
         self.len

@@ -4,7 +4,7 @@
 //! It holds UIDs only, so that its size hardly depends on the folder's; flags and the rest are asked for when a command
 //! needs them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use crate::{
     Changes, Folder, Message, Selection, Since,
@@ -19,12 +19,19 @@ use crate::{
 /// EXPUNGEs that are written in one go.
 const EXPUNGES_AT_ONCE: u32 = 1000;
 
+/// Ranges of UIDs in one VANISHED response: under the 8,192 octets of a line that RFC 7162 4 expects a peer to take.
+pub(crate) const RANGES_PER_LINE: usize = 350;
+/// Keywords that a session lists in FLAGS; others can be used all the same.
+const MAX_KEYWORDS: usize = 4096;
+
 /// The selected folder.
 #[derive(Debug)]
 pub(crate) struct View {
     /// Its counters are those of the last page of changes; its MODSEQ is that up to which all changes are known.
     pub(crate) folder: Folder,
     pub(crate) read_only: bool,
+    /// Whether expunges are reported as VANISHED. RFC 7162 3.2.10.
+    pub(crate) qresync: bool,
     /// The number of a message is its place in here, from 1.
     uids: UidSet,
     /// How many the client knows of.
@@ -40,6 +47,12 @@ pub(crate) struct View {
     keywords: BTreeSet<String>,
     keywords_changed: bool,
     restored: bool,
+    /// The client has been told of all changes and expunges up to this MODSEQ.
+    reported_mod_seq: u64,
+    /// UIDs that are recent in this session, ascending.
+    recent: Vec<Range<u32>>,
+    /// The first UID of which it is not decided whether it is recent; `None` if no message is.
+    recent_undecided_from: Option<u32>,
 }
 
 impl View {
@@ -56,6 +69,10 @@ impl View {
             keywords,
             keywords_changed: false,
             restored: false,
+            qresync: false,
+            reported_mod_seq: folder.highest_mod_seq,
+            recent: Vec::new(),
+            recent_undecided_from: None,
             folder,
         }
     }
@@ -119,9 +136,64 @@ impl View {
         self.own.extend(mod_seq);
     }
 
+    /// Whether this session has made changes since it last asked for those of others.
+    pub(crate) fn is_behind_own_changes(&self) -> bool {
+        !self.own.is_empty()
+    }
+
+    /// Whether messages are gone whose numbers the client still uses.
+    pub(crate) fn withholds_expunges(&self) -> bool {
+        !self.gone.is_empty()
+    }
+
+    /// The MODSEQ from which the client could resynchronize without missing anything.
+    pub(crate) fn reported_mod_seq(&self) -> u64 {
+        self.reported_mod_seq
+    }
+
+    /// Starts to track `\Recent` at the first unclaimed UID, or stops with `None`.
+    pub(crate) fn track_recent(&mut self, from: Option<u32>) {
+        self.recent.clear();
+        self.recent_undecided_from = from;
+    }
+
+    pub(crate) fn recent_undecided_from(&self) -> Option<u32> {
+        self.recent_undecided_from
+    }
+
+    /// Decides on all undecided UIDs: those from `first` on are recent.
+    pub(crate) fn add_recent(&mut self, first: u32) {
+        let Some(undecided) = self.recent_undecided_from else { return };
+        let new = first.max(undecided)..self.folder.uid_next;
+        self.recent_undecided_from = Some(undecided.max(new.end));
+        match self.recent.last_mut() {
+            _ if new.is_empty() => {}
+            Some(last) if last.end == new.start => last.end = new.end,
+            _ => self.recent.push(new),
+        }
+    }
+
+    /// Whether a message has `\Recent` in this session.
+    pub(crate) fn is_recent(&self, uid: u32) -> bool {
+        let at = self.recent.partition_point(|range| range.end <= uid);
+        self.recent.get(at).is_some_and(|range| range.contains(&uid))
+    }
+
+    /// Counts the recent messages, and forgets the ranges that have none left.
+    pub(crate) fn count_recent(&mut self) -> u32 {
+        let uids = &self.uids;
+        let count = |range: &Range<u32>| uids.below(range.end) - uids.below(range.start);
+        self.recent.retain(|range| count(range) > 0);
+        self.recent.iter().map(count).sum()
+    }
+
     pub(crate) fn note_keywords(&mut self, message: &Message) {
         for keyword in message.flags.iter().filter(|flag| !flag.starts_with('\\')) {
-            if !self.keywords.contains(keyword) {
+            // RFC 9051 2.3.2: keywords are compared without case.
+            if !self.keywords.contains(keyword)
+                && self.keywords.len() < MAX_KEYWORDS
+                && !self.keywords.iter().any(|listed| listed.eq_ignore_ascii_case(keyword))
+            {
                 self.keywords_changed |= self.keywords.insert(keyword.clone());
             }
         }
@@ -140,26 +212,45 @@ impl View {
             put!(out, "* {} EXISTS\r\n", self.uids.len());
             self.announced = self.uids.len();
         }
-        self.write_new_keywords(out);
-        let items = [FetchItem::Uid, FetchItem::Flags];
-        let force = Force { flags: true, mod_seq: condstore };
-        for message in std::mem::take(&mut self.news) {
-            if let Some(number) = self.number_of(message.uid) {
-                fetch::write(out, number, &message, &items, force);
-            }
+        let news = std::mem::take(&mut self.news);
+        self.write_changed(out, news, condstore);
+        if self.gone.is_empty() {
+            self.reported_mod_seq = self.folder.highest_mod_seq;
         }
         false
     }
 
+    /// Writes the flags of those of the messages that the client knows.
+    pub(crate) fn write_changed(&mut self, out: &mut Out, messages: Vec<Message>, condstore: bool) {
+        messages.iter().for_each(|message| self.note_keywords(message));
+        self.write_new_keywords(out);
+        let items = [FetchItem::Uid, FetchItem::Flags];
+        let force = Force { flags: true, mod_seq: condstore };
+        for mut message in messages {
+            if let Some(number) = self.number_of(message.uid) {
+                if self.is_recent(message.uid) {
+                    message.flags.insert("\\Recent".to_owned());
+                }
+                fetch::write(out, number, &message, &items, force);
+            }
+        }
+    }
+
     fn flush_expunges(&mut self, out: &mut Out) {
         let lowest = self.gone.take_lowest(EXPUNGES_AT_ONCE);
-        let mut told = 0;
-        for number in lowest.iter().filter_map(|uid| self.uids.number_of(uid)) {
-            // What came and went unannounced is nobody's business.
-            if number <= self.announced {
+        let (mut told, mut vanished) = (0, Runs::default());
+        for uid in lowest.iter() {
+            // A message that came and went unannounced is not reported.
+            let Some(number) = self.number_of(uid) else { continue };
+            if self.qresync {
+                vanished.push(uid, uid);
+            } else {
                 put!(out, "* {} EXPUNGE\r\n", number - told);
-                told += 1;
             }
+            told += 1;
+        }
+        for line in vanished.0.chunks(RANGES_PER_LINE) {
+            put!(out, "* VANISHED {}\r\n", Runs(line.to_vec()));
         }
         self.announced -= told;
         self.uids.remove_all(&lowest);
@@ -186,6 +277,11 @@ impl View {
     /// Keywords in use.
     pub(crate) fn keywords(&self) -> &BTreeSet<String> {
         &self.keywords
+    }
+
+    /// All UIDs, including those that the client does not know yet or that are gone.
+    pub(crate) fn uids(&self) -> &UidSet {
+        &self.uids
     }
 
     /// How many messages the client may name by number.

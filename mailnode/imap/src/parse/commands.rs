@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{
     fetch,
     lexer::{Lexer, ParseError, Parsed},
-    search,
+    qresync, search,
 };
 use crate::{
     FlagChange, Flags, SpecialUse,
@@ -23,6 +23,7 @@ pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
         "STARTTLS" => Command::StartTls,
         "NAMESPACE" => Command::Namespace,
         "IDLE" => Command::Idle,
+        "COMPRESS" => compress(lexer)?,
         "CHECK" => Command::Check,
         "CLOSE" => Command::Close,
         "UNSELECT" => Command::Unselect,
@@ -51,7 +52,7 @@ fn with_arguments(name: &str, lexer: &mut Lexer<'_>) -> Parsed<Command> {
         }
         "ENABLE" => enable(lexer),
         "ID" => id(lexer),
-        "SELECT" | "EXAMINE" => select(lexer, name == "EXAMINE"),
+        "SELECT" | "EXAMINE" => qresync::select(lexer, name == "EXAMINE"),
         "CREATE" => create(lexer),
         "DELETE" => Ok(Command::Delete(lexer.folder()?)),
         "RENAME" => {
@@ -101,7 +102,7 @@ fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> 
     let set = lexer.sequence_set()?;
     lexer.space()?;
     match name {
-        "FETCH" => fetch::fetch(lexer, uid, set).map(Command::Fetch),
+        "FETCH" => fetch::fetch(lexer, uid, set),
         "STORE" => {
             let unchanged_since = if lexer.peek() == Some(b'(') {
                 let modifiers = lexer.list(|l| modifier(l, "UNCHANGEDSINCE"))?;
@@ -128,8 +129,8 @@ fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> 
     }
 }
 
-/// A modifier with a MODSEQ: CHANGEDSINCE of FETCH, UNCHANGEDSINCE of STORE. RFC 7162 3.1.
-pub(super) fn modifier(lexer: &mut Lexer<'_>, known: &str) -> Parsed<u64> {
+/// A modifier with a MODSEQ. RFC 7162 3.1.
+fn modifier(lexer: &mut Lexer<'_>, known: &str) -> Parsed<u64> {
     if lexer.word()? != known {
         return Err(ParseError("unknown modifier"));
     }
@@ -188,19 +189,14 @@ fn nil(lexer: &mut Lexer<'_>) -> Parsed<()> {
     if lexer.word()? == "NIL" { Ok(()) } else { Err(ParseError("expected a string or NIL")) }
 }
 
-fn select(lexer: &mut Lexer<'_>, read_only: bool) -> Parsed<Command> {
-    let folder = lexer.folder()?;
-    let mut condstore = false;
-    if lexer.eat(b' ') {
-        for parameter in lexer.list(Lexer::word)? {
-            // QRESYNC is not offered, so that it cannot be asked for (RFC 7162 3.2.5).
-            if parameter != "CONDSTORE" {
-                return Err(ParseError("unknown SELECT parameter"));
-            }
-            condstore = true;
-        }
+/// RFC 4978 3.
+fn compress(lexer: &mut Lexer<'_>) -> Parsed<Command> {
+    lexer.space()?;
+    if lexer.word()? == "DEFLATE" {
+        Ok(Command::Compress)
+    } else {
+        Err(ParseError("unknown compression algorithm, use DEFLATE"))
     }
-    Ok(Command::Select { folder, read_only, condstore })
 }
 
 /// RFC 6154 3: CREATE name (USE (\Drafts)).
@@ -296,6 +292,7 @@ fn status_items(lexer: &mut Lexer<'_>) -> Parsed<Vec<StatusItem>> {
         Ok(match l.word()?.as_str() {
             "MESSAGES" => StatusItem::Messages,
             "RECENT" => StatusItem::Recent,
+            "DELETED" => StatusItem::Deleted,
             "UIDNEXT" => StatusItem::UidNext,
             "UIDVALIDITY" => StatusItem::UidValidity,
             "UNSEEN" => StatusItem::Unseen,

@@ -3,16 +3,16 @@
 use std::fmt::Write as _;
 
 use super::{
-    commands::modifier,
     lexer::{Lexer, ParseError, Parsed},
+    qresync,
 };
 use crate::{
-    command::{BodySection, Fetch, FetchItem, SectionText},
+    command::{BodySection, Command, Fetch, FetchItem, SectionText},
     mime,
     sequence::SequenceSet,
 };
 
-pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parsed<Fetch> {
+pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parsed<Command> {
     let mut items = Vec::new();
     if lexer.peek() == Some(b'(') {
         lexer.list(|l| item(l, &mut items, false))?;
@@ -22,10 +22,7 @@ pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parse
     } else {
         item(lexer, &mut items, true)?;
     }
-    let mut changed_since = None;
-    if lexer.eat(b' ') {
-        changed_since = lexer.list(|l| modifier(l, "CHANGEDSINCE"))?.first().copied();
-    }
+    let (changed_since, vanished) = qresync::fetch_modifiers(lexer, uid)?;
     // RFC 9051 6.4.8: UID FETCH answers the UID whether it was asked for or not.
     if uid && !items.contains(&FetchItem::Uid) {
         items.insert(0, FetchItem::Uid);
@@ -34,7 +31,8 @@ pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parse
     if changed_since.is_some() && !items.contains(&FetchItem::ModSeq) {
         items.push(FetchItem::ModSeq);
     }
-    Ok(Fetch { uid, set, items, changed_since })
+    let fetch = Fetch { uid, set, items, changed_since };
+    Ok(if vanished { Command::FetchVanished(fetch) } else { Command::Fetch(fetch) })
 }
 
 fn item(lexer: &mut Lexer<'_>, items: &mut Vec<FetchItem>, macros: bool) -> Parsed<()> {

@@ -4,6 +4,7 @@
 mod commands;
 mod fetch;
 mod lexer;
+mod qresync;
 mod search;
 
 use bytes::Bytes;

@@ -1,14 +1,14 @@
 //! The capabilities that a session advertises, and ENABLE. RFC 9051 6.1.1, 6.3.1; RFC 5161.
 
-use super::{Reply, Session};
+use super::{Done, Reply, Session};
 
 /// Advertised in every state.
-const ALWAYS: &str = "IMAP4rev1 LITERAL+ SASL-IR ID ENABLE";
+const ALWAYS: &str = "IMAP4rev1 IMAP4rev2 LITERAL+ SASL-IR ID ENABLE";
 
 /// Advertised after login.
 const AFTER_LOGIN: &[&str] = &[
     // Sessions and synchronization.
-    "IDLE NAMESPACE UNSELECT CONDSTORE",
+    "IDLE NAMESPACE UNSELECT CONDSTORE QRESYNC UTF8=ACCEPT COMPRESS=DEFLATE",
     // Folders.
     "CHILDREN SPECIAL-USE CREATE-SPECIAL-USE LIST-EXTENDED LIST-STATUS STATUS=SIZE",
     // Adding and moving messages.
@@ -68,14 +68,28 @@ impl Session {
         if self.enabled.utf8 {
             self.connection.out.use_utf8();
         }
+        // RFC 5161 3.1 wants ENABLE before SELECT, but does not require a server to check it.
+        if let Some(view) = &mut self.view {
+            view.qresync = self.enabled.qresync;
+            if self.enabled.rev2 {
+                view.track_recent(None);
+            }
+        }
         if condstore {
             self.use_condstore();
         }
         Reply::ok("done")
     }
 
+    /// RFC 4978 3. Compression starts after the tagged response.
+    pub(super) fn may_compress(&self) -> Done {
+        if self.connection.is_compressed() {
+            return Err(Reply::no("[COMPRESSIONACTIVE]", "DEFLATE is already active").into());
+        }
+        Ok(Reply::ok("DEFLATE active"))
+    }
+
     /// Writes a folder name in the encoding of this session.
-    #[allow(dead_code)]
     pub(super) fn put_folder_name(&mut self, name: &str) {
         crate::response::folder(&mut self.connection.out, name);
     }

@@ -2,34 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{Done, Reply, Session};
+use super::{Done, Reply, Session, Stop, names::new_name};
 use crate::{
-    Folder, Mailbox, SpecialUse,
+    Folder, FolderCounts, Mailbox, Octets, SpecialUse,
     command::StatusItem,
     response::{self, Out, put},
 };
 
-/// Longest folder name in octets of UTF-8.
-const MAX_FOLDER_NAME: usize = 512;
-/// Most levels of a folder name.
-const MAX_LEVELS: usize = 32;
-
-/// The name as a new folder gets it, or why there can be none.
-fn new_name(name: &str) -> Result<&str, Reply> {
-    // RFC 9051 6.3.4: a separator at the end says that there will be folders below.
-    let name = name.strip_suffix('/').unwrap_or(name);
-    let refuse = |why| Err(Reply::no("[CANNOT]", why));
-    if name.is_empty() || name.len() > MAX_FOLDER_NAME || name.split('/').count() > MAX_LEVELS {
-        return refuse("folder name is empty or too long");
-    }
-    if name.split('/').any(|level| level.is_empty() || level.trim() != level) {
-        return refuse("a folder name component is empty or has leading or trailing spaces");
-    }
-    if name.contains(['*', '%', '\\']) {
-        return refuse("folder name must not contain * or % or \\");
-    }
-    Ok(name)
-}
+/// Messages whose flags are read at once to count those with `\Deleted`.
+const COUNTED_AT_ONCE: usize = 1000;
 
 impl Session {
     pub(super) async fn create(
@@ -62,6 +43,10 @@ impl Session {
     pub(super) async fn rename(&mut self, mailbox: Arc<dyn Mailbox>, from: &str, to: &str) -> Done {
         let to = new_name(to)?;
         self.ask(mailbox.rename(from, to)).await?;
+        // INBOX keeps its name, and the new name of the selected folder is reported with its other changes.
+        if from != "INBOX" && self.view.as_ref().is_none_or(|view| view.folder.name != from) {
+            self.write_old_name(to, from);
+        }
         self.sync_after(&mailbox).await?;
         Ok(Reply::ok("renamed"))
     }
@@ -72,6 +57,7 @@ impl Session {
         folder: &str,
         subscribed: bool,
     ) -> Done {
+        let folder = if subscribed { new_name(folder)? } else { folder };
         self.ask(mailbox.subscribe(folder, subscribed)).await?;
         Ok(Reply::ok(if subscribed { "subscribed" } else { "unsubscribed" }))
     }
@@ -86,13 +72,61 @@ impl Session {
         if items.contains(&StatusItem::HighestModSeq) {
             self.use_condstore();
         }
-        write_status(&mut self.connection.out, &folder, items, self.shared.config.max_message_size);
+        self.report_status(&mailbox, &folder, items).await?;
         Ok(Reply::ok("done"))
+    }
+
+    /// Writes `* STATUS`, after reading the counts that `folder` lacks if they are asked for.
+    pub(super) async fn report_status(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        folder: &Folder,
+        items: &[StatusItem],
+    ) -> Result<(), Stop> {
+        let deleted = items.contains(&StatusItem::Deleted);
+        let mut counts = FolderCounts::default();
+        if folder.messages > 0 && (deleted || items.contains(&StatusItem::Recent)) {
+            let stored = match mailbox.folder_state() {
+                Some(state) => self.ask(state.counts(folder.id)).await?,
+                None => None,
+            };
+            match stored {
+                Some(stored) => counts = stored,
+                None if deleted => counts.deleted = self.count_deleted(mailbox, folder).await?,
+                None => {}
+            }
+        }
+        if let Some(view) = self.view.as_mut().filter(|view| view.folder.id == folder.id && !view.read_only) {
+            // What this session has claimed is still recent in it.
+            counts.recent = (counts.recent + view.count_recent()).min(folder.messages);
+        }
+        write_status(&mut self.connection.out, folder, counts, items, self.shared.config.max_message_size);
+        Ok(())
+    }
+
+    /// For a backend that has no such count.
+    async fn count_deleted(&self, mailbox: &Arc<dyn Mailbox>, folder: &Folder) -> Result<u32, Stop> {
+        let uids: Vec<u32> = self.ask(mailbox.select(&folder.name)).await?.uids.iter().collect();
+        let (mut left, mut count) = (&uids[..], 0);
+        while !left.is_empty() {
+            let step = &left[..left.len().min(COUNTED_AT_ONCE)];
+            let found = self.ask(mailbox.messages(folder.id, step, Octets::Nothing, &[])).await?;
+            left = &left[found.len().clamp(1, step.len())..];
+            for found in found.into_iter().flatten() {
+                count += u32::from(found.message.flags.contains("\\Deleted"));
+            }
+        }
+        Ok(count)
     }
 }
 
-/// Writes `* STATUS`.
-pub(super) fn write_status(out: &mut Out, folder: &Folder, items: &[StatusItem], append_limit: usize) {
+fn write_status(
+    out: &mut Out,
+    folder: &Folder,
+    counts: FolderCounts,
+    items: &[StatusItem],
+    append_limit: usize,
+) {
     out.put(b"* STATUS ");
     response::folder(out, &folder.name);
     out.put(b" (");
@@ -102,7 +136,8 @@ pub(super) fn write_status(out: &mut Out, folder: &Folder, items: &[StatusItem],
         }
         match item {
             StatusItem::Messages => put!(out, "MESSAGES {}", folder.messages),
-            StatusItem::Recent => out.put(b"RECENT 0"),
+            StatusItem::Recent => put!(out, "RECENT {}", counts.recent),
+            StatusItem::Deleted => put!(out, "DELETED {}", counts.deleted),
             StatusItem::UidNext => put!(out, "UIDNEXT {}", folder.uid_next),
             StatusItem::UidValidity => put!(out, "UIDVALIDITY {}", folder.uid_validity),
             StatusItem::Unseen => put!(out, "UNSEEN {}", folder.unseen),
@@ -112,18 +147,4 @@ pub(super) fn write_status(out: &mut Out, folder: &Folder, items: &[StatusItem],
         }
     }
     out.put(b")\r\n");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_that_could_not_be_listed_are_refused() {
-        assert_eq!(new_name("Work/2024/").unwrap(), "Work/2024");
-        let long = "x".repeat(MAX_FOLDER_NAME + 1);
-        for name in ["", "/", "a//b", "/a", "a/ b", "a*", "50%", "a\\b", &long, &"a/".repeat(40)] {
-            assert!(new_name(name).is_err(), "{name:?}");
-        }
-    }
 }

@@ -1,8 +1,8 @@
 //! LIST and LSUB. RFC 9051 6.3.9, RFC 3501 6.3.9, RFC 5258 (LIST-EXTENDED), RFC 5819 (STATUS), RFC 6154 (special use).
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
-use super::{Done, Reply, Session, folders::write_status};
+use super::{Done, Reply, Session, Stop};
 use crate::{
     Folder, Mailbox, SpecialUse,
     command::{List, StatusItem},
@@ -12,8 +12,19 @@ use crate::{
 /// Octets of all patterns of a LIST: what it costs to match them is their length times the number of folders.
 const MAX_PATTERNS: usize = 2048;
 
-/// Folders by name, with the levels above them that are no folders themselves.
-type Tree<'a> = BTreeMap<&'a str, Option<&'a Folder>>;
+/// Names that are matched against the patterns before other tasks get their turn.
+const MATCHED_AT_ONCE: usize = 32;
+
+/// A folder, a subscription, or a level above one of them.
+#[derive(Default)]
+struct Entry<'a> {
+    folder: Option<&'a Folder>,
+    subscribed: bool,
+    /// Whether a pattern matches its name.
+    matches: bool,
+}
+
+type Tree<'a> = BTreeMap<&'a str, Entry<'a>>;
 
 impl Session {
     pub(super) async fn list(&mut self, mailbox: Arc<dyn Mailbox>, list: List) -> Done {
@@ -30,23 +41,31 @@ impl Session {
             self.use_condstore();
         }
         let folders = self.ask(mailbox.folders()).await?;
-        let tree = tree(&folders);
-        let limit = self.shared.config.max_message_size;
-        for (name, folder) in &tree {
-            if !matches_any(&list, name) {
+        let subscriptions = match mailbox.folder_state() {
+            Some(state) if list.lsub || list.return_subscribed => self.ask(state.subscriptions()).await?,
+            _ => Vec::new(),
+        };
+        let mut tree = tree(&folders, &subscriptions);
+        for (at, (name, entry)) in tree.iter_mut().enumerate() {
+            entry.matches = matches_any(&list, name);
+            if at % MATCHED_AT_ONCE == MATCHED_AT_ONCE - 1 {
+                tokio::task::yield_now().await;
+            }
+        }
+        for (name, entry) in &tree {
+            if !entry.matches {
                 continue;
             }
-            let below = || descendants(&tree, name).filter_map(|(_, folder)| *folder);
-            let shown =
-                if list.lsub { lsub(&list, *folder, below()) } else { listed(&list, *folder, below()) };
-            let Some((mut attributes, child_info)) = shown else { continue };
-            if !list.lsub {
-                let children = descendants(&tree, name).next().is_some();
-                attributes.push(if children { "\\HasChildren" } else { "\\HasNoChildren" });
-            }
+            let below = descendants(&tree, name);
+            let shown = if list.lsub { lsub(&list, entry, &below) } else { listed(&list, entry, &below) };
+            let Some((attributes, child_info)) = shown else { continue };
             write(&mut self.connection.out, &list, name, &attributes, &child_info);
-            if let (false, Some(folder)) = (list.status.is_empty(), folder) {
-                write_status(&mut self.connection.out, folder, &list.status, limit);
+            // RFC 5819 2: no STATUS for a name that is listed only for its children, or whose STATUS fails.
+            if let Some(folder) =
+                entry.folder.filter(|_| !list.status.is_empty() && is_selected(&list, entry))
+                && let Err(Stop::Closed(closed)) = self.report_status(&mailbox, folder, &list.status).await
+            {
+                return Err(closed.into());
             }
             self.connection.flush_when_full().await?;
         }
@@ -54,75 +73,80 @@ impl Session {
     }
 }
 
-fn tree(folders: &[Folder]) -> Tree<'_> {
+fn tree<'a>(folders: &'a [Folder], subscriptions: &'a [String]) -> Tree<'a> {
     let mut tree = Tree::new();
-    for folder in folders {
-        for (at, _) in folder.name.match_indices('/') {
-            tree.entry(&folder.name[..at]).or_insert(None);
+    let folders = folders.iter().map(|folder| (&folder.name, Some(folder), folder.subscribed));
+    for (name, folder, subscribed) in folders.chain(subscriptions.iter().map(|name| (name, None, true))) {
+        for (at, _) in name.match_indices('/') {
+            tree.entry(&name[..at]).or_default();
         }
-        tree.insert(&folder.name, Some(folder));
+        let entry = tree.entry(name).or_default();
+        entry.folder = entry.folder.or(folder);
+        entry.subscribed |= subscribed;
     }
     tree
 }
 
-fn descendants<'t, 'a>(
-    tree: &'t Tree<'a>,
-    name: &str,
-) -> impl Iterator<Item = (&'t &'a str, &'t Option<&'a Folder>)> {
+fn descendants<'t, 'a>(tree: &'t Tree<'a>, name: &str) -> Vec<&'t Entry<'a>> {
     let prefix = format!("{name}/");
-    let from = prefix.clone();
     // The names below one are not next to it in the order of characters, but next to each other.
-    tree.range::<str, _>((std::ops::Bound::Included(from.as_str()), std::ops::Bound::Unbounded))
-        .take_while(move |(found, _)| found.starts_with(&prefix))
-        .collect::<Vec<_>>()
-        .into_iter()
+    let from = tree.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+    from.take_while(|(found, _)| found.starts_with(&prefix)).map(|(_, entry)| entry).collect()
+}
+
+/// Whether a name meets the selection options. RFC 9051 6.3.9.1.
+fn is_selected(list: &List, entry: &Entry<'_>) -> bool {
+    let special = entry.folder.is_some_and(|folder| folder.special_use.is_some());
+    let present = if list.select_subscribed { entry.subscribed } else { entry.folder.is_some() };
+    present && (special || !list.select_special_use)
+}
+
+fn ends_at_a_level(list: &List) -> bool {
+    list.patterns.iter().any(|pattern| pattern.ends_with('%'))
 }
 
 type Shown = Option<(Vec<&'static str>, Vec<&'static str>)>;
 
 /// Attributes and CHILDINFO of a name in LIST; None: it is not shown.
-fn listed<'a>(list: &List, folder: Option<&Folder>, below: impl Iterator<Item = &'a Folder>) -> Shown {
-    let selects = |f: &Folder| {
-        (!list.select_subscribed || f.subscribed) && (!list.select_special_use || f.special_use.is_some())
-    };
-    let mut child_info = Vec::new();
-    if list.recursive {
-        let (mut subscribed, mut special) = (false, false);
-        for child in below.filter(|child| selects(child)) {
-            subscribed |= list.select_subscribed && child.subscribed;
-            special |= list.select_special_use && child.special_use.is_some();
+fn listed(list: &List, entry: &Entry<'_>, below: &[&Entry<'_>]) -> Shown {
+    let selected_children = || below.iter().filter(|child| is_selected(list, child));
+    if !is_selected(list, entry) {
+        // RFC 9051 6.3.9, 6.3.9.6: such a name is shown in place of children that the patterns leave out.
+        let hides_children = selected_children().any(|child| !child.matches);
+        let unfiltered = !list.select_subscribed && !list.select_special_use;
+        let is_level = unfiltered && ends_at_a_level(list) && selected_children().next().is_some();
+        if !(is_level || (hides_children && (unfiltered || list.recursive))) {
+            return None;
         }
-        child_info.extend(subscribed.then_some("\"SUBSCRIBED\""));
-        child_info.extend(special.then_some("\"SPECIAL-USE\""));
     }
-    let Some(folder) = folder else {
-        // A level that is no folder is only shown where its folders may not be: below a `%`. RFC 9051 6.3.9.
-        let wanted = !list.select_subscribed && !list.select_special_use;
-        let shown = !child_info.is_empty() || (wanted && list.patterns.iter().any(|p| p.ends_with('%')));
-        let attribute = if list.extended { "\\NonExistent" } else { "\\Noselect" };
-        return shown.then(|| (vec![attribute], child_info));
-    };
-    if !selects(folder) && child_info.is_empty() {
-        return None;
+    let mut child_info = Vec::new();
+    if list.recursive && selected_children().next().is_some() {
+        child_info.extend(list.select_subscribed.then_some("\"SUBSCRIBED\""));
+        child_info.extend(list.select_special_use.then_some("\"SPECIAL-USE\""));
     }
     let mut attributes = Vec::new();
-    if list.return_subscribed && folder.subscribed {
+    if list.return_subscribed && entry.subscribed {
         attributes.push("\\Subscribed");
     }
-    attributes.extend(folder.special_use.map(attribute));
+    match entry.folder {
+        Some(folder) => attributes.extend(folder.special_use.map(special_use_attribute)),
+        None => attributes.push(if list.extended { "\\NonExistent" } else { "\\Noselect" }),
+    }
+    let has_children = below.iter().any(|child| child.folder.is_some());
+    attributes.push(if has_children { "\\HasChildren" } else { "\\HasNoChildren" });
     Some((attributes, child_info))
 }
 
 /// RFC 3501 6.3.9: with `%`, a level that is not subscribed is shown for subscribed folders below it.
-fn lsub<'a>(list: &List, folder: Option<&Folder>, mut below: impl Iterator<Item = &'a Folder>) -> Shown {
-    if folder.is_some_and(|folder| folder.subscribed) {
+fn lsub(list: &List, entry: &Entry<'_>, below: &[&Entry<'_>]) -> Shown {
+    if entry.subscribed {
         return Some((Vec::new(), Vec::new()));
     }
-    let level = list.patterns.iter().any(|p| p.ends_with('%')) && below.any(|child| child.subscribed);
+    let level = ends_at_a_level(list) && below.iter().any(|child| child.subscribed);
     level.then(|| (vec!["\\Noselect"], Vec::new()))
 }
 
-fn attribute(special_use: SpecialUse) -> &'static str {
+pub(super) fn special_use_attribute(special_use: SpecialUse) -> &'static str {
     match special_use {
         SpecialUse::Archive => "\\Archive",
         SpecialUse::Drafts => "\\Drafts",
@@ -148,8 +172,18 @@ fn matches_any(list: &List, name: &str) -> bool {
     list.patterns.iter().any(|pattern| {
         let whole = format!("{}{pattern}", list.reference);
         // INBOX is INBOX in any case, in a pattern too.
-        glob(&whole, name) || (name == "INBOX" && glob(&whole.to_ascii_uppercase(), name))
+        glob(&whole, name) || matches_inbox(whole, name)
     })
+}
+
+fn matches_inbox(mut pattern: String, name: &str) -> bool {
+    let end = match name.strip_prefix("INBOX") {
+        Some("") => pattern.len(),
+        Some(rest) if rest.starts_with('/') => pattern.find(['/', '*']).unwrap_or(pattern.len()),
+        _ => return false,
+    };
+    pattern[..end].make_ascii_uppercase();
+    glob(&pattern, name)
 }
 
 /// `*` stands for anything, `%` for anything within a level. All places in the pattern where a match may stand go

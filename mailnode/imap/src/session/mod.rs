@@ -13,6 +13,9 @@ mod folders;
 mod idle;
 mod listing;
 mod messages;
+mod names;
+mod qresync;
+mod recent;
 mod search;
 mod selecting;
 mod store;
@@ -56,6 +59,8 @@ pub(crate) struct Session {
     /// Whether the client has shown that it knows MODSEQ. RFC 7162 3.1.
     condstore: bool,
     enabled: Enabled,
+    /// A folder name of the current command in NFC, and as the client gave it.
+    normalized: Option<(String, String)>,
     /// Commands in a row that could not be read.
     errors: u32,
     auth_failures: u32,
@@ -150,6 +155,7 @@ impl Session {
             view: None,
             condstore: false,
             enabled: Enabled::default(),
+            normalized: None,
             errors: 0,
             auth_failures: 0,
             login_until,
@@ -188,7 +194,7 @@ impl Session {
         let until = self.until();
         let input = match self.connection.next_input(until).await? {
             Next::Input(input) => input,
-            Next::LongAppend(append) => return self.long_append(append).await,
+            Next::LongAppend(append) => return Box::pin(self.long_append(append)).await,
         };
         match input {
             Input::Continue => self.connection.out.line(CONTINUE),
@@ -242,13 +248,23 @@ impl Session {
         let name = command.name();
         let logout = matches!(command, Command::Logout);
         let start_tls = matches!(command, Command::StartTls);
-        let done = self.execute(&tag, command).await;
+        let compress = matches!(command, Command::Compress);
+        // A future is as large as the largest state in it. Boxed, a command takes no memory between commands, and IDLE
+        // none for the others.
+        let mut done = match (command, self.mailbox.clone()) {
+            (Command::Idle, Some(mailbox)) => Box::pin(self.idle(mailbox)).await,
+            (command, _) => Box::pin(self.execute(&tag, command)).await,
+        };
+        Box::pin(self.add_highest_mod_seq(name, &mut done)).await;
         let status = self.complete(&tag, name, began, done)?;
         if logout {
             return Err(Closed::Logout);
         }
         if start_tls && status == Status::Ok {
             self.start_tls().await?;
+        }
+        if compress && status == Status::Ok {
+            self.connection.start_compression(self.shared.config.max_message_size).await?;
         }
         Ok(())
     }
@@ -266,6 +282,10 @@ impl Session {
             Err(Stop::Closed(closed)) => return Err(closed),
         };
         let Reply { status, code, text } = &reply;
+        if let Some((name, given)) = self.normalized.take().filter(|_| *status == Status::Ok) {
+            self.write_old_name(&name, &given);
+        }
+        self.connection.command_completed();
         let word = match status {
             Status::Ok => "OK",
             Status::No => "NO",
@@ -309,9 +329,14 @@ impl Session {
         }
     }
 
-    async fn authenticated(&mut self, mailbox: Arc<dyn Mailbox>, tag: &str, command: Command) -> Done {
+    async fn authenticated(&mut self, mailbox: Arc<dyn Mailbox>, tag: &str, mut command: Command) -> Done {
+        self.normalize_names(&mailbox, &mut command).await;
         match command {
             Command::Enable(names) => Ok(self.enable(&names)),
+            Command::Compress => self.may_compress(),
+            Command::SelectQresync { folder, read_only, known } => {
+                self.select_qresync(mailbox, &folder, read_only, known).await
+            }
             Command::Namespace => {
                 // RFC 2342 5: one personal namespace without a prefix, and one that is shared.
                 put!(
@@ -333,7 +358,6 @@ impl Session {
                 // Longer messages take the way of `long_append`.
                 self.append(mailbox, &folder, flags, date, body, Reservation::default()).await
             }
-            Command::Idle => self.idle(mailbox).await,
             command if self.view.is_none() => {
                 Err(Reply::bad(&format!("{} needs a selected folder", command.name())).into())
             }
@@ -349,6 +373,7 @@ impl Session {
             Command::Expunge(set) => self.expunge(mailbox, set).await,
             Command::Search(search) => self.search(mailbox, tag, search).await,
             Command::Fetch(fetch) => self.fetch(mailbox, fetch).await,
+            Command::FetchVanished(fetch) => self.fetch_vanished(mailbox, fetch).await,
             Command::Store(store) => self.store(mailbox, store).await,
             Command::Copy { uid, set, folder, remove } => self.copy(mailbox, uid, set, &folder, remove).await,
             // All others were served before.
@@ -377,6 +402,7 @@ impl Session {
                 Err(failure) => return Err(failure.into()),
             };
             let view = self.view.as_mut().expect("the view stays while its folder is asked");
+            let renamed = (changes.folder.name != view.folder.name).then(|| view.folder.name.clone());
             next = view.merge(changes);
             if view.was_restored() {
                 let why = "the selected folder was restored from a backup; select it again";
@@ -385,8 +411,13 @@ impl Session {
             while view.flush(&mut self.connection.out, expunges, self.condstore) {
                 self.connection.flush_when_full().await?;
             }
+            if let Some(old_name) = renamed {
+                let name = view.folder.name.clone();
+                self.write_old_name(&name, &old_name);
+            }
             self.connection.flush_when_full().await?;
         }
+        self.report_recent(mailbox).await;
         Ok(())
     }
 
@@ -400,7 +431,7 @@ impl Session {
         if !std::mem::replace(&mut self.condstore, true)
             && let Some(view) = &self.view
         {
-            let highest = view.folder.highest_mod_seq;
+            let highest = view.reported_mod_seq();
             put!(&mut self.connection.out, "* OK [HIGHESTMODSEQ {highest}] CONDSTORE enabled\r\n");
         }
     }

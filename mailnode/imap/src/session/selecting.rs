@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Done, Reply, Session, Stop};
-use crate::{Mailbox, parse::SYSTEM_FLAGS, response::put, view::View};
+use super::{Done, Reply, Session, Stop, listing::special_use_attribute};
+use crate::{FolderMarks, Mailbox, Selection, parse::SYSTEM_FLAGS, response::put, view::View};
 
 impl Session {
     pub(super) async fn select(
@@ -14,12 +14,17 @@ impl Session {
         condstore: bool,
     ) -> Done {
         // RFC 9051 6.3.2: the folder selected before is left, whether this one can be selected or not.
-        self.view = None;
-        let selection = self.ask(mailbox.select(folder)).await?;
+        if self.view.take().is_some() {
+            // RFC 7162 3.2.11.
+            self.connection.out.line("* OK [CLOSED] the previous folder is closed");
+        }
+        let (selection, marks) = self.open(&mailbox, folder).await?;
         // RFC 9051 6.3.2: what cannot be changed is opened as by EXAMINE.
         let read_only = read_only || selection.folder.read_only;
         self.condstore |= condstore;
         let mut view = View::new(selection, read_only);
+        view.qresync = self.enabled.qresync;
+        view.track_recent(marks.map(|marks| marks.recent_from));
         let out = &mut self.connection.out;
         view.write_flags(out);
         let mut permanent = String::new();
@@ -33,14 +38,53 @@ impl Session {
         }
         put!(out, "* OK [PERMANENTFLAGS ({permanent})] flags permitted\r\n");
         view.write_exists(out);
-        out.line("* 0 RECENT");
-        // No UNSEEN: RFC 3501 6.3.1 lets it be left out, RFC 9051 has none, and to find it costs a walk through the folder.
+        self.view = Some(view);
+        if self.enabled.rev2 {
+            self.write_selected_name();
+        } else {
+            self.write_recent_and_unseen(&mailbox, marks).await;
+        }
+        let (out, view) = (&mut self.connection.out, self.view.as_ref().expect("it was just selected"));
         put!(out, "* OK [UIDVALIDITY {}] UIDs valid\r\n", view.folder.uid_validity);
         put!(out, "* OK [UIDNEXT {}] predicted next UID\r\n", view.folder.uid_next);
         put!(out, "* OK [HIGHESTMODSEQ {}] highest\r\n", view.folder.highest_mod_seq);
-        self.view = Some(view);
         let code = if read_only { "[READ-ONLY]" } else { "[READ-WRITE]" };
         Ok(Reply { code: code.to_owned(), ..Reply::ok("selected") })
+    }
+
+    async fn open(
+        &self,
+        mailbox: &Arc<dyn Mailbox>,
+        name: &str,
+    ) -> Result<(Selection, Option<FolderMarks>), Stop> {
+        match mailbox.folder_state() {
+            Some(state) if !self.enabled.rev2 => Ok(self.ask(state.select_marked(name)).await?),
+            _ => Ok((self.ask(mailbox.select(name)).await?, None)),
+        }
+    }
+
+    /// RFC 3501 6.3.1; IMAP4rev2 has neither.
+    async fn write_recent_and_unseen(&mut self, mailbox: &Arc<dyn Mailbox>, marks: Option<FolderMarks>) {
+        self.claim_recent(mailbox).await;
+        let view = self.selected();
+        let recent = view.count_recent();
+        let first_unseen = marks.and_then(|marks| view.number_of(marks.first_unseen?));
+        put!(&mut self.connection.out, "* {recent} RECENT\r\n");
+        if let Some(number) = first_unseen {
+            put!(&mut self.connection.out, "* OK [UNSEEN {number}] first unseen message\r\n");
+        }
+    }
+
+    /// RFC 9051 6.3.2.
+    fn write_selected_name(&mut self) {
+        let folder = &self.selected().folder;
+        let (name, attribute) = (folder.name.clone(), folder.special_use.map_or("", special_use_attribute));
+        if let Some((_, given)) = self.normalized.take() {
+            return self.write_old_name(&name, &given);
+        }
+        put!(&mut self.connection.out, "* LIST ({attribute}) \"/\" ");
+        self.put_folder_name(&name);
+        self.connection.out.put(b"\r\n");
     }
 
     pub(super) async fn close(&mut self, mailbox: Arc<dyn Mailbox>) -> Done {
