@@ -2,6 +2,7 @@
 //! the account that holds the folders.
 
 mod folder_state;
+mod search;
 
 use std::{
     collections::BTreeSet,
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use quorumail_memory::Budget;
 
 pub use self::folder_state::{FolderCounts, FolderMarks, FolderState};
+pub use self::search::TextSearch;
 use crate::{digest::Digest, uid_set::UidSet};
 
 /// Milliseconds since 1970-01-01 UTC.
@@ -250,6 +252,22 @@ pub trait Mailbox: Send + Sync + 'static {
         octets: Octets,
         digests: &[Digest],
     ) -> Result<Vec<Option<Found>>, Failure>;
+    /// The backend's full-text index. By default there is none, and sessions read the messages.
+    fn text_search(&self) -> Option<&dyn TextSearch> {
+        None
+    }
+    /// When each message was put into its folder (RFC 8514); `None` for one that is gone. By default its internal date.
+    async fn save_dates(&self, folder: u64, uids: &[u32]) -> Result<Vec<Option<Millis>>, Failure> {
+        let mut dates = Vec::with_capacity(uids.len());
+        while dates.len() < uids.len() {
+            let found = self.messages(folder, &uids[dates.len()..], Octets::Nothing, &[]).await?;
+            if found.is_empty() {
+                return Err(Failure::Unavailable);
+            }
+            dates.extend(found.into_iter().map(|found| found.map(|found| found.message.internal_date)));
+        }
+        Ok(dates)
+    }
     /// Opens a message for reading in ranges; `None` if it is gone. The default loads it as a whole.
     async fn body(&self, folder: u64, uid: u32) -> Result<Option<Arc<dyn Body>>, Failure> {
         let mut found = self.messages(folder, &[uid], Octets::Whole, &[]).await?;

@@ -86,6 +86,8 @@ pub enum Command {
     /// With UIDs: RFC 4315 2.1.
     Expunge(Option<SequenceSet>),
     Search(Search),
+    /// SEARCH with the return option SAVE (RFC 5182).
+    SaveSearch(Search),
     Fetch(Fetch),
     Store(Store),
     /// COPY and MOVE.
@@ -127,7 +129,7 @@ impl Command {
             Self::Close => "CLOSE",
             Self::Unselect => "UNSELECT",
             Self::Expunge(_) => "EXPUNGE",
-            Self::Search(_) => "SEARCH",
+            Self::Search(_) | Self::SaveSearch(_) => "SEARCH",
             Self::Fetch(_) | Self::FetchVanished(_) => "FETCH",
             Self::Store(_) => "STORE",
             Self::Copy { remove: false, .. } => "COPY",
@@ -277,6 +279,15 @@ pub struct SearchReturn {
     pub count: bool,
 }
 
+/// The return options of a search.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct ReturnOptions {
+    /// What the response holds; with `save` possibly nothing.
+    pub wanted: SearchReturn,
+    /// Whether the result becomes `$`. RFC 5182.
+    pub save: bool,
+}
+
 /// A day as a number that compares as the days do (days since 1970-01-01).
 pub type Day = i64;
 
@@ -293,7 +304,7 @@ pub enum SearchKey {
     Uid(SequenceSet),
     /// A flag as it is stored.
     Flag(String),
-    /// RECENT, NEW: `\Recent` is never set here.
+    /// Matches no message.
     Never,
     Larger(u64),
     Smaller(u64),
@@ -308,4 +319,17 @@ pub enum SearchKey {
     Body(String),
     Text(String),
     ModSeq(u64),
+    /// Nested ORs: at least one of the keys matches.
+    Any(Vec<SearchKey>),
+    Recent,
+    /// RFC 5032, in seconds.
+    Older(u32),
+    Younger(u32),
+    /// RFC 8514 4.3.
+    SavedBefore(Day),
+    SavedOn(Day),
+    SavedSince(Day),
+    /// RFC 8474 6.
+    EmailId(String),
+    ThreadId(String),
 }

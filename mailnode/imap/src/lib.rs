@@ -32,7 +32,7 @@ mod view;
 
 pub use backend::{
     Backend, Body, Changes, Failure, FlagChange, Flags, Folder, Found, LoginFailure, Mailbox, Message,
-    Millis, Octets, SHARED_NAMESPACE, Selection, Since, SpecialUse, Stored,
+    Millis, Octets, SHARED_NAMESPACE, Selection, Since, SpecialUse, Stored, TextSearch,
 };
 pub use backend::{FolderCounts, FolderMarks, FolderState};
 pub use config::{Config, Limits, TlsSource};

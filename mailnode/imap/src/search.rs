@@ -1,263 +1,269 @@
 //! SEARCH: which messages match. RFC 9051 6.4.4.
 //!
-//! Keys are first asked with number and UID, then with what the folder's list tells; only for a message where that does
-//! not decide are octets asked for. Text is compared decoded (RFC 2047, RFC 2045 6, charsets) and without case.
+//! A key is compiled into a [`Plan`], which is evaluated with what is known of a message so far. Only when that does
+//! not decide does the session learn more: from the index, the folder's list, the header and, last, the whole message.
 
-use std::cell::OnceCell;
-
-use bytes::Bytes;
-use mail_parser::decoders::{
-    base64::base64_decode, charsets::map::charset_decoder, quoted_printable::quoted_printable_decode,
-};
+use quorumail_text::{Scope, Searchable, TextKey};
+use roaring::RoaringBitmap;
 
 use crate::{
-    Message,
+    Message, Millis,
     command::{SearchKey, SearchReturn},
-    date,
-    fetch::Need,
-    mime::{self, Content, Part},
+    date, mime,
     response::{Out, put},
-    sequence::{Bound, Runs, SequenceSet},
+    sequence::{Runs, SequenceSet},
+    uid_set::UidSet,
 };
 
-/// Puts numbers for `*` into all sets of a key and sorts them, so that asking is quick.
-pub(crate) fn prepare(key: SearchKey, last_number: u32, last_uid: u32) -> SearchKey {
-    let again = |key| prepare(key, last_number, last_uid);
+/// Whether `test` holds for the key or one within it. The parser bounds the depth.
+fn mentions(key: &SearchKey, test: fn(&SearchKey) -> bool) -> bool {
     match key {
-        SearchKey::And(keys) => SearchKey::And(keys.into_iter().map(again).collect()),
-        SearchKey::Or(a, b) => SearchKey::Or(Box::new(again(*a)), Box::new(again(*b))),
-        SearchKey::Not(key) => SearchKey::Not(Box::new(again(*key))),
-        SearchKey::Sequence(set) => SearchKey::Sequence(sorted(&set, last_number)),
-        SearchKey::Uid(set) => SearchKey::Uid(sorted(&set, last_uid)),
-        key => key,
+        SearchKey::And(keys) | SearchKey::Any(keys) => keys.iter().any(|key| mentions(key, test)),
+        SearchKey::Or(a, b) => mentions(a, test) || mentions(b, test),
+        SearchKey::Not(key) => mentions(key, test),
+        key => test(key),
     }
 }
 
-fn sorted(set: &SequenceSet, last: u32) -> SequenceSet {
-    let bound = Bound::Number;
-    SequenceSet(set.ranges(last).into_iter().map(|(low, high)| (bound(low), bound(high))).collect())
-}
-
-fn holds(set: &SequenceSet, number: u32) -> bool {
-    let value = |bound: Bound| match bound {
-        Bound::Number(n) => n,
-        Bound::Last => u32::MAX,
-    };
-    let after = set.0.partition_point(|&(low, _)| value(low) <= number);
-    after > 0 && number <= value(set.0[after - 1].1)
-}
-
-/// Whether a key asks for MODSEQ, so that the answer tells the highest one (RFC 7162 3.1.5).
+/// Whether a key asks for MODSEQ, so that the response reports the highest one (RFC 7162 3.1.5).
 pub(crate) fn asks_mod_seq(key: &SearchKey) -> bool {
-    match key {
-        SearchKey::ModSeq(_) => true,
-        SearchKey::And(keys) => keys.iter().any(asks_mod_seq),
-        SearchKey::Or(a, b) => asks_mod_seq(a) || asks_mod_seq(b),
-        SearchKey::Not(key) => asks_mod_seq(key),
-        _ => false,
-    }
+    mentions(key, |key| matches!(key, SearchKey::ModSeq(_)))
 }
 
-/// How much of a message a key needs when the list does not decide.
-pub(crate) fn need(key: &SearchKey) -> Need {
-    match key {
-        SearchKey::And(keys) => keys.iter().map(need).max().unwrap_or(Need::Nothing),
-        SearchKey::Or(a, b) => need(a).max(need(b)),
-        SearchKey::Not(key) => need(key),
-        SearchKey::Header(..) | SearchKey::SentBefore(_) | SearchKey::SentOn(_) | SearchKey::SentSince(_) => {
-            Need::Header
-        }
-        SearchKey::Body(_) | SearchKey::Text(_) => Need::Whole,
-        _ => Need::Nothing,
-    }
+/// Whether a key names messages by sequence number.
+pub(crate) fn uses_numbers(key: &SearchKey) -> bool {
+    mentions(key, |key| matches!(key, SearchKey::Sequence(set) if !set.is_saved()))
 }
 
-/// A message as far as it is at hand.
+/// What `*`, `$` and ages refer to.
+pub(crate) struct Context<'a> {
+    pub(crate) last_number: u32,
+    pub(crate) last_uid: u32,
+    pub(crate) saved: &'a UidSet,
+    pub(crate) now: Millis,
+}
+
+/// A compiled key, and what it needs to know of messages.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// All must hold.
+    tests: Vec<Test>,
+    /// The UIDs of `$`.
+    saved: Option<UidSet>,
+    /// Number of tests, nested ones included.
+    pub(crate) size: usize,
+    /// The keys for the backend's index.
+    pub(crate) indexed: Vec<TextKey>,
+    pub(crate) needs_header: bool,
+    pub(crate) needs_hash: bool,
+    pub(crate) needs_list: bool,
+    pub(crate) needs_recent: bool,
+    pub(crate) needs_save_dates: bool,
+    pub(crate) needs_body: bool,
+}
+
+enum Test {
+    All(Vec<Test>),
+    Any(Vec<Test>),
+    Not(Box<Test>),
+    Numbers(Vec<(u32, u32)>),
+    Uids(Vec<(u32, u32)>),
+    Saved,
+    Recent,
+    Flag(String),
+    /// The value lies in this inclusive range.
+    Within(Value, i128, i128),
+    /// With its position in [`Plan::indexed`].
+    Text(TextKey, Option<usize>),
+    EmailId(String),
+    ThreadId(String),
+}
+
 #[derive(Clone, Copy)]
+enum Value {
+    Size,
+    ModSeq,
+    ReceivedDay,
+    ReceivedMillis,
+    SentDay,
+    SavedDay,
+}
+
+/// A message as far as it is known.
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Subject<'a> {
     pub(crate) number: u32,
     pub(crate) uid: u32,
-    /// What the folder's list tells.
+    pub(crate) recent: bool,
+    /// The UIDs that match each of [`Plan::indexed`], if the index decided this message.
+    pub(crate) hits: Option<&'a [RoaringBitmap]>,
+    pub(crate) save_date: Option<Millis>,
     pub(crate) message: Option<&'a Message>,
-    pub(crate) text: Option<&'a Text>,
+    pub(crate) header: Option<&'a [u8]>,
+    pub(crate) content_hash: Option<[u8; 16]>,
+    pub(crate) text: Option<&'a Searchable>,
 }
 
-/// Whether a message matches. None: not decided without what is not at hand.
-pub(crate) fn matches(key: &SearchKey, subject: Subject<'_>) -> Option<bool> {
-    let again = |key| matches(key, subject);
-    let Subject { number, uid, message, text } = subject;
-    match key {
-        SearchKey::All => Some(true),
-        SearchKey::Never => Some(false),
-        SearchKey::And(keys) => {
-            // What is at hand is asked first: one no spares the rest of the message.
-            let mut open = false;
-            for answer in keys.iter().map(again) {
-                match answer {
-                    Some(true) => {}
-                    Some(false) => return Some(false),
-                    None => open = true,
-                }
+impl Plan {
+    pub(crate) fn new(key: &SearchKey, context: &Context<'_>) -> Self {
+        let mut plan = Self::default();
+        plan.tests = vec![plan.compile(key, context)];
+        plan
+    }
+
+    fn compile(&mut self, key: &SearchKey, context: &Context<'_>) -> Test {
+        use SearchKey as Key;
+        use Value::{ModSeq, ReceivedDay, ReceivedMillis, SavedDay, SentDay, Size};
+        const MIN: i128 = i128::MIN;
+        const MAX: i128 = i128::MAX;
+        let ago = |seconds: &u32| i128::from(context.now) - i128::from(*seconds) * 1000;
+        self.size += 1;
+        match key {
+            Key::All => Test::All(Vec::new()),
+            Key::Never => Test::Any(Vec::new()),
+            Key::And(keys) => Test::All(keys.iter().map(|key| self.compile(key, context)).collect()),
+            Key::Any(keys) => Test::Any(keys.iter().map(|key| self.compile(key, context)).collect()),
+            Key::Or(a, b) => Test::Any(vec![self.compile(a, context), self.compile(b, context)]),
+            Key::Not(key) => Test::Not(Box::new(self.compile(key, context))),
+            Key::Sequence(set) => self.set(set, context, Test::Numbers(set.ranges(context.last_number))),
+            Key::Uid(set) => self.set(set, context, Test::Uids(set.ranges(context.last_uid))),
+            Key::Recent => {
+                self.needs_recent = true;
+                Test::Recent
             }
-            (!open).then_some(true)
+            Key::Flag(flag) => {
+                self.needs_list = true;
+                Test::Flag(flag.clone())
+            }
+            Key::Larger(size) => self.within(Size, i128::from(*size) + 1, MAX),
+            Key::Smaller(size) => self.within(Size, MIN, i128::from(*size) - 1),
+            Key::ModSeq(at_least) => self.within(ModSeq, (*at_least).into(), MAX),
+            Key::Before(day) => self.within(ReceivedDay, MIN, i128::from(*day) - 1),
+            Key::On(day) => self.within(ReceivedDay, (*day).into(), (*day).into()),
+            Key::Since(day) => self.within(ReceivedDay, (*day).into(), MAX),
+            Key::SentBefore(day) => self.within(SentDay, MIN, i128::from(*day) - 1),
+            Key::SentOn(day) => self.within(SentDay, (*day).into(), (*day).into()),
+            Key::SentSince(day) => self.within(SentDay, (*day).into(), MAX),
+            Key::SavedBefore(day) => self.within(SavedDay, MIN, i128::from(*day) - 1),
+            Key::SavedOn(day) => self.within(SavedDay, (*day).into(), (*day).into()),
+            Key::SavedSince(day) => self.within(SavedDay, (*day).into(), MAX),
+            Key::Older(seconds) => self.within(ReceivedMillis, MIN, ago(seconds)),
+            Key::Younger(seconds) => self.within(ReceivedMillis, ago(seconds), MAX),
+            Key::Header(name, needle) => self.text(TextKey::new(Scope::Field(name.clone()), needle)),
+            Key::Body(needle) => self.text(TextKey::new(Scope::Body, needle)),
+            Key::Text(needle) => self.text(TextKey::new(Scope::Text, needle)),
+            Key::EmailId(id) => {
+                self.needs_hash = true;
+                Test::EmailId(id.clone())
+            }
+            Key::ThreadId(id) => {
+                self.needs_header = true;
+                Test::ThreadId(id.clone())
+            }
         }
-        SearchKey::Or(a, b) => match (again(a), again(b)) {
-            (Some(true), _) | (_, Some(true)) => Some(true),
-            (Some(false), Some(false)) => Some(false),
-            _ => None,
-        },
-        SearchKey::Not(key) => again(key).map(|answer| !answer),
-        SearchKey::Sequence(set) => Some(holds(set, number)),
-        SearchKey::Uid(set) => Some(holds(set, uid)),
-        SearchKey::Flag(flag) => message.map(|m| m.flags.iter().any(|have| have.eq_ignore_ascii_case(flag))),
-        SearchKey::Larger(size) => message.map(|m| u64::from(m.size) > *size),
-        SearchKey::Smaller(size) => message.map(|m| u64::from(m.size) < *size),
-        SearchKey::Before(day) => message.map(|m| date::day_of(m.internal_date) < *day),
-        SearchKey::On(day) => message.map(|m| date::day_of(m.internal_date) == *day),
-        SearchKey::Since(day) => message.map(|m| date::day_of(m.internal_date) >= *day),
-        SearchKey::ModSeq(at_least) => message.map(|m| m.mod_seq >= *at_least),
-        SearchKey::SentBefore(day) => text.map(|text| text.sent().is_some_and(|sent| sent < *day)),
-        SearchKey::SentOn(day) => text.map(|text| text.sent().is_some_and(|sent| sent == *day)),
-        SearchKey::SentSince(day) => text.map(|text| text.sent().is_some_and(|sent| sent >= *day)),
-        SearchKey::Header(name, needle) => text.map(|text| text.header_has(name, needle)),
-        SearchKey::Body(needle) => text.map(|text| text.body().contains(needle.as_str())),
-        SearchKey::Text(needle) => {
-            text.map(|text| text.header().contains(needle.as_str()) || text.body().contains(needle.as_str()))
+    }
+
+    /// RFC 5182 2.1: `$` means the same messages whether it stands for numbers or for UIDs.
+    fn set(&mut self, set: &SequenceSet, context: &Context<'_>, explicit: Test) -> Test {
+        if !set.is_saved() {
+            return explicit;
         }
-    }
-}
-
-/// A message as text: decoded when it is first asked for.
-pub(crate) struct Text {
-    octets: Bytes,
-    header: OnceCell<String>,
-    body: OnceCell<String>,
-}
-
-impl Text {
-    pub(crate) fn new(octets: Bytes) -> Self {
-        Self { octets, header: OnceCell::new(), body: OnceCell::new() }
+        self.saved.get_or_insert_with(|| context.saved.clone());
+        Test::Saved
     }
 
-    fn raw_header(&self) -> &[u8] {
-        &self.octets[..mime::header_end(&self.octets).unwrap_or(self.octets.len())]
+    fn within(&mut self, value: Value, low: i128, high: i128) -> Test {
+        match value {
+            Value::SentDay => self.needs_header = true,
+            Value::SavedDay => self.needs_save_dates = true,
+            _ => self.needs_list = true,
+        }
+        Test::Within(value, low, high)
     }
 
-    fn sent(&self) -> Option<i64> {
-        let value = mime::field(self.raw_header(), "Date")?;
-        date::day_of_field(&String::from_utf8_lossy(&value))
+    fn text(&mut self, key: TextKey) -> Test {
+        if key.needs_body() {
+            self.needs_body = true;
+        } else {
+            self.needs_header = true;
+        }
+        let slot = key.is_indexed().then_some(self.indexed.len());
+        self.indexed.extend(slot.map(|_| key.clone()));
+        Test::Text(key, slot)
     }
 
-    /// RFC 9051 6.4.4 (HEADER): an empty needle means that the field is there.
-    fn header_has(&self, name: &str, needle: &str) -> bool {
-        mime::fields(self.raw_header())
-            .filter(|(found, _)| found.eq_ignore_ascii_case(name.as_bytes()))
-            .any(|(_, whole)| decode_words(&mime::value(whole)).to_lowercase().contains(needle))
+    /// Whether a message matches; `None` if too little is known of it.
+    pub(crate) fn matches(&self, subject: &Subject<'_>) -> Option<bool> {
+        self.combine(&self.tests, false, subject)
     }
 
-    fn header(&self) -> &str {
-        self.header.get_or_init(|| header_text(self.raw_header()))
+    /// One test with the `decisive` outcome decides, even if others are open.
+    fn combine(&self, tests: &[Test], decisive: bool, subject: &Subject<'_>) -> Option<bool> {
+        let mut outcome = Some(!decisive);
+        for test in tests {
+            match self.evaluate(test, subject) {
+                Some(found) if found == decisive => return Some(decisive),
+                Some(_) => {}
+                None => outcome = None,
+            }
+        }
+        outcome
     }
 
-    fn body(&self) -> &str {
-        self.body.get_or_init(|| {
-            let mut out = String::new();
-            part_text(&self.octets, &mime::walk(&self.octets), &mut out);
-            out
+    fn evaluate(&self, test: &Test, subject: &Subject<'_>) -> Option<bool> {
+        Some(match test {
+            Test::All(tests) => self.combine(tests, false, subject)?,
+            Test::Any(tests) => self.combine(tests, true, subject)?,
+            Test::Not(test) => !self.evaluate(test, subject)?,
+            Test::Numbers(ranges) => holds(ranges, subject.number),
+            Test::Uids(ranges) => holds(ranges, subject.uid),
+            Test::Saved => self.saved.as_ref().is_some_and(|saved| saved.contains(subject.uid)),
+            Test::Recent => subject.recent,
+            Test::Flag(flag) => subject.message?.flags.iter().any(|have| have.eq_ignore_ascii_case(flag)),
+            Test::Within(value, low, high) => {
+                let value: i128 = match value {
+                    Value::Size => subject.message?.size.into(),
+                    Value::ModSeq => subject.message?.mod_seq.into(),
+                    Value::ReceivedDay => date::day_of(subject.message?.internal_date).into(),
+                    Value::ReceivedMillis => subject.message?.internal_date.into(),
+                    Value::SavedDay => date::day_of(subject.save_date?).into(),
+                    Value::SentDay => match sent_day(subject.header?) {
+                        Some(day) => day.into(),
+                        None => return Some(false),
+                    },
+                };
+                (*low..=*high).contains(&value)
+            }
+            Test::Text(key, slot) => match subject.hits.zip(*slot) {
+                Some((hits, slot)) => hits[slot].contains(subject.uid),
+                None => key.matches(subject.header?, subject.text)?,
+            },
+            Test::EmailId(id) => {
+                *id == quorumail_text::email_id_of(subject.content_hash?, subject.message?.internal_date)
+            }
+            Test::ThreadId(id) => *id == quorumail_text::thread_id(subject.header?),
         })
     }
 }
 
-fn header_text(header: &[u8]) -> String {
-    let mut out = String::new();
-    for (name, whole) in mime::fields(header) {
-        out.push_str(&String::from_utf8_lossy(name).to_lowercase());
-        out.push_str(": ");
-        out.push_str(&decode_words(&mime::value(whole)).to_lowercase());
-        out.push('\n');
-    }
-    out
+fn holds(ranges: &[(u32, u32)], number: u32) -> bool {
+    let after = ranges.partition_point(|&(low, _)| low <= number);
+    after > 0 && number <= ranges[after - 1].1
 }
 
-fn part_text(message: &[u8], part: &Part, out: &mut String) {
-    match &part.content {
-        Content::Multipart(parts) => parts.iter().for_each(|child| part_text(message, child, out)),
-        Content::Message(inner) => {
-            out.push_str(&header_text(&message[inner.header.clone()]));
-            part_text(message, inner, out);
-        }
-        Content::Leaf if part.content_type.kind.eq_ignore_ascii_case(b"text") => {
-            let raw = &message[part.body.clone()];
-            let encoding =
-                mime::field(&message[part.header.clone()], "Content-Transfer-Encoding").unwrap_or_default();
-            let decoded = match encoding.to_ascii_lowercase().as_slice() {
-                b"base64" => base64_decode(raw),
-                b"quoted-printable" => quoted_printable_decode(raw),
-                _ => None,
-            };
-            let charset = part.content_type.parameter("charset").unwrap_or(b"utf-8");
-            out.push_str(&decode_charset(charset, decoded.as_deref().unwrap_or(raw)).to_lowercase());
-            out.push('\n');
-        }
-        Content::Leaf => {}
-    }
+fn sent_day(header: &[u8]) -> Option<i64> {
+    date::day_of_field(&String::from_utf8_lossy(&mime::field(header, "Date")?))
 }
 
-fn decode_charset(charset: &[u8], octets: &[u8]) -> String {
-    match charset_decoder(charset) {
-        Some(decode) if !charset.eq_ignore_ascii_case(b"utf-8") => decode(octets),
-        _ => String::from_utf8_lossy(octets).into_owned(),
+/// The messages that a response with only MIN, MAX or both is about; otherwise all. RFC 4731 3.2, RFC 5182 2.4.
+pub(crate) fn returned(wanted: SearchReturn, found: &[u32]) -> Vec<u32> {
+    if wanted.all || wanted.count || !(wanted.min || wanted.max) {
+        return found.to_vec();
     }
-}
-
-/// Decodes encoded words; white space between two of them goes. RFC 2047 6.2.
-fn decode_words(value: &[u8]) -> String {
-    let mut out = String::new();
-    let mut at = 0;
-    let mut word_end = None;
-    while at < value.len() {
-        if let Some((text, len)) = encoded_word(&value[at..]) {
-            if let Some(end) = word_end {
-                out.truncate(end);
-            }
-            out.push_str(&text);
-            word_end = Some(out.len());
-            at += len;
-            continue;
-        }
-        let next =
-            value[at + 1..].windows(2).position(|w| w == b"=?").map_or(value.len(), |found| at + 1 + found);
-        let plain = &value[at..next];
-        if !plain.iter().all(|b| matches!(b, b' ' | b'\t')) {
-            word_end = None;
-        }
-        out.push_str(&String::from_utf8_lossy(plain));
-        at = next;
-    }
-    out
-}
-
-fn encoded_word(bytes: &[u8]) -> Option<(String, usize)> {
-    /// RFC 2047 2 allows 75; senders that fold badly write longer ones.
-    const MAX_WORD: usize = 1000;
-    let inner = bytes.strip_prefix(b"=?")?;
-    let mut parts = inner[..inner.len().min(MAX_WORD)].splitn(4, |&b| b == b'?');
-    let (charset, encoding, text, rest) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-    if rest.first() != Some(&b'=') || text.contains(&b' ') {
-        return None;
-    }
-    let decoded = match encoding {
-        b"B" | b"b" => base64_decode(text)?,
-        b"Q" | b"q" => {
-            let spaced: Vec<u8> = text.iter().map(|&b| if b == b'_' { b' ' } else { b }).collect();
-            quoted_printable_decode(&spaced)?
-        }
-        _ => return None,
-    };
-    let len = b"=?????=".len() - 1 + charset.len() + encoding.len() + text.len();
-    // RFC 2231 5: a language may follow the charset.
-    let charset = charset.split(|&b| b == b'*').next().unwrap_or(charset);
-    Some((decode_charset(charset, &decoded), len))
+    let ends = [found.first().filter(|_| wanted.min), found.last().filter(|_| wanted.max)];
+    let mut ends: Vec<u32> = ends.into_iter().flatten().copied().collect();
+    ends.dedup();
+    ends
 }
 
 /// Writes an ESEARCH answer (RFC 4731 3.1). `mod_seq`: the highest of the messages found, when it was asked for.
@@ -295,75 +301,100 @@ pub(crate) fn write_extended(
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-    use crate::Flags;
+    use crate::{Flags, command::Command, parse::parse};
 
-    const MAIL: &str = "From: =?ISO-8859-1?Q?J=FCrgen?= =?utf-8?B?IE3DvGxsZXI=?= <j@x>\r\nSubject: Hallo\r\n Welt\r\n\
+    const MAIL: &str = "From: =?ISO-8859-1?Q?J=FCrgen?= =?utf-8?B?IE3DvGxsZXI=?= <j@x>\r\nSubject: Hallo\r\n\tWelt\r\n\
         Date: Fri, 1 May 2020 23:30:00 -0500\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\
         Content-Transfer-Encoding: base64\r\nContent-Type: text/plain; charset=utf-8\r\n\r\nR3LDnMOfZSBh\r\ndXMgS8O2bG4=\r\n\
         --b\r\nContent-Type: application/x\r\n\r\nbinary\r\n--b--\r\n";
+
+    fn plan(keys: &str) -> Plan {
+        let command = parse(&format!("t SEARCH {keys}").into()).unwrap().command;
+        let Command::Search(search) = command else { panic!("{command:?}") };
+        let saved = UidSet::from_ranges([(7, 7)]);
+        Plan::new(&search.key, &Context { last_number: 3, last_uid: 9, saved: &saved, now: 60_000 })
+    }
 
     fn message(flags: &[&str]) -> Message {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect::<Flags>();
         Message { uid: 7, size: 100, mod_seq: 5, internal_date: 0, flags }
     }
 
-    fn found(key: SearchKey) -> bool {
-        let (message, text) = (message(&["\\Seen", "Work"]), Text::new(Bytes::from_static(MAIL.as_bytes())));
-        let subject = Subject { number: 3, uid: 7, message: Some(&message), text: Some(&text) };
-        matches(&prepare(key, 3, 9), subject).unwrap()
+    fn found(keys: &str) -> bool {
+        let (message, text) = (message(&["\\Seen", "Work"]), Searchable::of(MAIL.as_bytes()));
+        let subject = Subject {
+            number: 3,
+            uid: 7,
+            recent: true,
+            hits: None,
+            save_date: Some(86_400_000),
+            message: Some(&message),
+            header: Some(&MAIL.as_bytes()[..mime::header_end(MAIL.as_bytes()).unwrap()]),
+            content_hash: Some(quorumail_text::content_hash(MAIL.as_bytes())),
+            text: Some(&text),
+        };
+        plan(keys).matches(&subject).unwrap()
     }
 
     #[test]
     fn text_is_compared_decoded_and_without_case() {
-        assert!(found(SearchKey::Header("FROM".into(), "jürgen müller".into())));
-        assert!(found(SearchKey::Header("SUBJECT".into(), "hallo welt".into())));
-        assert!(
-            found(SearchKey::Header("SUBJECT".into(), String::new()))
-                && !found(SearchKey::Header("CC".into(), String::new()))
-        );
-        assert!(found(SearchKey::Body("grüße aus köln".into())) && found(SearchKey::Text("grüße".into())));
-        assert!(!found(SearchKey::Body("jürgen".into())) && found(SearchKey::Text("jürgen".into())));
-        assert!(!found(SearchKey::Text("binary".into())));
+        assert!(found("FROM \"jürgen MU\u{308}LLER\" SUBJECT \"hallo welt\" SUBJECT \"\" NOT CC \"\""));
+        assert!(found("BODY \"grüsse aus köln\" TEXT \"grüße\" TEXT \"jürgen\" NOT BODY \"jürgen\""));
+        assert!(!found("TEXT binary"));
     }
 
     #[test]
     fn keys_combine() {
-        let flag = |name: &str| SearchKey::Flag(name.into());
-        let not = |key| SearchKey::Not(Box::new(key));
-        assert!(found(SearchKey::And(vec![flag("\\Seen"), flag("work"), not(flag("\\Deleted"))])));
-        assert!(found(SearchKey::Or(
-            Box::new(SearchKey::Never),
-            Box::new(SearchKey::Uid(SequenceSet(vec![(Bound::Number(5), Bound::Last)])))
+        assert!(found("SEEN KEYWORD work UNDELETED RECENT NOT NEW NOT OLD"));
+        assert!(found("OR DRAFT UID 5:* NOT 1:2 6:* $ UID $"));
+        assert!(found("SENTON 1-May-2020 SENTSINCE 1-May-2020 NOT SENTBEFORE 1-May-2020"));
+        assert!(found("ON 1-Jan-1970 BEFORE 2-Jan-1970 NOT SINCE 2-Jan-1970"));
+        assert!(found(
+            "SAVEDATESUPPORTED SAVEDON 2-Jan-1970 SAVEDSINCE 2-Jan-1970 NOT SAVEDBEFORE 2-Jan-1970"
+        ));
+        assert!(found("OLDER 60 YOUNGER 60 NOT OLDER 61 NOT YOUNGER 59"));
+        assert!(found("LARGER 99 NOT LARGER 100 NOT SMALLER 100 MODSEQ 5 NOT MODSEQ 6"));
+        let (email, thread) =
+            (quorumail_text::email_id(MAIL.as_bytes(), 0), quorumail_text::thread_id(MAIL.as_bytes()));
+        assert!(found(&format!(
+            "EMAILID {email} THREADID {thread} NOT EMAILID {thread} NOT THREADID {email}"
         )));
-        assert!(!found(SearchKey::Sequence(SequenceSet(vec![(Bound::Number(1), Bound::Number(2))]))));
-        let may = date::parse_day("1-May-2020").unwrap();
-        assert!(
-            found(SearchKey::SentOn(may))
-                && found(SearchKey::SentSince(may))
-                && !found(SearchKey::SentBefore(may))
-        );
-        assert!(found(SearchKey::On(0)) && found(SearchKey::Before(1)) && !found(SearchKey::Since(1)));
-        assert!(
-            found(SearchKey::Larger(99)) && !found(SearchKey::Smaller(100)) && found(SearchKey::ModSeq(5))
-        );
+    }
+
+    #[test]
+    fn long_or_chains_are_accepted_in_every_shape() {
+        let n = 2000;
+        for last in ["SEEN", "DRAFT"] {
+            for chain in [
+                format!("{}{last}", "OR DRAFT ".repeat(n)),
+                format!("{}{last}{}", "OR ".repeat(n), " DRAFT".repeat(n)),
+                format!("{}{last}{}", "(OR (DRAFT SEEN) ".repeat(n), ")".repeat(n)),
+                format!("{}{last}{}", "(OR ".repeat(n), " DRAFT)".repeat(n)),
+            ] {
+                assert_eq!(found(&chain), last == "SEEN");
+            }
+        }
+        for refused in [format!("{}ALL", "OR ALL ".repeat(5000)), "OR ".repeat(20_000)] {
+            let why = parse(&format!("t SEARCH {refused}").into()).unwrap_err().why;
+            assert!(why.contains("too many"), "{why}");
+        }
+        let alternating = format!("t SEARCH {}ALL{}", "OR ALL (ALL ".repeat(100), ")".repeat(100));
+        assert!(parse(&alternating.into()).unwrap_err().why.contains("too deeply"));
     }
 
     #[test]
     fn no_more_is_wanted_than_decides() {
         let message = message(&[]);
-        let listed = Subject { number: 1, uid: 7, message: Some(&message), text: None };
-        let named = Subject { message: None, ..listed };
-        let body = || SearchKey::Body("x".into());
-        let seen = || SearchKey::Flag("\\Seen".into());
-        let first = || SearchKey::Sequence(SequenceSet(vec![(Bound::Number(2), Bound::Number(3))]));
-        assert_eq!(matches(&SearchKey::And(vec![body(), seen()]), listed), Some(false));
-        assert_eq!(matches(&SearchKey::And(vec![body(), SearchKey::All]), listed), None);
-        assert_eq!(matches(&SearchKey::Or(Box::new(body()), Box::new(SearchKey::All)), listed), Some(true));
-        assert_eq!(matches(&SearchKey::And(vec![seen(), first()]), named), Some(false));
-        assert_eq!(matches(&seen(), named), None);
+        let named = Subject { number: 1, uid: 7, ..Subject::default() };
+        let listed = Subject { message: Some(&message), ..named };
+        assert_eq!(plan("BODY x SEEN").matches(&listed), Some(false));
+        assert_eq!(plan("BODY x ALL").matches(&listed), None);
+        assert_eq!(plan("OR BODY x ALL").matches(&listed), Some(true));
+        assert_eq!(plan("SEEN 2:3").matches(&named), Some(false));
+        assert_eq!(plan("SEEN").matches(&named), None);
+        let hits = [RoaringBitmap::from([7])];
+        assert_eq!(plan("BODY x").matches(&Subject { hits: Some(&hits), ..named }), Some(true));
     }
 
     #[test]
@@ -379,14 +410,5 @@ mod tests {
             "* ESEARCH (TAG \"a1\") UID MIN 2 MAX 9 ALL 2:3,9 COUNT 3 MODSEQ 7\r\n"
         );
         assert_eq!(shown(&[], None), "* ESEARCH (TAG \"a1\") UID COUNT 0\r\n");
-    }
-
-    proptest! {
-        #[test]
-        fn any_message_can_be_searched(octets: Vec<u8>, words in "(=\\?(utf-8|iso-8859-1|x)\\?[QqBb]\\?[A-Za-z0-9=_]{0,9}\\?=?[ a]?){0,4}") {
-            let text = Text::new(octets.into());
-            let _ = (text.body().len(), text.header().len(), text.sent());
-            let _ = decode_words(words.as_bytes());
-        }
     }
 }

@@ -12,11 +12,19 @@ pub enum Bound {
     Last,
 }
 
-/// A set of message numbers or UIDs as a client wrote it; at least one range.
+/// A set of message numbers or UIDs as a client wrote it; at least one range, unless it is [`SequenceSet::SAVED`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SequenceSet(pub Vec<(Bound, Bound)>);
 
 impl SequenceSet {
+    /// `$`, the saved result of a search. RFC 5182.
+    pub const SAVED: Self = Self(Vec::new());
+
+    /// Whether it is [`SequenceSet::SAVED`].
+    pub fn is_saved(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Ranges with `*` put in, each with its lower end first, sorted and merged.
     pub fn ranges(&self, last: u32) -> Vec<(u32, u32)> {
         let number = |bound: Bound| match bound {

@@ -47,6 +47,8 @@ pub(crate) struct View {
     keywords: BTreeSet<String>,
     keywords_changed: bool,
     restored: bool,
+    /// The UIDs that `$` stands for. RFC 5182.
+    pub(crate) saved: UidSet,
     /// The client has been told of all changes and expunges up to this MODSEQ.
     reported_mod_seq: u64,
     /// UIDs that are recent in this session, ascending.
@@ -69,6 +71,7 @@ impl View {
             keywords,
             keywords_changed: false,
             restored: false,
+            saved: UidSet::default(),
             qresync: false,
             reported_mod_seq: folder.highest_mod_seq,
             recent: Vec::new(),
@@ -312,6 +315,9 @@ impl View {
     /// Numbers that a set means. Err: it names a number that is not there, which is an error in the client (RFC 9051 9,
     /// seq-number); UIDs that are not there are passed over.
     pub(crate) fn resolve(&self, set: &SequenceSet, uid: bool) -> Result<Runs, &'static str> {
+        if set.is_saved() {
+            return Ok(self.saved.iter().filter_map(|uid| self.number_of(uid)).collect());
+        }
         if !uid {
             let ranges = set.ranges(self.announced);
             if ranges.iter().any(|&(low, high)| low == 0 || high > self.announced) {

@@ -9,6 +9,7 @@ mod fold;
 mod header;
 mod ids;
 mod searchable;
+mod text_key;
 mod transfer;
 
 pub use body::{MAX_PREVIEW_CHARS, body_text, part_text, preview};
@@ -17,4 +18,5 @@ pub use fold::fold;
 pub use header::{decode_header, decode_parameter};
 pub use ids::{content_hash, email_id, email_id_of, folder_id, thread_id};
 pub use searchable::{Searchable, searchable_field, squeeze};
+pub use text_key::{INDEXED_FIELDS, Scope, TextHits, TextKey};
 pub use transfer::decode_transfer;

@@ -102,14 +102,42 @@ fn push_header(header: &[u8], out: &mut String) {
     }
 }
 
-/// The value of a whole header field: decoded, folded and [squeezed](squeeze).
+/// The value of a whole header field: decoded, folded and [squeezed](squeeze). An address that is written with comments
+/// or white space inside it follows in its plain form, on a line of its own.
 pub fn searchable_field(whole: &[u8]) -> String {
-    let value = &whole[memchr::memchr(b':', whole).map_or(0, |colon| colon + 1)..];
+    let (name, value) = whole.split_at(memchr::memchr(b':', whole).map_or(0, |colon| colon + 1));
     let folded = fold(&decode_header(value));
-    match squeeze(&folded) {
+    let mut text = match squeeze(&folded) {
         Cow::Borrowed(_) => folded,
         Cow::Owned(squeezed) => squeezed,
+    };
+    let has_addresses =
+        ["from:", "to:", "cc:", "bcc:"].iter().any(|field| name.eq_ignore_ascii_case(field.as_bytes()));
+    if has_addresses && [" @", "@ ", ")@", "@("].iter().any(|gap| text.contains(gap)) {
+        let plain = without_comments(&text);
+        text.push('\n');
+        text.push_str(&plain);
     }
+    text
+}
+
+/// RFC 5322 4.4 allows comments and white space around the `@` of an address.
+fn without_comments(addresses: &str) -> String {
+    let (mut out, mut depth) = (String::new(), 0usize);
+    for c in addresses.chars() {
+        match c {
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            _ if depth > 0 => {}
+            ' ' if out.ends_with(['@', ' ']) => {}
+            '@' => {
+                out.truncate(out.trim_end().len());
+                out.push(c);
+            }
+            _ => out.push(c),
+        }
+    }
+    out
 }
 
 /// Replaces each run of white space with one space. Headers are compared in this form, so it does not matter how the
@@ -171,6 +199,12 @@ mod tests {
         for needle in ["köln", "list footer", "unknown", "no parts"] {
             assert!(text.body_contains(&fold(needle)), "{needle}");
         }
+    }
+
+    #[test]
+    fn an_address_with_comments_is_found_in_its_plain_form() {
+        assert!(searchable_field(b"From: A <user (comment)@ (c) domain>\r\n").contains("<user@domain>"));
+        assert_eq!(searchable_field(b"From: A (B) <user@domain>\r\n"), "a (b) <user@domain>");
     }
 
     proptest! {

@@ -97,7 +97,7 @@ fn uid(lexer: &mut Lexer<'_>) -> Parsed<Command> {
 
 fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> {
     if name == "SEARCH" {
-        return search::search(lexer, uid).map(Command::Search);
+        return search::search(lexer, uid);
     }
     let set = lexer.sequence_set()?;
     lexer.space()?;

@@ -45,6 +45,14 @@ impl<'a> Lexer<'a> {
         here
     }
 
+    /// Takes `text` if it is next, in any case.
+    pub(super) fn eat_word(&mut self, text: &str) -> bool {
+        let here =
+            self.rest().get(..text.len()).is_some_and(|next| next.eq_ignore_ascii_case(text.as_bytes()));
+        self.at += if here { text.len() } else { 0 };
+        here
+    }
+
     pub(super) fn expect(&mut self, byte: u8, why: &'static str) -> Parsed<()> {
         if self.eat(byte) { Ok(()) } else { Err(ParseError(why)) }
     }
@@ -219,6 +227,9 @@ impl<'a> Lexer<'a> {
     }
 
     pub(super) fn sequence_set(&mut self) -> Parsed<SequenceSet> {
+        if self.eat(b'$') {
+            return Ok(SequenceSet::SAVED);
+        }
         let mut ranges = Vec::new();
         loop {
             let first = self.bound()?;

@@ -14,7 +14,9 @@ pub(crate) use lexer::SYSTEM_FLAGS;
 use crate::command::Tagged;
 use lexer::{Lexer, ParseError};
 
-/// Deepest nesting of parentheses, NOT and OR in a SEARCH.
+/// Most keys of a SEARCH, not counting NOT, OR and parentheses.
+pub const MAX_SEARCH_KEYS: usize = 4096;
+/// Deepest nesting of parentheses, NOT and OR in a SEARCH. A chain of ORs is one level.
 pub const MAX_NESTING: usize = 32;
 /// Longest keyword in octets. RFC 9051 names no bound; the store keeps keywords in every message.
 pub const MAX_KEYWORD: usize = 64;

@@ -15,7 +15,7 @@ const AFTER_LOGIN: &[&str] = &[
     "UIDPLUS MOVE",
     // Fetching.
     // Searching.
-    "ESEARCH",
+    "ESEARCH SEARCHRES WITHIN",
     // Sorting and threading.
     // Sharing.
     // Quota, metadata and notifications.

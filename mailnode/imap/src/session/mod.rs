@@ -12,6 +12,7 @@ mod fetching;
 mod folders;
 mod idle;
 mod listing;
+mod matching;
 mod messages;
 mod names;
 mod qresync;
@@ -371,6 +372,7 @@ impl Session {
                 Ok(Reply::ok("unselected"))
             }
             Command::Expunge(set) => self.expunge(mailbox, set).await,
+            Command::SaveSearch(search) => self.save_search(mailbox, tag, search).await,
             Command::Search(search) => self.search(mailbox, tag, search).await,
             Command::Fetch(fetch) => self.fetch(mailbox, fetch).await,
             Command::FetchVanished(fetch) => self.fetch_vanished(mailbox, fetch).await,

@@ -1,55 +1,131 @@
-//! SEARCH. RFC 9051 6.4.4; RFC 4731 (ESEARCH), RFC 7162 (CONDSTORE).
+//! SEARCH. RFC 9051 6.4.4; RFC 4731 (ESEARCH), RFC 5182 (SEARCHRES), RFC 7162 (CONDSTORE).
 
 use std::sync::Arc;
 
-use quorumail_memory::Reservation;
-
-use super::{
-    Done, Reply, Session, Stop,
-    fetching::{Read, Reading, Wanted},
-};
+use super::{Done, Reply, Session, Stop};
 use crate::{
-    Closed, Failure, Found, Mailbox,
-    command::{Search, SearchKey},
-    fetch::Need,
+    Closed, Mailbox, Octets,
+    command::{Search, SearchKey, SearchReturn},
     response::put,
-    search::{self, Subject, Text},
+    search,
     sequence::Runs,
     uid_set::UidSet,
-    view::View,
 };
 
-/// Messages after which a long computation lets others run.
-const YIELD_AFTER: usize = 64;
-/// Numbers of a SEARCH answer that are written in one go.
+/// Numbers of a SEARCH response that are written in one go.
 const NUMBERS_AT_ONCE: usize = 1000;
-/// Copies of a message that a search holds: as stored, decoded, in lower case, and joined to one text.
-const SEARCH_COPIES: usize = 4;
+
+/// The refusal of a search in an unsupported charset.
+pub(super) fn bad_charset() -> Stop {
+    Reply::no("[BADCHARSET (US-ASCII UTF-8)]", "unknown charset").into()
+}
 
 impl Session {
     pub(super) async fn search(&mut self, mailbox: Arc<dyn Mailbox>, tag: &str, search: Search) -> Done {
-        if !search.charset_known {
-            return Err(Reply::no("[BADCHARSET (US-ASCII UTF-8)]", "unknown charset").into());
+        let (numbers, highest) = self.run_search(&mailbox, &search).await?;
+        self.write_result(&mailbox, tag, &search, &numbers, highest).await
+    }
+
+    /// SEARCH with the return option SAVE.
+    pub(super) async fn save_search(&mut self, mailbox: Arc<dyn Mailbox>, tag: &str, search: Search) -> Done {
+        let wanted = search.results.unwrap_or_default();
+        let done = match self.run_search(&mailbox, &search).await {
+            Ok((numbers, highest)) => {
+                self.save_result(wanted, &numbers);
+                if wanted == SearchReturn::default() {
+                    return Ok(Reply::ok("saved"));
+                }
+                self.write_result(&mailbox, tag, &search, &numbers, highest).await
+            }
+            Err(stop) => Err(stop),
+        };
+        // RFC 5182 2.1: a search that ends in NO empties the saved result.
+        if done.is_err() {
+            self.save_result(wanted, &[]);
         }
-        let asks_mod_seq = search::asks_mod_seq(&search.key);
-        if asks_mod_seq {
+        done
+    }
+
+    async fn run_search(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        search: &Search,
+    ) -> Result<(Vec<u32>, Option<u64>), Stop> {
+        if !search.charset_known {
+            return Err(bad_charset());
+        }
+        self.begin_search(mailbox, &search.key, search.uid).await?;
+        self.matching(mailbox, &search.key).await
+    }
+
+    /// Brings the view up to date for a command with search keys.
+    pub(super) async fn begin_search(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        key: &SearchKey,
+        uid: bool,
+    ) -> Result<(), Stop> {
+        if search::asks_mod_seq(key) {
             self.use_condstore();
         }
-        self.sync(&mailbox, search.uid).await?;
+        // RFC 9051 5.5: an EXPUNGE would change what the sequence numbers in the keys mean.
+        self.sync(mailbox, uid && !search::uses_numbers(key)).await
+    }
+
+    /// Sets `$` from the sequence numbers of a result, given in the result's order. RFC 5182 2.4.
+    pub(super) fn save_result(&mut self, wanted: SearchReturn, numbers: &[u32]) {
+        let mut numbers = search::returned(wanted, numbers);
+        numbers.sort_unstable();
         let view = self.selected();
-        let key = search::prepare(search.key, view.len(), view.last_uid());
-        let (numbers, highest) = self.search_numbers(&mailbox, &key, asks_mod_seq).await?;
+        let uids: Runs = numbers.into_iter().map(|number| view.uid_of(number)).collect();
+        view.saved = UidSet::from_ranges(uids.0);
+    }
+
+    async fn write_result(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        tag: &str,
+        search: &Search,
+        numbers: &[u32],
+        highest: Option<u64>,
+    ) -> Done {
         let view = self.selected();
-        let found =
-            if search.uid { numbers.iter().map(|number| view.uid_of(number)).collect() } else { numbers };
-        match search.results {
+        let found: Runs =
+            numbers.iter().map(|&number| if search.uid { view.uid_of(number) } else { number }).collect();
+        // RFC 9051 6.4.4: IMAP4rev2 has only the ESEARCH response.
+        let default = self.enabled.rev2.then_some(SearchReturn { all: true, ..SearchReturn::default() });
+        match search.results.or(default) {
             Some(wanted) => {
-                let out = &mut self.connection.out;
-                search::write_extended(out, tag, search.uid, wanted, &found, highest);
+                let highest = self.returned_mod_seq(mailbox, wanted, numbers, highest).await?;
+                search::write_extended(&mut self.connection.out, tag, search.uid, wanted, &found, highest);
             }
             None => self.write_found(&found, highest).await?,
         }
         Ok(Reply::ok("searched"))
+    }
+
+    /// RFC 4731 3.2: with only MIN, MAX or both, the MODSEQ is that of the returned messages, not the `highest` of all.
+    pub(super) async fn returned_mod_seq(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        wanted: SearchReturn,
+        numbers: &[u32],
+        highest: Option<u64>,
+    ) -> Result<Option<u64>, Stop> {
+        if highest.is_none() {
+            return Ok(None);
+        }
+        let returned = search::returned(wanted, numbers);
+        if returned.len() == numbers.len() {
+            return Ok(highest);
+        }
+        let mut of_returned = None;
+        for number in returned {
+            let (folder, uids) = (self.selected().folder.id, [self.selected().uid_of(number)]);
+            let found = self.ask(mailbox.messages(folder, &uids, Octets::Nothing, &[])).await?;
+            of_returned = of_returned.max(found.iter().flatten().map(|found| found.message.mod_seq).max());
+        }
+        Ok(of_returned.or(highest))
     }
 
     async fn write_found(&mut self, found: &Runs, highest: Option<u64>) -> Result<(), Closed> {
@@ -65,108 +141,5 @@ impl Session {
         }
         self.connection.out.put(b"\r\n");
         Ok(())
-    }
-
-    /// The numbers of the messages that match and, when `all` of them are looked at for it, their highest MODSEQ.
-    async fn search_numbers(
-        &mut self,
-        mailbox: &Arc<dyn Mailbox>,
-        key: &SearchKey,
-        all: bool,
-    ) -> Result<(Runs, Option<u64>), Stop> {
-        let shared = self.shared.clone();
-        let view = self.selected();
-        let folder = view.folder.id;
-        let (mut found, mut highest) = (Runs::default(), None);
-        let mut open = Runs::default();
-        for number in 1..=view.len() {
-            if (number as usize).is_multiple_of(NUMBERS_AT_ONCE) {
-                tokio::task::yield_now().await;
-            }
-            let uid = view.uid_of(number);
-            if view.is_gone(uid) {
-                continue;
-            }
-            match search::matches(key, Subject { number, uid, message: None, text: None }) {
-                Some(false) => {}
-                Some(true) if !all => found.push(number, number),
-                _ => open.push(number, number),
-            }
-        }
-        if open.is_empty() {
-            return Ok((found, None));
-        }
-        // Numbers found so far are told from those that follow by where they stand.
-        let mut decided: UidSet = UidSet::from_ranges(found.0);
-        let mut listing = Reading::new(shared.clone(), mailbox.clone(), folder, Need::Nothing, open);
-        listing.refill(self.selected());
-        let mut batch = listing.next().await?;
-        while !batch.messages.is_empty() {
-            listing.refill(self.selected());
-            let mut unread = Runs::default();
-            for (at, (wanted, listed)) in batch.messages.iter().enumerate() {
-                let Some(listed) = listed.found() else { continue };
-                let message = Some(&listed.message);
-                let Wanted { number, uid } = *wanted;
-                match search::matches(key, Subject { number, uid, message, text: None }) {
-                    Some(false) => {}
-                    Some(true) => {
-                        decided.insert(number);
-                        highest = highest.max(Some(listed.message.mod_seq));
-                    }
-                    None => unread.push(number, number),
-                }
-                if at.is_multiple_of(YIELD_AFTER) {
-                    tokio::task::yield_now().await;
-                }
-            }
-            let need = search::need(key).max(Need::Header);
-            let mut reading = Reading::new(shared.clone(), mailbox.clone(), folder, need, unread);
-            let (read, next) =
-                tokio::join!(search_read(key, self.selected(), &mut reading, &mut decided), listing.next());
-            highest = highest.max(read?);
-            batch = next?;
-        }
-        Ok((decided.iter().collect(), highest.filter(|_| all)))
-    }
-}
-
-/// Reads messages and looks which match; answers the highest MODSEQ of those.
-async fn search_read(
-    key: &SearchKey,
-    view: &View,
-    reading: &mut Reading,
-    found: &mut UidSet,
-) -> Result<Option<u64>, Stop> {
-    let mut highest = None;
-    loop {
-        reading.refill(view);
-        let mut batch = reading.next().await?;
-        if batch.messages.is_empty() {
-            return Ok(highest);
-        }
-        for (at, (wanted, read)) in batch.messages.drain(..).enumerate() {
-            let (read, _memory) = match read {
-                Read::Found(read) => (read, Reservation::default()),
-                Read::InStore(read) | Read::Streamed(read, _) => {
-                    let Some(body) = reading.open(&read).await? else { continue };
-                    let (octets, memory) = body.load(SEARCH_COPIES).await?;
-                    (Found { octets, ..read }, memory)
-                }
-                Read::Gone => continue,
-                // Whether it matches cannot be told, and an answer without it would say that it does not.
-                Read::Unreadable => return Err(Failure::Unreadable.into()),
-            };
-            let text = Text::new(read.octets);
-            let Wanted { number, uid } = wanted;
-            let subject = Subject { number, uid, message: Some(&read.message), text: Some(&text) };
-            if search::matches(key, subject) == Some(true) {
-                found.insert(number);
-                highest = highest.max(Some(read.message.mod_seq));
-            }
-            if at.is_multiple_of(YIELD_AFTER) {
-                tokio::task::yield_now().await;
-            }
-        }
     }
 }

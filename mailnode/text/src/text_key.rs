@@ -1,0 +1,103 @@
+//! Searches for text, in the terms that protocols, the mailbox API and the full-text index share.
+
+use quorumail_message::mime;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use crate::{Searchable, fold, searchable_field, squeeze};
+
+/// Header fields whose values the full-text index holds. Positions are part of the index's format.
+pub const INDEXED_FIELDS: [&str; 6] = ["subject", "from", "to", "cc", "bcc", "message-id"];
+
+/// Where a needle is looked for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Scope {
+    /// In the values of the message's header fields of this name, in any case.
+    Field(String),
+    /// In [`Searchable::body`].
+    Body,
+    /// In [`Searchable::headers`] and the body.
+    Text,
+}
+
+/// A search for a substring, without regard to case and composition. RFC 9051 6.4.4.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TextKey {
+    scope: Scope,
+    needle: String,
+}
+
+impl TextKey {
+    /// An empty needle matches every message, or with [`Scope::Field`] every message that has the field.
+    pub fn new(scope: Scope, needle: &str) -> Self {
+        let needle = fold(needle);
+        let needle = if matches!(scope, Scope::Field(_)) { squeeze(&needle).into_owned() } else { needle };
+        Self { scope, needle }
+    }
+
+    /// Where it looks.
+    pub fn scope(&self) -> &Scope {
+        &self.scope
+    }
+
+    /// The folded needle.
+    pub fn needle(&self) -> &str {
+        &self.needle
+    }
+
+    /// Whether the header alone cannot decide it.
+    pub fn needs_body(&self) -> bool {
+        !matches!(self.scope, Scope::Field(_))
+    }
+
+    /// The position of its field in [`INDEXED_FIELDS`].
+    pub fn indexed_field(&self) -> Option<usize> {
+        let Scope::Field(name) = &self.scope else { return None };
+        INDEXED_FIELDS.iter().position(|field| field.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether the full-text index can answer it.
+    pub fn is_indexed(&self) -> bool {
+        self.needs_body() || self.indexed_field().is_some()
+    }
+
+    /// Whether a message with this raw header matches; `None` if that takes its `text` and none is given.
+    pub fn matches(&self, header: &[u8], text: Option<&Searchable>) -> Option<bool> {
+        match &self.scope {
+            Scope::Field(name) => Some(mime::fields(header).any(|(found, whole)| {
+                found.eq_ignore_ascii_case(name.as_bytes()) && searchable_field(whole).contains(&self.needle)
+            })),
+            Scope::Body => text.map(|text| text.body_contains(&self.needle)),
+            Scope::Text => text.map(|text| text.contains(&self.needle)),
+        }
+    }
+}
+
+/// One step of a search for several keys among a set of UIDs. A UID in neither `undecided` nor `remaining` is decided
+/// for all keys.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TextHits {
+    /// For each key, the decided messages that match it.
+    pub matching: Vec<RoaringBitmap>,
+    /// Messages that the caller must read and check with [`TextKey::matches`].
+    pub undecided: RoaringBitmap,
+    /// Messages that this step did not get to; ask again for them.
+    pub remaining: RoaringBitmap,
+}
+
+impl TextHits {
+    /// A step that decided nothing and leaves all messages to the caller.
+    pub fn all_undecided(keys: usize, uids: RoaringBitmap) -> Self {
+        Self { matching: vec![RoaringBitmap::new(); keys], undecided: uids, remaining: RoaringBitmap::new() }
+    }
+
+    /// Adds the next step, which was asked for the remaining messages.
+    pub fn extend(&mut self, next: Self) {
+        self.matching.resize(next.matching.len(), RoaringBitmap::new());
+        for (matching, more) in self.matching.iter_mut().zip(next.matching) {
+            *matching |= more;
+        }
+        self.undecided |= next.undecided;
+        self.remaining = next.remaining;
+    }
+}
