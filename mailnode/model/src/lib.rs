@@ -10,6 +10,7 @@ mod desk;
 mod entries;
 mod error;
 mod filter_policy;
+mod folder_marks;
 mod greylist;
 mod held;
 mod ids;
@@ -44,6 +45,7 @@ pub use desk::{
 pub use entries::{StoredEntry, StoredKeys, StoredMailbox, StoredRetiredList};
 pub use error::StoreError;
 pub use filter_policy::FilterPolicy;
+pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
 pub use ids::{

@@ -233,6 +233,20 @@ pub enum Query {
         /// Which folder.
         folder: FolderId,
     },
+    /// [`Query::Select`] with the folder's marks. From level 3. [`Reply::SelectedMarked`].
+    SelectMarked {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Full name; `INBOX` in any case.
+        name: String,
+    },
+    /// From level 3. [`Reply::FolderCounts`].
+    FolderCounts {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Which folder.
+        folder: FolderId,
+    },
 }
 
 /// How much of a message's octets is wanted.
@@ -289,6 +303,10 @@ pub enum Reply {
     Records(crate::RecordPage),
     /// In the order asked; `None` for a message that is gone. A message stored below level 3 has its internal date.
     SaveDates(Vec<Option<Timestamp>>),
+    /// None: there is no such folder.
+    SelectedMarked(Option<(Selection, crate::FolderMarks)>),
+    /// None: there is no such folder.
+    FolderCounts(Option<crate::FolderCounts>),
 }
 
 /// A folder as SELECT shows it.

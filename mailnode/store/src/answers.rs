@@ -9,7 +9,7 @@ use crate::{
     Octets, Query, QueueClass, QueueEntry, QueueId, Reply, Selection, StoreError, Timestamp, Uid, Usage,
     body_table,
     digests::{Answering, Fresh},
-    folder_name,
+    folder_marks, folder_name,
     folders::{self, Folder},
     keys, lists, messages, quarantine,
     queue::QueueIndex,
@@ -64,6 +64,12 @@ pub(crate) fn answer(
             Reply::Folder(folder.map(|folder| folder.state.info(folder.id)))
         }
         Query::Select { mailbox, name } => Reply::Selected(select(view, *mailbox, name)?),
+        Query::SelectMarked { mailbox, name } => {
+            Reply::SelectedMarked(folder_marks::select(view, *mailbox, name)?)
+        }
+        Query::FolderCounts { mailbox, folder } => {
+            Reply::FolderCounts(folder_marks::counts(view, *mailbox, *folder)?)
+        }
         Query::Changes { mailbox, folder, since, after, uids_from, limit } => {
             let place = (*mailbox, *folder);
             Reply::Changes(changes(view, place, *since, *after, *uids_from, *limit)?)
@@ -135,6 +141,8 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::Folders(_) => Reply::Folders(Vec::new()),
         Query::Folder { .. } | Query::FolderNumber { .. } => Reply::Folder(None),
         Query::Select { .. } => Reply::Selected(None),
+        Query::SelectMarked { .. } => Reply::SelectedMarked(None),
+        Query::FolderCounts { .. } => Reply::FolderCounts(None),
         Query::Changes { .. } => Reply::Changes(None),
         Query::Messages { uids, .. } => Reply::Messages(vec![None; uids.len()]),
         Query::Usage(mailboxes) => Reply::Usage(vec![Default::default(); mailboxes.len()]),
@@ -178,7 +186,11 @@ fn folder_named<V: View>(view: &V, mailbox: MailboxId, name: &str) -> Result<Opt
     Ok(folders::folder_by_name(view, mailbox, &name)?.map(|folder| folder.state.info(folder.id)))
 }
 
-fn select<V: View>(view: &V, mailbox: MailboxId, name: &str) -> Result<Option<Selection>, StoreError> {
+pub(crate) fn select<V: View>(
+    view: &V,
+    mailbox: MailboxId,
+    name: &str,
+) -> Result<Option<Selection>, StoreError> {
     let Ok(name) = folder_name::normalize(name) else { return Ok(None) };
     let Some(folder) = folders::folder_by_name(view, mailbox, &name)? else { return Ok(None) };
     let uids = uids_from(view, mailbox, &folder, Uid(0))?;
@@ -186,7 +198,7 @@ fn select<V: View>(view: &V, mailbox: MailboxId, name: &str) -> Result<Option<Se
     Ok(Some(Selection { folder: folder.state.info(folder.id), uids, keywords }))
 }
 
-fn uids_from<V: View>(
+pub(crate) fn uids_from<V: View>(
     view: &V,
     mailbox: MailboxId,
     folder: &Folder,
@@ -221,7 +233,7 @@ fn changes<V: View>(
 
 type Page = (Vec<MessageMeta>, Option<(ModSeq, Uid)>);
 
-fn changed_after<V: View>(
+pub(crate) fn changed_after<V: View>(
     view: &V,
     mailbox: MailboxId,
     folder: FolderId,

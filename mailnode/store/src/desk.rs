@@ -24,7 +24,7 @@ pub(crate) fn record_key(space: &str, key: &str) -> Vec<u8> {
     [&[DESK_RECORD], space.as_bytes(), &[0], key.as_bytes()].concat()
 }
 
-fn split(value: &[u8]) -> Result<(u64, &[u8]), StoreError> {
+pub(crate) fn split(value: &[u8]) -> Result<(u64, &[u8]), StoreError> {
     let (version, rest) = value.split_first_chunk().ok_or(StoreError::Damaged("a record has no version"))?;
     Ok((u64::from_be_bytes(*version), rest))
 }

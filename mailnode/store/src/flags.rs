@@ -2,12 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Flag, Flags, Refusal, StoreFlags};
+use crate::{Flag, Flags, MAILBOX_DATA_LEVEL, Refusal, StoreFlags};
 
-/// Most keywords on one message.
-pub(crate) const MAX_KEYWORDS: usize = 64;
 /// Longest keyword in bytes.
 pub(crate) const MAX_KEYWORD_BYTES: usize = 128;
+
+/// Most keywords on one message at a format level. Replicas must agree on it, so it can change only with the level.
+pub fn max_keywords(level: u32) -> usize {
+    if level < MAILBOX_DATA_LEVEL { 64 } else { 256 }
+}
 
 const SYSTEM: [&str; 5] = ["\\Answered", "\\Deleted", "\\Draft", "\\Flagged", "\\Seen"];
 const DELETED: u8 = 1 << 1;
@@ -24,6 +27,11 @@ impl FlagSet {
     /// From the flags of a command. `\Recent` is left out (RFC 9051 2.3.2: clients cannot set it); another unknown
     /// system flag, or one that cannot be an atom, is refused.
     pub(crate) fn new(flags: &Flags) -> Result<Self, Refusal> {
+        Self::at_level(flags, MAILBOX_DATA_LEVEL)
+    }
+
+    /// Like [`FlagSet::new`], for an operation that also exists at lower format levels.
+    pub(crate) fn at_level(flags: &Flags, level: u32) -> Result<Self, Refusal> {
         let mut set = Self::default();
         for Flag(text) in flags {
             if let Some(bit) = SYSTEM.iter().position(|name| name.eq_ignore_ascii_case(text)) {
@@ -31,7 +39,7 @@ impl FlagSet {
             } else if text.eq_ignore_ascii_case("\\Recent") {
                 continue;
             } else if is_keyword(text) {
-                set.add_keyword(text)?;
+                set.add_keyword(text, level)?;
             } else {
                 return Err(Refusal::Invalid(format!("{} is not a flag", text.escape_debug())));
             }
@@ -48,6 +56,16 @@ impl FlagSet {
 
     /// The set after a STORE. Of a keyword that is there already, the spelling stays.
     pub(crate) fn stored(&self, mode: StoreFlags, other: &Self) -> Result<Self, Refusal> {
+        self.stored_at_level(mode, other, MAILBOX_DATA_LEVEL)
+    }
+
+    /// Like [`FlagSet::stored`], for an operation that also exists at lower format levels.
+    pub(crate) fn stored_at_level(
+        &self,
+        mode: StoreFlags,
+        other: &Self,
+        level: u32,
+    ) -> Result<Self, Refusal> {
         let mut set = self.clone();
         match mode {
             StoreFlags::Add => set.system |= other.system,
@@ -60,7 +78,7 @@ impl FlagSet {
         }
         if mode != StoreFlags::Remove {
             for keyword in &other.keywords {
-                set.add_keyword(keyword)?;
+                set.add_keyword(keyword, level)?;
             }
         }
         Ok(set)
@@ -80,14 +98,15 @@ impl FlagSet {
     }
 
     fn find(&self, keyword: &str) -> Result<usize, usize> {
-        let wanted = keyword.to_ascii_lowercase();
-        self.keywords.binary_search_by(|have| have.to_ascii_lowercase().cmp(&wanted))
+        let lower = |byte: u8| byte.to_ascii_lowercase();
+        self.keywords.binary_search_by(|have| have.bytes().map(lower).cmp(keyword.bytes().map(lower)))
     }
 
-    fn add_keyword(&mut self, keyword: &str) -> Result<(), Refusal> {
+    fn add_keyword(&mut self, keyword: &str, level: u32) -> Result<(), Refusal> {
         let Err(place) = self.find(keyword) else { return Ok(()) };
-        if self.keywords.len() >= MAX_KEYWORDS {
-            return Err(Refusal::Invalid(format!("a message may have at most {MAX_KEYWORDS} keywords")));
+        let limit = max_keywords(level);
+        if self.keywords.len() >= limit {
+            return Err(Refusal::Invalid(format!("a message may have at most {limit} keywords")));
         }
         self.keywords.insert(place, keyword.to_owned());
         Ok(())
@@ -116,6 +135,17 @@ mod tests {
         let replaced = after.stored(StoreFlags::Replace, &set(&["WORK"])).unwrap();
         assert_eq!(replaced.to_flags().into_iter().map(|f| f.0).collect::<Vec<_>>(), ["Work"]);
         assert_eq!(after.stored(StoreFlags::Remove, &set(&["work", "\\Seen"])).unwrap(), set(&["b"]));
+    }
+
+    #[test]
+    fn the_limit_on_keywords_follows_the_format_level() {
+        let keywords = |count: usize| (0..count).map(|number| Flag(format!("k{number}"))).collect();
+        for (level, limit) in [(MAILBOX_DATA_LEVEL - 1, 64), (MAILBOX_DATA_LEVEL, 256)] {
+            let refusal = Err(Refusal::Invalid(format!("a message may have at most {limit} keywords")));
+            assert_eq!(FlagSet::at_level(&keywords(limit + 1), level), refusal);
+            let full = FlagSet::at_level(&keywords(limit), level).unwrap();
+            assert_eq!(full.stored_at_level(StoreFlags::Add, &set(&["more"]), level), refusal);
+        }
     }
 
     #[test]

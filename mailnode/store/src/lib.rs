@@ -28,6 +28,7 @@ mod entries;
 mod error;
 mod export;
 mod flags;
+mod folder_marks;
 mod folder_name;
 mod folders;
 mod greylist;
@@ -71,6 +72,7 @@ pub use compaction::{
 pub use digests::Digests;
 pub use directory::{DeletedList, DeletedMailbox, Directory, Resolution};
 pub use export::{Export, ExportVisit, ExportedBody, ExportedMessage};
+pub use flags::max_keywords;
 pub use folders::INBOX_NUMBER;
 pub use live::RECORD_OVERHEAD;
 #[cfg(feature = "simulation")]

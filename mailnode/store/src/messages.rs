@@ -39,7 +39,7 @@ impl Mailbox<'_, '_> {
         quota: Quota,
         arrived: Arrived,
     ) -> Result<Applied, Stop> {
-        let flags = FlagSet::new(flags)?;
+        let flags = FlagSet::at_level(flags, self.txn.level)?;
         let mut folder = self.named(name)?;
         let body = arrived.body();
         self.check_quota(quota, 1, u64::from(body.len))?;
@@ -60,7 +60,7 @@ impl Mailbox<'_, '_> {
         flags: &Flags,
         unchanged_since: Option<ModSeq>,
     ) -> Result<Applied, Stop> {
-        let wanted = FlagSet::new(flags)?;
+        let wanted = FlagSet::at_level(flags, self.txn.level)?;
         let mut folder = self.folder(folder)?;
         let (mut changed, mut modified, mut mod_seq) = (Vec::new(), Vec::new(), None);
         for uid in ascending(uids) {
@@ -69,7 +69,7 @@ impl Mailbox<'_, '_> {
                 modified.push(uid);
                 continue;
             }
-            let new = message.flags.stored(mode, &wanted)?;
+            let new = message.flags.stored_at_level(mode, &wanted, self.txn.level)?;
             if new != message.flags {
                 let mod_seq = *mod_seq.get_or_insert_with(|| self.next_mod_seq());
                 self.count_flags(&mut folder, uid, &message.flags, false);

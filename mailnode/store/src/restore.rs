@@ -239,7 +239,7 @@ impl Mailbox<'_, '_> {
         quota: Quota,
         arrived: Arrived,
     ) -> Result<(Folder, Uid, RestoredAs), Stop> {
-        let flags = FlagSet::new(flags)?;
+        let flags = FlagSet::at_level(flags, self.txn.level)?;
         let mut folder = self.named(name)?;
         let known = match place {
             RestorePlace::Uid { source, uid } => self.known_uid(&folder, source, uid)?,
