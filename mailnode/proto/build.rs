@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/changes.proto",
             "proto/desk.proto",
             "proto/inspect.proto",
+            "proto/mailbox_data.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/reports.proto",

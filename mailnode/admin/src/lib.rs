@@ -14,6 +14,7 @@ mod import;
 pub mod inspect;
 mod lists;
 mod mailbox;
+pub mod mailbox_data;
 pub mod metrics;
 mod ordered_import;
 pub mod quarantine;

@@ -9,6 +9,8 @@ pub const STATE_PREFIX: &str = "state/";
 pub const ACTIVE_SCRIPT_KEY: &str = "sieve/active";
 /// Written with every change of annotations. Watchers of the mailbox are woken by it.
 pub const METADATA_REVISION: &str = "state/metadata";
+/// Prefix of the keys of Sieve scripts; the script's name follows.
+pub const SCRIPT_PREFIX: &str = "sieve/script/";
 const SPACE_PREFIX: &str = "mailbox/";
 const FOLDER_PREFIX: &str = "folder/";
 

@@ -27,7 +27,8 @@ use quorumail_access::{
 };
 use quorumail_admin::{
     AdminService, accounts::AccountService, backup::Backups, desk::DeskService, inspect::InspectService,
-    quarantine::QuarantineService, reports::ReportService, trace::TraceService,
+    mailbox_data::MailboxDataService, quarantine::QuarantineService, reports::ReportService,
+    trace::TraceService,
 };
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
@@ -307,6 +308,7 @@ impl Node {
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
+        let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let desk_pipeline = Arc::default();
         let service =

@@ -218,6 +218,8 @@ fn text(restored: &Restored) -> String {
         (restored.posts, "list posts held"),
         (restored.queued, "queue entries held"),
         (restored.quarantined, "messages quarantined again"),
+        (restored.settings, "Sieve scripts, annotations and subscriptions restored"),
+        (restored.settings_kept, "changed scripts and annotations kept"),
         (restored.desk_records, "support desk records restored"),
         (restored.desk_records_kept, "newer support desk records kept"),
     ] {

@@ -9,6 +9,7 @@ mod backup;
 mod desk;
 mod import;
 mod inspect;
+mod mailbox_data;
 mod quarantine;
 mod reports;
 mod trace;

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::{
     MAX_PROBLEMS, RestoreError, RestoreRequest, Scope, Tally,
+    data::DataRestore,
     missing::{self, Mark, Missing, Sought},
     retry::RetryBudget,
     scope::Part,
@@ -88,6 +89,7 @@ pub(super) async fn restore_mailbox(
     request: &RestoreRequest,
     was_lost: bool,
     ahead: &Ahead,
+    data: &DataRestore<'_>,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
     let mut part = part.clone();
@@ -130,6 +132,7 @@ pub(super) async fn restore_mailbox(
         unmet.extend(anew.unmet);
     }
     tell_unmet(admin, store, part, request, unmet, tally).await?;
+    data.restore(part, tally).await?;
     tally.mailbox_done();
     Ok(())
 }

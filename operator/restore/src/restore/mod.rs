@@ -5,14 +5,15 @@
 //! in its mailbox. So a restore that was interrupted is run again, and goes on. What was deleted since the backup comes back under
 //! new UIDs ([`missing`]); only of a whole cluster does what was restored and deleted since stay deleted.
 //!
-//! [`choose`] says which backup, [`scope`] what of it goes where, [`walk`] reads; [`accounts`], [`cluster`], [`lists`] and
-//! [`queue`] write into a cluster, as long as [`retry`] allows, [`files`] into mboxes and, [`pack_order`], into Maildirs. [`incoming`] is
+//! [`choose`] says which backup, [`scope`] what of it goes where, [`walk`] reads; [`accounts`], [`cluster`], [`data`], [`lists`]
+//! and [`queue`] write into a cluster, as long as [`retry`] allows, [`files`] into mboxes and, [`pack_order`], into Maildirs. [`incoming`] is
 //! about mail that comes in meanwhile, [`damage`] about what cannot be read.
 
 mod accounts;
 mod choose;
 mod cluster;
 mod damage;
+mod data;
 mod desk;
 pub mod files;
 mod incoming;
@@ -184,6 +185,10 @@ pub struct Restored {
     pub desk_records: u64,
     /// Records of support desks that were not restored because the cluster has newer ones.
     pub desk_records_kept: u64,
+    /// Sieve scripts, annotations and subscriptions that were added.
+    pub settings: u64,
+    /// Those that were not restored because the mailbox has them with another value.
+    pub settings_kept: u64,
     /// Addresses that joined or left a mailing list by mail, or whose mail came back, and of which the list knew nothing.
     pub remembered: u64,
     /// Messages that were read back and are equal; none when that was not asked.
@@ -495,11 +500,12 @@ pub async fn restore(
     }
     opened.count(&parts, &request.scope, &tally).await?;
     let ahead = Ahead::new(&opened.loaded);
+    let data = data::DataRestore { admin, backup: &opened, request, was_lost, is_unsupported: false.into() };
     let mut mailboxes = futures::stream::iter(0..parts.mailboxes.len())
         // By number: a closure over what is borrowed would keep the whole from being Send.
         .map(|number| {
             let part = &parts.mailboxes[number];
-            cluster::restore_mailbox(admin, opened.store(), part, request, was_lost, &ahead, &tally)
+            cluster::restore_mailbox(admin, opened.store(), part, request, was_lost, &ahead, &data, &tally)
         })
         .buffer_unordered(MAILBOXES_AT_ONCE);
     while let Some(done) = mailboxes.next().await {

@@ -1,0 +1,190 @@
+//! Restores a mailbox's key-value data: Sieve scripts, annotations and subscriptions.
+//!
+//! It follows the mailbox's mail, which creates the folders. Records of a folder are sent with the folder's name in the
+//! target, where it has another id. The mailnodes add what is absent and overwrite nothing.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use quorumail_client::admin::{AdminClient, AdminError};
+use quorumail_proto::admin::{RestoreMailboxDataRequest, RestoredRecord};
+use quorumail_store::{
+    FolderId, FolderInfo, INBOX_NUMBER, RecordPage, RecordQuery, StoreError, StoredRecord,
+    mailbox_data::{self as keys, ACTIVE_SCRIPT_KEY, SCRIPT_PREFIX, STATE_PREFIX},
+};
+use tonic::Code;
+
+use super::{
+    Opened, RestoreError, RestoreRequest, Scope, Tally, retry::with_retries, scope::Part, walk::joined,
+};
+
+/// Annotations of a folder that only the mailbox's user may read (RFC 5464 3.2).
+const PRIVATE_ANNOTATIONS: &str = "metadata/private/";
+const WHAT: &str = "Sieve scripts, annotations and subscriptions";
+
+/// Restores the data of the mailboxes of one run.
+pub(super) struct DataRestore<'a> {
+    pub(super) admin: &'a AdminClient,
+    pub(super) backup: &'a Opened,
+    pub(super) request: &'a RestoreRequest,
+    pub(super) was_lost: bool,
+    /// Set once the cluster has turned out not to support mailbox data.
+    pub(super) is_unsupported: AtomicBool,
+}
+
+impl DataRestore<'_> {
+    /// What goes wrong with this mailbox alone is a problem and no error.
+    pub(super) async fn restore(&self, part: &Part, tally: &Tally<'_>) -> Result<(), RestoreError> {
+        // The archive of a mailing list has none.
+        if part.record.is_none() || self.is_unsupported.load(Relaxed) {
+            return Ok(());
+        }
+        match self.send_all(part, tally).await {
+            Err(RestoreError::Admin(AdminError::Refused { code: Code::Unimplemented, .. })) => {
+                if !self.is_unsupported.swap(true, Relaxed) {
+                    let text = format!(
+                        "{WHAT} were not restored: finish the upgrade of the mailnodes and restore again"
+                    );
+                    tally.problem(text);
+                }
+            }
+            Err(RestoreError::Admin(AdminError::Refused { message, .. })) => {
+                tally.problem(format!("{}: {WHAT} were not restored: {message}", part.to));
+            }
+            result => result?,
+        }
+        Ok(())
+    }
+
+    async fn send_all(&self, part: &Part, tally: &Tally<'_>) -> Result<(), RestoreError> {
+        let (store, group, mailbox) = (self.backup.store().clone(), part.partition.0, part.mailbox);
+        let folders = tokio::task::spawn_blocking(move || {
+            store.export(group)?.map_or(Ok(Vec::new()), |export| export.folders(mailbox))
+        });
+        let folders = joined(folders.await)?;
+        let active =
+            self.read(part, RecordQuery::Get(vec![ACTIVE_SCRIPT_KEY.to_owned()])).await?.records.pop();
+        let source = Source::new(part, self.request, &folders, active);
+        let is_cluster = self.request.scope == Scope::Cluster && source.is_in_place;
+        let base = RestoreMailboxDataRequest {
+            address: part.to.clone(),
+            source: if is_cluster { self.backup.manifest.cluster.uid.clone() } else { String::new() },
+            ..Default::default()
+        };
+        let (mut after, mut more, mut highest) = (None, true, 0);
+        let (mut is_complete, mut active_script) = (self.backup.loaded.damage().is_empty(), Vec::new());
+        while more {
+            let query = RecordQuery::Scan { prefix: String::new(), after, limit: u32::MAX, reverse: false };
+            let page = self.read(part, query).await?;
+            (after, more) = (page.records.last().map(|record| record.key.clone()), page.more);
+            let mut records: Vec<_> =
+                page.records.into_iter().filter_map(|record| source.map(record)).collect();
+            highest = records.iter().map(|record| record.version).fold(highest, u64::max);
+            // It comes last, after the scripts that it may include.
+            active_script.extend(records.extract_if(.., |record| record.activate));
+            if !records.is_empty() {
+                is_complete &=
+                    self.send(&RestoreMailboxDataRequest { records, ..base.clone() }, tally).await?;
+            }
+        }
+        let mut last = source.last_request(base.clone(), active_script, &folders, self.was_lost);
+        let has_data = highest > 0 || last != base;
+        last.complete_through = (has_data && is_cluster && is_complete).then_some(highest);
+        if last != base {
+            self.send(&last, tally).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(&self, part: &Part, query: RecordQuery) -> Result<RecordPage, StoreError> {
+        let (store, group, space) =
+            (self.backup.store().clone(), part.partition.0, keys::space(part.mailbox));
+        joined(tokio::task::spawn_blocking(move || store.read_records(group, &space, &query)).await)
+    }
+
+    /// Returns whether all folders of the request exist.
+    async fn send(&self, request: &RestoreMailboxDataRequest, tally: &Tally<'_>) -> Result<bool, AdminError> {
+        let response = with_retries(&request.address, || self.admin.restore_mailbox_data(request)).await?;
+        tally.add(|restored| {
+            restored.settings += u64::from(response.added);
+            restored.settings_kept += u64::from(response.kept);
+        });
+        for folder in &response.missing_folders {
+            tally.problem(format!(
+                "{}: the settings of folder {folder} were not restored: it does not exist",
+                request.address
+            ));
+        }
+        Ok(response.missing_folders.is_empty())
+    }
+}
+
+/// Decides which of a mailbox's records are restored, and where to. Pure.
+struct Source {
+    /// The name in the target of each folder that is restored.
+    folders: BTreeMap<FolderId, String>,
+    /// Whether folders return to their own mailbox under their own names.
+    is_in_place: bool,
+    /// Whether what belongs to no folder is restored. A copy, or one folder, must not change how mail is delivered.
+    is_whole: bool,
+    is_another: bool,
+    /// The key of the script that was active.
+    active_script: Option<String>,
+}
+
+impl Source {
+    fn new(
+        part: &Part,
+        request: &RestoreRequest,
+        folders: &[FolderInfo],
+        active: Option<StoredRecord>,
+    ) -> Self {
+        let target =
+            |folder: &FolderInfo| (folder.id, part.target_name(request.prefix.as_deref(), &folder.name));
+        let is_in_place = !part.is_another() && request.prefix.is_none();
+        Self {
+            folders: folders
+                .iter()
+                .filter(|folder| request.scope.has_folder(&folder.name))
+                .map(target)
+                .collect(),
+            is_in_place,
+            is_whole: is_in_place && !matches!(request.scope, Scope::Folder { .. }),
+            is_another: part.is_another(),
+            active_script: active
+                .map(|name| format!("{SCRIPT_PREFIX}{}", String::from_utf8_lossy(&name.value))),
+        }
+    }
+
+    /// `None` for a record that is not restored.
+    fn map(&self, StoredRecord { key, value, version }: StoredRecord) -> Option<RestoredRecord> {
+        let (folder, rest) = match keys::split_folder_key(&key) {
+            Some((_, rest)) if self.is_another && rest.starts_with(PRIVATE_ANNOTATIONS) => return None,
+            Some((folder, rest)) => (self.folders.get(&folder)?.clone(), rest),
+            None if !self.is_whole || key.starts_with(STATE_PREFIX) || key == ACTIVE_SCRIPT_KEY => {
+                return None;
+            }
+            None => (String::new(), key.as_str()),
+        };
+        let activate = self.active_script.as_ref() == Some(&key);
+        Some(RestoredRecord { folder, key: rest.to_owned(), value: value.into(), version, activate })
+    }
+
+    /// The request that ends the restore of the mailbox. It is not sent if it equals `base`.
+    fn last_request(
+        &self,
+        base: RestoreMailboxDataRequest,
+        records: Vec<RestoredRecord>,
+        folders: &[FolderInfo],
+        was_lost: bool,
+    ) -> RestoreMailboxDataRequest {
+        // A new mailbox starts with these subscribed. All other folders are created as they were.
+        let defaults =
+            folders.iter().filter(|folder| folder.id == INBOX_NUMBER || folder.special_use.is_some());
+        let unsubscribed = defaults.filter(|folder| was_lost && self.is_whole && !folder.subscribed);
+        let unsubscribed = unsubscribed.map(|folder| folder.name.clone()).collect();
+        RestoreMailboxDataRequest { records, unsubscribed, ..base }
+    }
+}
