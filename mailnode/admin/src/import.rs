@@ -50,7 +50,6 @@ const UIDS_AFTER: u32 = 100_000;
 const MOD_SEQS_AFTER: u64 = 1 << 32;
 /// RFC 9051 2.3.2, and what the store takes of keywords.
 const SYSTEM_FLAGS: [&str; 5] = ["\\Answered", "\\Deleted", "\\Draft", "\\Flagged", "\\Seen"];
-const MAX_KEYWORDS: usize = 64;
 const MAX_KEYWORD_BYTES: usize = 128;
 
 /// The answers of an import.
@@ -281,7 +280,8 @@ impl Import {
             return Ok(());
         }
         let bytes = body.len();
-        let (flags, internal_date) = (importable(message.flags), Timestamp(message.internal_date));
+        let level = self.target.groups.consensus.level();
+        let (flags, internal_date) = (importable(message.flags, level), Timestamp(message.internal_date));
         let Some(from) = current.source else {
             let (uid, source) = (message.uid, source(message.source)?);
             let (folder, body) = (current.name, body.freeze());
@@ -429,14 +429,15 @@ pub(crate) fn unexpected(applied: &Applied) -> Status {
 }
 
 /// The flags that the store takes: other servers have some that it does not.
-fn importable(flags: Vec<String>) -> Flags {
+fn importable(flags: Vec<String>, level: u32) -> Flags {
     let is_system = |flag: &str| SYSTEM_FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag));
     let is_keyword = |flag: &str| {
         let atom = |b: u8| b.is_ascii_graphic() && !b"(){%*\"\\]".contains(&b);
         !flag.is_empty() && flag.len() <= MAX_KEYWORD_BYTES && flag.bytes().all(atom)
     };
     let (system, other): (Vec<_>, Vec<_>) = flags.into_iter().partition(|flag| is_system(flag));
-    let keywords = other.into_iter().filter(|flag| is_keyword(flag)).take(MAX_KEYWORDS);
+    let keywords =
+        other.into_iter().filter(|flag| is_keyword(flag)).take(quorumail_store::max_keywords(level));
     system.into_iter().chain(keywords).map(Flag).collect()
 }
 
@@ -450,10 +451,10 @@ mod tests {
     fn flags_of_other_servers_that_cannot_be_kept_are_left_out() {
         let given =
             ["\\seen", "\\Recent", "\\X", "$Forwarded", "a b", "", "w{rk"].map(str::to_owned).to_vec();
-        let kept: Vec<_> = importable(given).into_iter().map(|flag| flag.0).collect();
+        let kept: Vec<_> = importable(given, 3).into_iter().map(|flag| flag.0).collect();
         assert_eq!(kept, ["$Forwarded", "\\seen"]);
-        let many = (0..200).map(|number| format!("k{number}")).collect();
-        assert_eq!(importable(many).len(), MAX_KEYWORDS);
+        let many: Vec<String> = (0..300).map(|number| format!("k{number}")).collect();
+        assert_eq!([2, 3].map(|level| importable(many.clone(), level).len()), [64, 256]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Each target panics if an invariant is broken, and returns whether the input was valid. `seeds/` holds valid inputs
 //! for each, from which the fuzzer starts.
 
+mod imap;
 mod smtp;
 
 use quorumail_feedback::limits::MAX_REPORTS;
@@ -13,8 +14,13 @@ use quorumail_message::Address;
 pub type Target = fn(&[u8]) -> bool;
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 4] =
-    [("smtp", smtp::session), ("address", address), ("milter", milter), ("report", report)];
+pub const TARGETS: [(&str, Target); 5] = [
+    ("smtp", smtp::session),
+    ("imap", imap::commands),
+    ("address", address),
+    ("milter", milter),
+    ("report", report),
+];
 
 /// An address is stored and sent as its text, so that text must parse to the same address and stay on one line.
 fn address(input: &[u8]) -> bool {

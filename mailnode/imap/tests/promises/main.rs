@@ -4,6 +4,7 @@
 
 mod budget;
 mod clients;
+mod compress;
 mod session;
 mod testkit;
 mod tls;

@@ -12,7 +12,7 @@ use super::{
 use crate::migration::{ATTEMPTS, Moved, PAUSE, Planned};
 
 /// What a mailnode stores of a message's keywords.
-const MAX_KEYWORDS: usize = 64;
+const MAX_KEYWORDS: usize = 256;
 const MAX_KEYWORD_BYTES: usize = 128;
 
 /// Imports into a mailbox. `progress` is called after each message.
