@@ -34,7 +34,7 @@ pub enum Content {
     Leaf,
     /// The parts of a multipart; there may be none.
     Multipart(Vec<Part>),
-    /// The message in a message/rfc822.
+    /// The message in a message/rfc822, or in a message/global without a transfer encoding.
     Message(Box<Part>),
 }
 
@@ -140,7 +140,7 @@ impl Walker<'_> {
             let digest = part.content_type.is("multipart", "digest");
             let (parts, end) = self.multipart(depth, digest);
             (part.content, ended) = (Content::Multipart(parts), end);
-        } else if deeper && part.content_type.is("message", "rfc822") {
+        } else if deeper && encloses_message(&part, self.message) {
             let (inner, end) = self.part(depth + 1, &ContentType::new("text", "plain"));
             (part.content, ended) = (Content::Message(Box::new(inner)), end);
         } else {
@@ -223,6 +223,19 @@ impl Walker<'_> {
         let before = before.strip_suffix(b"\n").map_or(before, |b| b.strip_suffix(b"\r").unwrap_or(b));
         before.len().max(body)
     }
+}
+
+/// RFC 6532 3.7: unlike message/rfc822, message/global may have a transfer encoding, which hides its structure.
+fn encloses_message(part: &Part, message: &[u8]) -> bool {
+    part.content_type.is("message", "rfc822")
+        || (part.content_type.is("message", "global")
+            && matches!(&transfer_encoding(&message[part.header.clone()])[..], b"7bit" | b"8bit" | b"binary"))
+}
+
+/// The Content-Transfer-Encoding of a part in lower case, `7bit` if its header has none. RFC 2045 6.1.
+pub fn transfer_encoding(header: &[u8]) -> Vec<u8> {
+    let named = field(header, "Content-Transfer-Encoding").and_then(|value| parse_disposition(&value));
+    named.map_or_else(|| b"7bit".to_vec(), |named| named.kind.to_ascii_lowercase())
 }
 
 /// The start of the line after the one at `at`.

@@ -10,6 +10,7 @@ mod desk;
 mod entries;
 mod error;
 mod filter_policy;
+mod flag_table;
 mod folder_marks;
 mod greylist;
 mod held;
@@ -45,6 +46,7 @@ pub use desk::{
 pub use entries::{StoredEntry, StoredKeys, StoredMailbox, StoredRetiredList};
 pub use error::StoreError;
 pub use filter_policy::FilterPolicy;
+pub use flag_table::{FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges, UidRange};
 pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;

@@ -476,6 +476,24 @@ pub enum Op {
         /// What to do with the message.
         op: Box<Op>,
     },
+
+    // ---- flags of many messages, from level 3 ----
+    /// Like [`Op::StoreFlags`], for the first messages in UID ranges: up to 16,384, fewer if they have keywords or
+    /// `\Deleted`. [`Applied::StoredRanges`].
+    StoreFlagRanges {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Which folder.
+        folder: FolderId,
+        /// Ascending and disjoint, at most [`MAX_UID_RANGES`](crate::MAX_UID_RANGES).
+        ranges: Vec<crate::UidRange>,
+        /// How.
+        mode: StoreFlags,
+        /// Flags to set, add or remove.
+        flags: Flags,
+        /// RFC 7162 3.1.3: messages changed after this are left alone and reported.
+        unchanged_since: Option<ModSeq>,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

@@ -119,6 +119,8 @@ pub enum Applied {
     RestoredMessages(Vec<Result<(Uid, RestoredAs), Refusal>>),
     /// Of [`Op::Quarantine`]: number and queue id of each message that left the quarantine.
     LeftQuarantine(Vec<(u64, Option<crate::QueueId>)>),
+    /// Of [`Op::StoreFlagRanges`].
+    StoredRanges(crate::StoredRanges),
 }
 
 /// Why a command was refused; nothing was changed.

@@ -247,6 +247,15 @@ pub enum Query {
         /// Which folder.
         folder: FolderId,
     },
+    /// The flags of the first messages in UID ranges. From level 3. [`Reply::Flags`].
+    Flags {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Which folder.
+        folder: FolderId,
+        /// Ascending and disjoint.
+        ranges: Vec<crate::UidRange>,
+    },
 }
 
 /// How much of a message's octets is wanted.
@@ -307,6 +316,8 @@ pub enum Reply {
     SelectedMarked(Option<(Selection, crate::FolderMarks)>),
     /// None: there is no such folder.
     FolderCounts(Option<crate::FolderCounts>),
+    /// Of [`Query::Flags`].
+    Flags(crate::FlagTable),
 }
 
 /// A folder as SELECT shows it.

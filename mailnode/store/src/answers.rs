@@ -1,20 +1,21 @@
 //! Answers to queries, from a snapshot of the index.
 
-use std::{collections::HashMap, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use crate::{
-    Digests, FolderChanges, FolderId, FolderInfo, FolderUids, FoundMessage, MailboxId, MessageMeta, ModSeq,
-    Octets, Query, QueueClass, QueueEntry, QueueId, Reply, Selection, StoreError, Timestamp, Uid, Usage,
-    body_table,
+    Digests, FolderChanges, FolderId, FolderInfo, FolderUids, MailboxId, MessageMeta, ModSeq, Query,
+    QueueClass, QueueEntry, QueueId, Reply, Selection, StoreError, Timestamp, Uid, Usage, body_table,
     digests::{Answering, Fresh},
-    folder_marks, folder_name,
+    flag_blocks, folder_marks, folder_name,
     folders::{self, Folder},
-    keys, lists, messages, quarantine,
+    gather::Gather,
+    keys, lists,
+    message_reader::{MessageReader, uid_of},
+    messages, quarantine,
     queue::QueueIndex,
     queue_parameters,
-    records::{self, Message},
     repair::Reads,
     txn::{SnapshotView, View},
     uids, vault,
@@ -76,10 +77,13 @@ pub(crate) fn answer(
         }
         Query::Messages { mailbox, folder, uids, octets, digests: kinds, max_bytes } => {
             let digests = Answering::new(digests, kinds);
-            let mut gather = Gather::new(bodies, digests, *octets, *max_bytes);
-            gather.all(view, (*mailbox, *folder), uids)?;
-            fresh = gather.digests.fresh;
-            Reply::Messages(gather.found)
+            let found;
+            (found, fresh) =
+                Gather::new(bodies, digests, *octets, *max_bytes).all(view, (*mailbox, *folder), uids)?;
+            Reply::Messages(found)
+        }
+        Query::Flags { mailbox, folder, ranges } => {
+            Reply::Flags(crate::flag_ranges::answer(view, *mailbox, *folder, ranges)?)
         }
         Query::Usage(mailboxes) => {
             let usage = |id: &MailboxId| Ok(folders::mailbox_head(view, *id)?.unwrap_or_default().usage());
@@ -144,6 +148,7 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::SelectMarked { .. } => Reply::SelectedMarked(None),
         Query::FolderCounts { .. } => Reply::FolderCounts(None),
         Query::Changes { .. } => Reply::Changes(None),
+        Query::Flags { .. } => Reply::Flags(Default::default()),
         Query::Messages { uids, .. } => Reply::Messages(vec![None; uids.len()]),
         Query::Usage(mailboxes) => Reply::Usage(vec![Default::default(); mailboxes.len()]),
         Query::QueueDue { .. } | Query::QueueList { .. } => Reply::Queue(Vec::new()),
@@ -227,7 +232,10 @@ fn changes<V: View>(
     let remembered = since >= folder.state.vanished_floor;
     let uids = uids_from(view, mailbox, &folder, if remembered { from } else { Uid(0) })?;
     let vanished = if remembered { Some(vanished_after(view, mailbox, folder.id, since)?) } else { None };
-    let (changed, more) = changed_after(view, mailbox, folder.id, after, limit.max(1) as usize)?;
+    let (changed, more) = match after >= (folder.state.highest_mod_seq, Uid(u32::MAX)) {
+        true => Page::default(),
+        false => changed_after(view, mailbox, folder.id, after, limit.max(1) as usize)?,
+    };
     Ok(Some(FolderChanges { folder: folder.state.info(folder.id), uids, vanished, changed, more }))
 }
 
@@ -244,24 +252,29 @@ pub(crate) fn changed_after<V: View>(
     let mut from = keys::log(keys::CHANGED, mailbox, folder, after.0, after.1);
     // The next key there can be.
     from.push(0);
-    let (mut found, mut more, mut last) = (Vec::new(), None, after);
+    // One more than fits, to know whether there is another page.
+    let mut page = Vec::new();
     view.scan(&prefix, &from, &mut |key, _| {
-        if found.len() == limit {
-            more = Some(last);
-            return Ok(ControlFlow::Break(()));
-        }
         let mod_seq = keys::log_mod_seq(key).ok_or(StoreError::Damaged("a change has no MODSEQ"))?;
-        last = (mod_seq, uid_of(key)?);
-        found.push(last.1);
+        page.push((mod_seq, uid_of(key)?));
+        Ok(if page.len() > limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    flag_blocks::merge_changes(view, (mailbox, folder), after, limit + 1, &mut page)?;
+    let has_more = page.len() > limit;
+    page.truncate(limit);
+    let more = page.last().copied().filter(|_| has_more);
+    let mut uids: Vec<Uid> = page.iter().map(|(_, uid)| *uid).collect();
+    uids.sort_unstable();
+    uids.dedup();
+    let mut changed = Vec::with_capacity(uids.len());
+    MessageReader::new(view, mailbox, folder).each(&uids, |uid, message| {
+        let message = message.ok_or(StoreError::Damaged("a change points to no message"))?;
+        // The log also has the earlier MODSEQ of a message whose flags are in a block; a later page returns it.
+        if more.is_none_or(|last| (message.mod_seq, uid) <= last) {
+            changed.push(message.meta(uid));
+        }
         Ok(ControlFlow::Continue(()))
     })?;
-    found.sort_unstable();
-    let mut changed = Vec::with_capacity(found.len());
-    for uid in found {
-        let value = view.get(&keys::message(mailbox, folder, uid))?;
-        let value = value.ok_or(StoreError::Damaged("a change points to no message"))?;
-        changed.push(records::decode::<Message>(&value)?.meta(uid));
-    }
     Ok((changed, more))
 }
 
@@ -282,118 +295,6 @@ fn vanished_after<V: View>(
     Ok(uids)
 }
 
-/// Runs of UIDs from this length on are read in one go.
-const SCANNED_RUN: usize = 4;
-
-/// Messages on their way into an answer.
-struct Gather<'a> {
-    bodies: Reads<'a>,
-    digests: Answering<'a>,
-    octets: Octets,
-    /// Octets that still fit.
-    left: u64,
-    full: bool,
-    any: bool,
-    found: Vec<Option<FoundMessage>>,
-}
-
-impl<'a> Gather<'a> {
-    fn new(bodies: Reads<'a>, digests: Answering<'a>, octets: Octets, max_bytes: u32) -> Self {
-        Self { bodies, digests, octets, left: max_bytes.into(), full: false, any: false, found: Vec::new() }
-    }
-
-    fn all<V: View>(
-        &mut self,
-        view: &V,
-        (mailbox, folder): (MailboxId, FolderId),
-        uids: &[Uid],
-    ) -> Result<(), StoreError> {
-        let prefix = keys::folder(keys::MESSAGE, mailbox, folder);
-        for run in uids.chunk_by(|a, b| a.0.checked_add(1) == Some(b.0)) {
-            if run.len() < SCANNED_RUN {
-                for uid in run {
-                    match view.get(&keys::message(mailbox, folder, *uid))? {
-                        Some(value) => {
-                            let key = keys::by_uid(keys::DIGESTS, mailbox, folder, *uid);
-                            let kept = if self.digests.any() { view.get(&key)? } else { None };
-                            self.take(view, *uid, &value, kept.as_deref())?;
-                        }
-                        None => self.found.push(None),
-                    }
-                    if self.full {
-                        return Ok(());
-                    }
-                }
-                continue;
-            }
-            let (before, last) = (self.found.len(), run[run.len() - 1]);
-            let mut kept = HashMap::new();
-            if self.digests.any() {
-                let prefix = keys::folder(keys::DIGESTS, mailbox, folder);
-                let from = keys::by_uid(keys::DIGESTS, mailbox, folder, run[0]);
-                view.scan(&prefix, &from, &mut |key, value| {
-                    let uid = uid_of(key)?;
-                    if uid > last {
-                        return Ok(ControlFlow::Break(()));
-                    }
-                    kept.insert(uid, value.to_vec());
-                    Ok(ControlFlow::Continue(()))
-                })?;
-            }
-            let missing = |to: Uid, have: usize| (to.0 - run[0].0) as usize - (have - before);
-            view.scan(&prefix, &keys::message(mailbox, folder, run[0]), &mut |key, value| {
-                let uid = uid_of(key)?;
-                if uid > last {
-                    return Ok(ControlFlow::Break(()));
-                }
-                let gone = missing(uid, self.found.len());
-                self.found.extend(std::iter::repeat_n(None, gone));
-                self.take(view, uid, value, kept.get(&uid).map(Vec::as_slice))?;
-                Ok(if self.full || uid == last { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-            })?;
-            if self.full {
-                return Ok(());
-            }
-            let gone = run.len() - (self.found.len() - before);
-            self.found.extend(std::iter::repeat_n(None, gone));
-        }
-        Ok(())
-    }
-
-    fn take<V: View>(
-        &mut self,
-        view: &V,
-        uid: Uid,
-        value: &[u8],
-        kept: Option<&[u8]>,
-    ) -> Result<(), StoreError> {
-        let message: Message = records::decode(value)?;
-        let wanted = match self.octets {
-            Octets::Nothing => 0,
-            Octets::Prefix(most) => message.body.len.min(most),
-            Octets::Whole => message.body.len,
-        };
-        if (u64::from(wanted) > self.left || self.digests.left == 0) && self.any {
-            self.full = true;
-            return Ok(());
-        }
-        let bodies = self.bodies;
-        let mut read =
-            |prefix| body_table::read(view, &bodies, message.body.id, prefix)?.map_err(StoreError::Bodies);
-        let octets = match self.octets {
-            Octets::Nothing => Bytes::new(),
-            Octets::Prefix(_) => read(Some(wanted))?,
-            Octets::Whole => read(None)?,
-        };
-        let digests = self.digests.of(uid, message.body.len, kept, &octets, &mut read)?;
-        let answered = u64::from(wanted) + digests.iter().map(|digest| digest.len() as u64).sum::<u64>();
-        self.left = self.left.saturating_sub(answered);
-        self.any = true;
-        self.found.push(Some(FoundMessage { meta: message.meta(uid), octets, digests }));
-        Ok(())
-    }
-}
-
 fn queue_entries<V: View>(view: &V, ids: &[QueueId]) -> Result<Vec<QueueEntry>, StoreError> {
     let mut entries = Vec::with_capacity(ids.len());
     for id in ids {
@@ -402,8 +303,4 @@ fn queue_entries<V: View>(view: &V, ids: &[QueueId]) -> Result<Vec<QueueEntry>, 
         entries.push(queue_parameters::complete(view, &value)?.entry);
     }
     Ok(entries)
-}
-
-fn uid_of(key: &[u8]) -> Result<Uid, StoreError> {
-    keys::last_uid(key).ok_or(StoreError::Damaged("a message key is too short"))
 }

@@ -258,6 +258,7 @@ fn execute(
         | Op::RenameFolder { mailbox, .. }
         | Op::Subscribe { mailbox, .. }
         | Op::StoreFlags { mailbox, .. }
+        | Op::StoreFlagRanges { mailbox, .. }
         | Op::Copy { mailbox, .. }
         | Op::Expunge { mailbox, .. }
         | Op::RestoreFolder { mailbox, .. }
@@ -294,6 +295,9 @@ fn in_mailbox(open: &mut Mailbox<'_, '_>, op: Op, arrived: Arrived) -> Result<Ap
         Op::Subscribe { folder, subscribed, .. } => open.subscribe(&folder, subscribed),
         Op::StoreFlags { folder, uids, mode, flags, unchanged_since, .. } => {
             open.store_flags(folder, uids, mode, &flags, unchanged_since)
+        }
+        Op::StoreFlagRanges { folder, ranges, mode, flags, unchanged_since, .. } => {
+            open.store_flag_ranges(folder, &ranges, mode, &flags, unchanged_since)
         }
         Op::Copy { folder, uids, to, remove, quota, .. } => open.copy(folder, uids, &to, remove, quota),
         Op::Expunge { folder, uids, .. } => open.expunge(folder, uids),

@@ -7,8 +7,10 @@ use crate::{
     BodyId, FolderId, ListId, MailboxId, Store, StoreError, Usage,
     body_table::BodyEntry,
     chunks::{self, Chunk},
+    flag_blocks::{Block, Overlay},
     keys,
     lists::ListHead,
+    message_reader::uid_of,
     quarantine::{self, Quarantined},
     records::{self, FolderState, MailboxHead, Message, Posted, Queued},
     restore::RestoreState,
@@ -35,6 +37,8 @@ struct Counted {
     reserved: u32,
     /// Messages without an entry in the index of changes, and entries without a message.
     changes: i64,
+    /// Messages whose flags are in a block, less the entries of blocks.
+    packed: i64,
 }
 
 impl Store {
@@ -56,6 +60,7 @@ impl Store {
         let (mut posts, mut subscribers) = (BTreeMap::<ListId, u32>::new(), BTreeMap::<ListId, u32>::new());
         let mut lists: BTreeMap<ListId, (u32, u32)> = BTreeMap::new();
         let mut chunks = 0;
+        let mut overlay = Overlay::default();
         view.scan(&[], &[], &mut |key, value| {
             let number = |at: usize| -> u64 {
                 key.get(at..at + 8)
@@ -66,8 +71,9 @@ impl Store {
                 keys::HEAD => drop(heads.insert(folder.0, records::decode(value)?)),
                 keys::FOLDER => drop(states.insert(folder, records::decode(value)?)),
                 keys::MESSAGE => {
-                    let message: Message = records::decode(value)?;
+                    let mut message: Message = records::decode(value)?;
                     let counted = folders.entry(folder).or_default();
+                    counted.packed += i64::from(overlay.apply(&view, folder, uid_of(key)?, &mut message)?);
                     counted.messages += 1;
                     counted.bytes += u64::from(message.body.len);
                     counted.unseen += u32::from(!message.flags.seen());
@@ -76,6 +82,10 @@ impl Store {
                     *references.entry(message.body.id).or_default() += 1;
                 }
                 keys::CHANGED => folders.entry(folder).or_default().changes -= 1,
+                keys::FLAG_BLOCK => {
+                    folders.entry(folder).or_default().packed -=
+                        Block::decode(value)?.entries().count() as i64;
+                }
                 keys::VANISHED => folders.entry(folder).or_default().vanished += 1,
                 keys::HOLES => folders.entry(folder).or_default().holes += Holes::decode(value)?.len(),
                 keys::RESERVED => folders.entry(folder).or_default().reserved += Holes::decode(value)?.len(),
@@ -186,6 +196,7 @@ impl Store {
                 imported: restores.remove(id).unwrap_or_default().imported,
                 reserved: counted.reserved,
                 changes: 0,
+                packed: 0,
             };
             if counted != told {
                 return Err(format!("folder {id:?} records {told:?}, but {counted:?} was counted"));

@@ -29,7 +29,7 @@ pub enum BodyQuery {
     /// The body of a message. Its id is the same on all replicas, and stays valid when the message is moved, or is
     /// expunged but kept as deleted mail.
     Locate(MailboxId, FolderId, Uid),
-    /// A range of bytes. Only the records that overlap it are read, and each is verified against its checksum.
+    /// A range of bytes. Only the records that overlap it are read, or only blocks of them, and checksums are verified.
     Read(BodyId, Range<u32>),
 }
 
@@ -124,11 +124,10 @@ impl Store {
             }
             let place = body_table::named(view, part)?.place;
             let place = place.ok_or(StoreError::Damaged("a part of a body has parts itself"))?;
-            let wanted = range.start.saturating_sub(offset) as usize..(end - offset).min(place.len) as usize;
+            let wanted = range.start.saturating_sub(offset)..(end - offset).min(place.len);
             if !wanted.is_empty() {
-                let bytes = self.reads(group).read(part, place, None).map_err(StoreError::Bodies)?;
-                let bytes = bytes.get(wanted).ok_or(StoreError::Damaged("a part of a body is too short"))?;
-                encoded.extend_from_slice(bytes);
+                let bytes = self.reads(group).read_range(part, place, wanted).map_err(StoreError::Bodies)?;
+                encoded.extend_from_slice(&bytes);
             }
             offset += place.len;
         }

@@ -15,8 +15,9 @@ use crate::{
     body_table::{self, BodyEntry},
     entries, folders, keys, lists,
     live::Reading,
+    message_reader::MessageReader,
     quarantine::Quarantined,
-    records::{self, Message, Posted, Queued},
+    records::{self, Posted, Queued},
     tagged::Lossless,
     txn::{SnapshotView, View},
 };
@@ -102,10 +103,7 @@ impl Export<'_> {
         from: Uid,
         visit: &mut ExportVisit<'_, ExportedMessage<'e>>,
     ) -> Result<(), StoreError> {
-        let prefix = keys::folder(keys::MESSAGE, mailbox, folder);
-        self.view.scan(&prefix, &keys::message(mailbox, folder, from), &mut |key, value| {
-            let uid = keys::last_uid(key).ok_or(StoreError::Damaged("a message key is too short"))?;
-            let message: Message = records::decode(value)?;
+        MessageReader::new(&self.view, mailbox, folder).scan(from, |uid, message| {
             let body = ExportedBody { export: self, id: message.body.id, len: message.body.len };
             visit(ExportedMessage { meta: message.meta(uid), body })
         })

@@ -17,7 +17,7 @@ const DELETED: u8 = 1 << 1;
 const SEEN: u8 = 1 << 4;
 
 /// The flags of one message. Keywords are sorted by their text without case and stand there once.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct FlagSet {
     system: u8,
     keywords: Vec<String>,

@@ -12,8 +12,9 @@ use crate::{
     Flag, FolderCounts, FolderId, FolderMarks, MailboxId, ModSeq, Selection, StoreError, Uid, UidValidity,
     answers, desk,
     folders::{self, Folder},
-    keys, mailbox_data,
-    records::{self, Message},
+    mailbox_data,
+    message_reader::MessageReader,
+    records,
     txn::View,
 };
 
@@ -119,10 +120,7 @@ impl<V: View> Search<'_, V> {
     fn scan(&mut self, start: Uid) -> Result<(Uid, bool), StoreError> {
         let (view, mailbox, folder) = (self.view, self.mailbox, self.folder);
         let mut end = (start, false);
-        let prefix = keys::folder(keys::MESSAGE, mailbox, folder);
-        view.scan(&prefix, &keys::message(mailbox, folder, start), &mut |key, value| {
-            let uid = keys::last_uid(key).ok_or(StoreError::Damaged("a message key is too short"))?;
-            let message: Message = records::decode(value)?;
+        MessageReader::new(view, mailbox, folder).scan(start, |uid, message| {
             self.read += 1;
             end = (uid, !message.flags.seen());
             Ok(if end.1 || self.read >= MAX_SCANNED {

@@ -85,8 +85,19 @@ pub(crate) const KEPT: u8 = 44;
 pub(crate) const VAULT_TOTAL: u8 = 45;
 
 /// What a folder holds besides its own record and its messages, by tag; all keys start with mailbox and folder.
-pub(crate) const OF_FOLDER: [u8; 9] =
-    [CHANGED, VANISHED, HOLES, MARKED, KEYWORDS, DIGESTS, RESTORE, RESERVED, IMPORTED];
+pub(crate) const OF_FOLDER: [u8; 11] = [
+    FLAG_BLOCK,
+    DIGEST_FAMILY,
+    CHANGED,
+    VANISHED,
+    HOLES,
+    MARKED,
+    KEYWORDS,
+    DIGESTS,
+    RESTORE,
+    RESERVED,
+    IMPORTED,
+];
 
 pub(crate) const QUEUE: u8 = 50;
 /// Queue entry, or post to a list, that came out of a backup. Also when it is gone since: it comes once.
@@ -140,6 +151,11 @@ pub(crate) const LOGINS: u8 = 111;
 /// A slot of the table that finds shared chunks by their hash (`shared_bodies.rs`).
 pub(crate) const SHARED_BODY: u8 = 120;
 
+/// Flags of the messages in a block of UIDs (`flag_blocks.rs`).
+pub(crate) const FLAG_BLOCK: u8 = 135;
+/// Digests of a message, by folder, family and UID, for families other than 0 (`digests.rs`). Of this replica alone.
+pub(crate) const DIGEST_FAMILY: u8 = 136;
+
 /// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
@@ -155,6 +171,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
             | SHARED_BODY
+            | FLAG_BLOCK..=DIGEST_FAMILY
             | PASSWORD..=LOGINS
             | DESK_RECORD..=DESK_SPACE
     )
@@ -162,7 +179,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
 
 /// Whether a key is this replica's own: not compared with other replicas, and not in snapshots.
 pub(crate) fn is_local(key: &[u8]) -> bool {
-    key == [POSITION] || key.first() == Some(&DIGESTS)
+    key == [POSITION] || matches!(key.first(), Some(&(DIGESTS | DIGEST_FAMILY)))
 }
 
 /// The key as it stands in the keyspace.

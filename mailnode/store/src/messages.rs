@@ -5,10 +5,13 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use crate::{
     Applied, Flags, FolderId, MailboxId, ModSeq, Quota, Refusal, StoreError, StoreFlags, Timestamp, Uid,
     body_table::{self, Arrived},
+    digests,
     error::Stop,
+    flag_blocks,
     flags::FlagSet,
     folders::{Folder, Mailbox},
     keys,
+    message_reader::MessageReader,
     records::{self, Message},
     txn::View,
     uids::{self, Holes},
@@ -63,26 +66,25 @@ impl Mailbox<'_, '_> {
         let wanted = FlagSet::at_level(flags, self.txn.level)?;
         let mut folder = self.folder(folder)?;
         let (mut changed, mut modified, mut mod_seq) = (Vec::new(), Vec::new(), None);
-        for uid in ascending(uids) {
-            let Some(mut message) = self.message(folder.id, uid)? else { continue };
+        let mut rewritten = Vec::new();
+        for (uid, message) in self.existing(folder.id, uids)? {
             if unchanged_since.is_some_and(|since| message.mod_seq > since) {
                 modified.push(uid);
                 continue;
             }
             let new = message.flags.stored_at_level(mode, &wanted, self.txn.level)?;
-            if new != message.flags {
-                let mod_seq = *mod_seq.get_or_insert_with(|| self.next_mod_seq());
-                self.count_flags(&mut folder, uid, &message.flags, false);
-                self.count_flags(&mut folder, uid, &new, true);
-                self.list_keywords(folder.id, &new)?;
-                self.txn.remove(keys::log(keys::CHANGED, self.id, folder.id, message.mod_seq, uid));
-                message.flags = new;
-                message.mod_seq = mod_seq;
-                self.put_message(folder.id, uid, &message);
+            if new == message.flags {
+                changed.push((uid, message.mod_seq, new.to_flags()));
+                continue;
             }
-            changed.push((uid, message.mod_seq, message.flags.to_flags()));
+            let mod_seq = *mod_seq.get_or_insert_with(|| self.next_mod_seq());
+            self.recount_flags(&mut folder, uid, &message.flags, &new);
+            self.list_keywords(folder.id, &new)?;
+            changed.push((uid, mod_seq, new.to_flags()));
+            rewritten.push((uid, message.mod_seq, Message { mod_seq, flags: new, ..message }));
         }
         if let Some(mod_seq) = mod_seq {
+            self.rewrite(folder.id, &rewritten)?;
             folder.state.highest_mod_seq = mod_seq;
             self.save_folder(&folder);
             self.folder_changed(folder.id);
@@ -100,12 +102,7 @@ impl Mailbox<'_, '_> {
     ) -> Result<Applied, Stop> {
         let source = self.folder(from)?;
         let target = self.named(to)?;
-        let mut found = Vec::new();
-        for uid in ascending(uids) {
-            if let Some(message) = self.message(source.id, uid)? {
-                found.push((uid, message));
-            }
-        }
+        let found = self.existing(source.id, uids)?;
         if !remove {
             let bytes = found.iter().map(|(_, message)| u64::from(message.body.len)).sum();
             self.check_quota(quota, found.len() as u64, bytes)?;
@@ -136,13 +133,8 @@ impl Mailbox<'_, '_> {
         let gone = match uids {
             None => self.marked(folder.id)?,
             Some(uids) => {
-                let mut gone = Vec::new();
-                for uid in ascending(uids) {
-                    match self.message(folder.id, uid)? {
-                        Some(message) if message.flags.deleted() => gone.push((uid, message)),
-                        _ => {}
-                    }
-                }
+                let mut gone = self.existing(folder.id, uids)?;
+                gone.retain(|(_, message)| message.flags.deleted());
                 gone
             }
         };
@@ -170,12 +162,9 @@ impl Mailbox<'_, '_> {
             copy.saved = self.saved_now();
             let new = self.add(&mut target, &copy)?;
             pairs.push((*uid, new));
-            let digests = |folder, uid| keys::by_uid(keys::DIGESTS, self.id, folder, uid);
-            if let Some(kept) = self.txn.get(&digests(from, *uid))? {
-                self.txn.put(digests(to, new), kept);
-            }
             body_table::retain(self.txn, copy.body.id)?;
         }
+        digests::copy(self.txn, self.id, (from, to), &pairs)?;
         self.save_folder(&target);
         self.folder_changed(to);
         if remove {
@@ -218,6 +207,9 @@ impl Mailbox<'_, '_> {
             return Ok(());
         }
         self.let_go(&folder, messages, fate)?;
+        let uids: Vec<Uid> = messages.iter().map(|(uid, _)| *uid).collect();
+        flag_blocks::unpack(self.txn, self.id, folder.id, uids.iter().copied())?;
+        digests::remove(self.txn, self.id, folder.id, &uids)?;
         let mod_seq = self.next_mod_seq();
         for (uid, message) in messages {
             let bytes = u64::from(message.body.len);
@@ -226,7 +218,6 @@ impl Mailbox<'_, '_> {
                 "a folder's counters are the sums over its messages"
             );
             self.txn.remove(keys::message(self.id, folder.id, *uid));
-            self.txn.remove(keys::by_uid(keys::DIGESTS, self.id, folder.id, *uid));
             self.txn.remove(keys::log(keys::CHANGED, self.id, folder.id, message.mod_seq, *uid));
             self.txn.put(keys::log(keys::VANISHED, self.id, folder.id, mod_seq, *uid), Vec::new());
             folder.state.messages -= 1;
@@ -291,9 +282,27 @@ impl Mailbox<'_, '_> {
         self.txn.put(keys::message(self.id, folder, uid), records::encode(message));
     }
 
+    /// Replaces the records of messages, each given with the MODSEQ that it had.
+    pub(crate) fn rewrite(
+        &mut self,
+        folder: FolderId,
+        messages: &[(Uid, ModSeq, Message)],
+    ) -> Result<(), Stop> {
+        flag_blocks::unpack(self.txn, self.id, folder, messages.iter().map(|(uid, ..)| *uid))?;
+        for (uid, before, message) in messages {
+            self.txn.remove(keys::log(keys::CHANGED, self.id, folder, *before, *uid));
+            self.put_message(folder, *uid, message);
+        }
+        Ok(())
+    }
+
     pub(crate) fn message(&self, folder: FolderId, uid: Uid) -> Result<Option<Message>, Stop> {
-        let value = self.txn.get(&keys::message(self.id, folder, uid))?;
-        Ok(value.map(|value| records::decode(&value)).transpose()?)
+        Ok(MessageReader::new(&*self.txn, self.id, folder).get(uid)?)
+    }
+
+    /// Those of the messages that exist, ascending.
+    fn existing(&self, folder: FolderId, uids: Vec<Uid>) -> Result<Vec<(Uid, Message)>, Stop> {
+        Ok(MessageReader::new(&*self.txn, self.id, folder).existing(&ascending(uids))?)
     }
 
     pub(crate) fn first_messages(
@@ -301,14 +310,12 @@ impl Mailbox<'_, '_> {
         folder: FolderId,
         at_most: usize,
     ) -> Result<Vec<(Uid, Message)>, Stop> {
-        let prefix = keys::folder(keys::MESSAGE, self.id, folder);
         let mut found = Vec::new();
-        self.txn.scan(&prefix, &prefix, &mut |key, value| {
+        MessageReader::new(&*self.txn, self.id, folder).scan(Uid(0), |uid, message| {
             if found.len() == at_most {
                 return Ok(ControlFlow::Break(()));
             }
-            let uid = keys::last_uid(key).ok_or(StoreError::Damaged("a message key is too short"))?;
-            found.push((uid, records::decode(value)?));
+            found.push((uid, message));
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(found)
@@ -322,10 +329,10 @@ impl Mailbox<'_, '_> {
             uids.extend(keys::last_uid(key));
             Ok(if uids.len() < MAX_EXPUNGED { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
-        let mut found = Vec::with_capacity(uids.len());
-        for uid in uids {
-            let message = self.message(folder, uid)?;
-            found.push((uid, message.ok_or(StoreError::Damaged("a mark points to no message"))?));
+        let marks = uids.len();
+        let found = self.existing(folder, uids)?;
+        if found.len() < marks {
+            return Err(StoreError::Damaged("a mark points to no message").into());
         }
         Ok(found)
     }
@@ -349,7 +356,7 @@ impl Mailbox<'_, '_> {
     }
 
     /// Adds the keywords to those that the folder lists.
-    fn list_keywords(&mut self, folder: FolderId, flags: &FlagSet) -> Result<(), Stop> {
+    pub(crate) fn list_keywords(&mut self, folder: FolderId, flags: &FlagSet) -> Result<(), Stop> {
         if flags.keywords().is_empty() {
             return Ok(());
         }
@@ -366,6 +373,14 @@ impl Mailbox<'_, '_> {
             self.txn.put(keys::folder(keys::KEYWORDS, self.id, folder), records::encode(&listed));
         }
         Ok(())
+    }
+
+    /// Updates the counters and the mark of a message whose flags change.
+    pub(crate) fn recount_flags(&mut self, folder: &mut Folder, uid: Uid, old: &FlagSet, new: &FlagSet) {
+        if (old.seen(), old.deleted()) != (new.seen(), new.deleted()) {
+            self.count_flags(folder, uid, old, false);
+            self.count_flags(folder, uid, new, true);
+        }
     }
 
     /// Counts a message's flags in or out, and marks it when it has `\Deleted`.

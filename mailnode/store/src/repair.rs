@@ -4,6 +4,8 @@
 //! it. Whatever crash comes between, the table points to the lost record or to the good one; the rotten record is dead
 //! from then on, and its segment goes as any other.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::{
@@ -51,6 +53,23 @@ impl Reads<'_> {
             return Err(format!("{reason}; the replacement has {} bytes", whole.len()));
         }
         Ok(prefix.map_or_else(|| whole.clone(), |prefix| whole.slice(..whole.len().min(prefix as usize))))
+    }
+
+    /// A range within the body. If that fails, the whole body is read, and so repaired.
+    pub(crate) fn read_range(
+        &self,
+        body: BodyId,
+        place: BodyRef,
+        range: Range<u32>,
+    ) -> Result<Bytes, String> {
+        let narrowed = BodyRef { offset: place.offset + range.start, len: range.end - range.start, ..place };
+        self.bodies.read(narrowed, None).or_else(|reason| {
+            let whole = self.read(body, place, None)?;
+            whole
+                .get(range.start as usize..range.end as usize)
+                .map(|part| whole.slice_ref(part))
+                .ok_or(reason)
+        })
     }
 }
 

@@ -267,7 +267,7 @@ impl Store {
         let (reply, fresh) = answers::answer(&view, self.reads(group.number), digests, query, index)?;
         if let Query::Messages { mailbox, folder, .. } = query
             && !fresh.is_empty()
-            && let Err(error) = self.keep_digests(&group, view.space, (*mailbox, *folder), fresh)
+            && let Err(error) = self.keep_digests(&group, &view, (*mailbox, *folder), fresh)
         {
             // They are computed again the next time.
             tracing::warn!(group = group.number, %error, "failed to store digests");
@@ -280,21 +280,23 @@ impl Store {
     fn keep_digests(
         &self,
         group: &Group,
-        seen: u32,
+        seen: &SnapshotView<'_>,
         (mailbox, folder): (MailboxId, FolderId),
         fresh: Vec<Fresh>,
     ) -> Result<(), StoreError> {
         let space = group.space.lock();
-        if *space != seen {
+        if *space != seen.space {
             // A snapshot has replaced what was read.
             return Ok(());
         }
         let mut batch = Batch::default();
-        for Fresh { uid, value } in fresh {
-            let message = keys::in_space(*space, &keys::message(mailbox, folder, uid));
-            if self.0.index.get(&message)?.is_some() {
-                let key = keys::by_uid(keys::DIGESTS, mailbox, folder, uid);
-                batch.put(keys::in_space(*space, &key), value);
+        // An expunge changes the folder's record: while that is as it was read, all messages are still there.
+        let record = keys::folder(keys::FOLDER, mailbox, folder);
+        let unchanged = self.0.index.get(&keys::in_space(*space, &record))? == seen.get(&record)?;
+        for Fresh { uid, family, value } in fresh {
+            let message = || self.0.index.get(&keys::in_space(*space, &keys::message(mailbox, folder, uid)));
+            if unchanged || message()?.is_some() {
+                batch.put(keys::in_space(*space, &crate::digests::key(mailbox, folder, family, uid)), value);
             }
         }
         self.0.index.commit(batch)

@@ -20,7 +20,7 @@ use crate::{
     QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
     Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, SharedBody, SpecialUse,
     StagedMessage, StoreFlags, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StsMode,
-    SubscriberChange, Subscription, Timestamp, Uid, UidValidity, UploadId, UploadedMessage,
+    SubscriberChange, Subscription, Timestamp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -142,6 +142,7 @@ messages! {
     RecordCondition { 1 => key, 2 => version }
     RecordWrite { 1 => key, 2 => value, 3 => version }
     StagedMessage { 1 => upload, 2 => flags, 3 => internal_date }
+    UidRange { 1 => first, 2 => last }
     MessageKey { 1 => folder, 2 => uid }
     SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
@@ -217,6 +218,14 @@ oneofs! {
         110 => SetPassword { 1 => mailbox, 2 => password, 3 => change },
         111 => RecordLogins(histories),
         120 => WithSharedBody { 1 => shared, 2 => op },
+        150 => StoreFlagRanges {
+            1 => mailbox,
+            2 => folder,
+            3 => ranges,
+            4 => mode,
+            5 => flags,
+            6 => unchanged_since,
+        },
         160 => AppendMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => replaces, 5 => quota },
         161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
