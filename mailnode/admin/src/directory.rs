@@ -354,6 +354,7 @@ fn mailbox(put: admin::Mailbox) -> Result<MailboxRecord, String> {
         sieve: crate::sieve::checked_script(put.sieve)?,
         auto_reply: put.auto_reply.map(crate::sieve::auto_reply).transpose()?,
         send_as: put.send_as.iter().map(|sender| address(sender)).collect::<Result<_, _>>()?,
+        shares: Vec::new(),
         filters: filter_policy::from_proto(put.filters)?,
         revision: put.revision,
     })

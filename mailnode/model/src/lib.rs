@@ -30,6 +30,7 @@ mod reports;
 mod retention;
 mod revision;
 mod shared_body;
+mod sharing;
 pub mod tagged;
 pub mod uids;
 
@@ -82,4 +83,8 @@ pub use reports::{MAX_DAILY_REPORT_BYTES, MAX_DAILY_REPORTS, REPORT_RETENTION_DA
 pub use retention::Retention;
 pub use revision::Revision;
 pub use shared_body::{ContentHash, SharedBody};
+pub use sharing::{
+    AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, MAX_SHARES, Rights, Share, StoredAcl,
+    UnknownRight,
+};
 pub use uids::FolderUids;

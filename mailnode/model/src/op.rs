@@ -494,6 +494,15 @@ pub enum Op {
         /// RFC 7162 3.1.3: messages changed after this are left alone and reported.
         unchanged_since: Option<ModSeq>,
     },
+
+    // ---- sharing, in the directory, from level 3 ----
+    /// Changes the ACL entries of a mailbox's folders. Refused with [`Refusal::Invalid`] beyond their limits.
+    ChangeAcl {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// What to do.
+        change: crate::AclChange,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

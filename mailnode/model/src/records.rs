@@ -98,6 +98,10 @@ pub struct MailboxRecord {
     /// [`TAGGED_LEVEL`](crate::TAGGED_LEVEL) on.
     #[serde(skip)]
     pub recipients_per_hour: u32,
+    /// What its resource grants to other mailboxes; at most [`MAX_SHARES`](crate::MAX_SHARES). Stored from
+    /// [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
+    #[serde(skip)]
+    pub shares: Vec<crate::Share>,
     /// The Sieve script of its resource; empty: none. Stored from [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
     #[serde(skip)]
     pub sieve: String,

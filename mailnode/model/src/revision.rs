@@ -28,6 +28,8 @@ impl<'a> Revision<'a> {
 
     /// Part of the fingerprint of a mailbox with a sending limit of its own; see [`Revision::SEND_AS_SUFFIX`].
     pub const SENDING_LIMIT_MARK: &'static str = "+limit";
+    /// Part of the fingerprint of a mailbox with shares; see [`Revision::SEND_AS_SUFFIX`].
+    pub const SHARES_MARK: &'static str = "+shares";
     /// Part of the fingerprint of a mailbox with a Sieve script or an automatic reply, for the same reason.
     pub const SIEVE_MARK: &'static str = "+sieve";
     /// Part of the fingerprint of a mailbox with a retention, for the same reason.

@@ -101,6 +101,7 @@ fn directory(store: &Store) -> Result<(), Box<dyn std::error::Error>> {
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),
+            shares: Vec::new(),
             filters: Default::default(),
             revision: format!("{n:032}"),
         })

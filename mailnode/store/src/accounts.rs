@@ -20,6 +20,7 @@ use crate::{
     error::Stop,
     keys,
     records::{self, Counters},
+    sharing,
     store::Change,
     tagged::Lossless,
     txn::{Txn, View},
@@ -174,8 +175,9 @@ pub(crate) fn put_mailbox(
     if old.as_ref().is_some_and(|old| old.record.password_hash != record.password_hash) {
         credentials::supersede_password(txn, id, &record.password_hash)?;
     }
-    let live = old.filter(|old| old.purge_at.is_none());
-    claim_addresses(txn, &record, live.as_ref().map(|old| &*old.record))?;
+    let live = old.as_ref().filter(|old| old.purge_at.is_none());
+    sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
+    claim_addresses(txn, &record, live.map(|old| &*old.record))?;
     txn.remove(keys::text(keys::DELETED, &record.address.key()));
     let applied = Applied::Mailbox { id: record.id, partition: record.partition };
     put_forwarding(txn, record.id, forwarding);
@@ -365,6 +367,7 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     entries::remove(txn, key);
     add(txn, keys::partition(entry.record.partition.0), -1)?;
     credentials::forget(txn, id)?;
+    sharing::forget(txn, &entry.record)?;
     tell(txn, DirectoryChange::Mailbox(id, None));
     Ok(Applied::Done)
 }
@@ -420,6 +423,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
         all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
     }
     credentials::everything(view, &mut all)?;
+    sharing::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }

@@ -128,6 +128,7 @@ fn execute(
             | Op::ExpectAccounts(_)
             | Op::SetPassword { .. }
             | Op::RecordLogins(_)
+            | Op::ChangeAcl { .. }
             | Op::RetireList { .. }
             | Op::ForgetRetiredList { .. }
     );
@@ -235,6 +236,7 @@ fn execute(
             crate::credentials::set_password(txn, mailbox, password, &change)
         }
         Op::RecordLogins(histories) => crate::credentials::record_logins(txn, histories),
+        Op::ChangeAcl { mailbox, change } => crate::sharing::change_acl(txn, mailbox, change),
         Op::Found(founding) => accounts::found(txn, founding),
         Op::ExpectAccounts(until) => accounts::expect(txn, until),
         Op::PostToList(post) => lists::post(txn, group, post, arrived),

@@ -12,17 +12,19 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use crate::{
-    Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListPart, ListRecord, LoginHistory,
-    MailboxId, MailboxRecord, PasswordOverride, StoredMailbox, StsMode, Timestamp,
-    display_names::DisplayNames,
+    AclEntry, Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListPart, ListRecord,
+    LoginHistory, MailboxId, MailboxRecord, PasswordOverride, StoredMailbox, StsMode, Timestamp,
+    display_names::DisplayNames, grants::GrantIndex,
 };
 
 /// Reads the directory. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Directory(Arc<RwLock<Maps>>, Arc<PasswordsChanged>);
+pub struct Directory(Arc<RwLock<Maps>>, Arc<PasswordsChanged>, Arc<GrantsChanged>);
 
 /// Notified after each batch that may have changed a [`PasswordOverride`].
 type PasswordsChanged = Notify;
+/// Notified after each batch that may have changed what a user is granted in another mailbox.
+type GrantsChanged = Notify;
 
 /// What an address means here.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +70,9 @@ pub(crate) enum DirectoryChange {
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     Password(MailboxId, Option<Arc<PasswordOverride>>),
     Logins(MailboxId, Option<LoginHistory>),
+    Acl(MailboxId, Vec<AclEntry>),
+    /// An owner, the key of an address that its shares name, and the mailbox that they are bound to.
+    Binding(MailboxId, String, Option<MailboxId>),
     List(ListId, Option<Arc<ListRecord>>),
     DeletedList(ListId, Option<DeletedList>),
     /// Whether a list has an archive.
@@ -98,6 +103,7 @@ struct Maps {
     /// [`Address::key`] of addresses and aliases.
     addresses: HashMap<String, MailboxId>,
     display_names: DisplayNames,
+    grants: GrantIndex,
     lists: HashMap<ListId, Arc<ListRecord>>,
     /// [`Address::key`] of lists.
     list_addresses: HashMap<String, ListId>,
@@ -149,6 +155,16 @@ impl Directory {
     /// Completes once any [`Self::password`] may have changed after this call.
     pub fn passwords_changed(&self) -> impl Future<Output = ()> + Send + '_ {
         self.1.notified()
+    }
+
+    /// Completes once any [`Self::grants`] may have changed after this call.
+    pub fn grants_changed(&self) -> impl Future<Output = ()> + Send + '_ {
+        self.2.notified()
+    }
+
+    /// `read` must not use the directory.
+    pub(crate) fn grant_index<R>(&self, read: impl FnOnce(&GrantIndex) -> R) -> R {
+        read(&self.0.read().grants)
     }
 
     /// What is known of the logins to a mailbox.
@@ -337,11 +353,20 @@ impl Directory {
     /// Brings the maps up to date with a committed batch.
     pub(crate) fn apply(&self, changes: Vec<DirectoryChange>) {
         let has_passwords = changes.iter().any(|change| matches!(change, DirectoryChange::Password(..)));
+        let has_grants = changes.iter().any(|change| {
+            matches!(
+                change,
+                DirectoryChange::Acl(..) | DirectoryChange::Mailbox(..) | DirectoryChange::Domain(..)
+            )
+        });
         let mut maps = self.0.write();
         for change in changes {
             maps.apply(change);
         }
         drop(maps);
+        if has_grants {
+            self.2.notify_waiters();
+        }
         if has_passwords {
             self.1.notify_waiters();
         }
@@ -356,6 +381,7 @@ impl Directory {
         // The old maps are dropped outside the lock.
         let _old = std::mem::replace(&mut *self.0.write(), maps);
         self.1.notify_waiters();
+        self.2.notify_waiters();
     }
 }
 
@@ -438,6 +464,8 @@ impl Maps {
                 self.without_logins.remove(&id);
                 self.logins.insert(id, history);
             }
+            DirectoryChange::Acl(id, entries) => self.grants.set_acl(id, entries),
+            DirectoryChange::Binding(id, address, grantee) => self.grants.set_binding(id, address, grantee),
             DirectoryChange::List(id, record) => self.set_list(id, record),
             DirectoryChange::DeletedList(id, None) => drop(self.deleted_lists.remove(&id)),
             DirectoryChange::DeletedList(id, Some(list)) => drop(self.deleted_lists.insert(id, list)),
@@ -467,6 +495,7 @@ impl Maps {
         self.without_logins.remove(&id);
         if let Some(old) = self.mailboxes.remove(&id) {
             self.display_names.remove(&old);
+            self.grants.remove_shares(&old);
             for key in address_keys(&old) {
                 // It may have gone to another mailbox earlier in the same batch.
                 if self.addresses.get(&key) == Some(&id) {
@@ -483,6 +512,7 @@ impl Maps {
                     self.without_logins.insert(id);
                 }
                 self.display_names.add(&record);
+                self.grants.add_shares(&record);
                 self.addresses.extend(address_keys(&record).into_iter().map(|key| (key, id)));
                 self.mailboxes.insert(id, Arc::new(record.into_inner()));
             }

@@ -148,6 +148,11 @@ pub(crate) const PASSWORD: u8 = 110;
 /// Mailbox, in the directory: its login history.
 pub(crate) const LOGINS: u8 = 111;
 
+/// Mailbox, in the directory: the ACL entries of its folders (`sharing.rs`).
+pub(crate) const ACL: u8 = 125;
+/// Address that a share names, and the share's mailbox: the mailbox that the share is bound to.
+pub(crate) const SHARE_BINDING: u8 = 126;
+
 /// A slot of the table that finds shared chunks by their hash (`shared_bodies.rs`).
 pub(crate) const SHARED_BODY: u8 = 120;
 
@@ -173,6 +178,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY
             | PASSWORD..=LOGINS
+            | ACL..=SHARE_BINDING
             | DESK_RECORD..=DESK_SPACE
     )
 }

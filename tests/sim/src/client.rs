@@ -611,6 +611,7 @@ impl Client {
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),
+            shares: Vec::new(),
             filters: Default::default(),
             revision: self.next.to_string(),
         };

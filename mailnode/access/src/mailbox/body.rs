@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use quorumail_consensus::GroupId;
-use quorumail_store::{BodyId, BodyQuery, BodyReply, Octets, Uid};
+use quorumail_store::{BodyId, BodyQuery, BodyReply, Octets, Rights, Uid};
 
 use super::{FolderKey, Mailbox, MailboxError, READ_TIMEOUT, unexpected};
 use crate::groups::Groups;
@@ -27,7 +27,7 @@ impl Mailbox {
     /// The body of a message; `None` if the message is gone.
     pub async fn body(&self, folder: FolderKey, uid: Uid) -> Result<Option<Body>, MailboxError> {
         self.record()?;
-        let (place, id) = self.place(folder)?;
+        let (place, id) = self.place(folder, Rights::READ).await?;
         let source = match query(&self.groups, place.group, BodyQuery::Locate(place.mailbox, id, uid)).await?
         {
             Some(BodyReply::Located(id)) => {

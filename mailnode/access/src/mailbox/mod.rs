@@ -4,26 +4,33 @@
 //! other nodes. Reads go through consensus, so they see everything that was acknowledged before them on any node.
 //! Changes return once a majority has them on disk.
 
+mod acl;
 mod archives;
 mod body;
 mod copies;
+mod flags;
+mod place;
 mod save_dates;
+mod shared_folders;
+mod transfer;
 mod types;
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorumail_consensus::GroupId;
+pub use quorumail_store::Rights;
 use quorumail_store::{
     Applied, Flags, FolderId, FolderUids, FoundMessage, MailboxId, MailboxRecord, ModSeq, Octets, Op, Query,
-    Refusal, Reply, SpecialUse, StoreFlags, Timestamp, Uid, UidValidity,
+    Refusal, Reply, Timestamp, Uid, UidValidity,
 };
 
-use self::archives::{Place, is_shared, own};
+use self::place::{Place, is_shared};
 pub use self::{
     archives::SHARED_NAMESPACE,
     body::Body,
     copies::{Copied, CopyObserver},
+    place::{Located, USERS_NAMESPACE},
     types::{Changes, Folder, FolderKey, MailboxError, Selection, Since, Stored},
 };
 use crate::{
@@ -90,14 +97,15 @@ impl Mailboxes {
 }
 
 impl Mailbox {
-    /// All folders, sorted by name, including the list archives that the user may read. INBOX is always there.
+    /// All folders, sorted by name, including the list archives and other users' folders that the user may see.
+    /// INBOX is always there.
     pub async fn folders(&self) -> Result<Vec<Folder>, MailboxError> {
         let own = self.query(self.group, Query::Folders(self.id));
-        let (own, archives) = tokio::join!(own, self.archives());
+        let (own, archives, others) = tokio::join!(own, self.archives(), self.other_users_folders());
         match own? {
             Reply::Folders(folders) => {
                 let own = folders.into_iter().filter(|folder| !is_shared(&folder.name)).map(Folder::from);
-                let mut all: Vec<Folder> = own.chain(archives).collect();
+                let mut all: Vec<Folder> = own.chain(archives).chain(others).collect();
                 all.sort_by(|a, b| a.name.cmp(&b.name));
                 Ok(all)
             }
@@ -112,13 +120,13 @@ impl Mailbox {
 
     /// One folder by name.
     pub async fn folder(&self, name: &str) -> Result<Folder, MailboxError> {
-        let (place, name) = self.named(name).await?;
+        let (place, name) = self.named(name, Rights::READ).await?;
         self.folder_in(&place, name).await
     }
 
     /// A folder with its UIDs and keywords. Cheap, whatever the size of the folder.
     pub async fn select(&self, name: &str) -> Result<Selection, MailboxError> {
-        let (place, name) = self.named(name).await?;
+        let (place, name) = self.named(name, Rights::READ).await?;
         let query = Query::Select { mailbox: place.mailbox, name: name.to_owned() };
         match self.query(place.group, query).await? {
             Reply::Selected(selection) => {
@@ -135,7 +143,11 @@ impl Mailbox {
 
     /// The next page of changes in a folder.
     pub async fn changes(&self, folder: FolderKey, since: Since) -> Result<Changes, MailboxError> {
-        let (place, folder) = self.place(folder)?;
+        let (place, folder) = self.place(folder, Rights::READ).await.map_err(|error| match error {
+            // A session cannot stay in a folder that it may no longer read.
+            MailboxError::ReadOnly => MailboxError::NonExistent,
+            other => other,
+        })?;
         self.may_read(&place).await?;
         let query = Query::Changes {
             mailbox: place.mailbox,
@@ -169,7 +181,7 @@ impl Mailbox {
         octets: Octets,
         digests: Vec<u8>,
     ) -> Result<Vec<Option<FoundMessage>>, MailboxError> {
-        let (place, folder) = self.place(folder)?;
+        let (place, folder) = self.place(folder, Rights::READ).await?;
         let query = Query::Messages {
             mailbox: place.mailbox,
             folder,
@@ -184,7 +196,8 @@ impl Mailbox {
         }
     }
 
-    /// Adds a message to a folder, dated now unless `date` is given. Returns UIDVALIDITY and UID (RFC 4315 3).
+    /// Adds a message to a folder, dated now unless `date` is given. Returns UIDVALIDITY and UID (RFC 4315 3). Flags that
+    /// the user may not set there are left out (RFC 4314 4).
     pub async fn append(
         &self,
         folder: &str,
@@ -192,55 +205,29 @@ impl Mailbox {
         date: Option<Timestamp>,
         body: Bytes,
     ) -> Result<(UidValidity, Uid), MailboxError> {
-        self.writable(folder).await?;
+        let (place, folder) = self.named(folder, Rights::INSERT).await?;
+        self.append_in(&place, folder, flags, date, body).await
+    }
+
+    async fn append_in(
+        &self,
+        place: &Place,
+        folder: &str,
+        flags: Flags,
+        date: Option<Timestamp>,
+        body: Bytes,
+    ) -> Result<(UidValidity, Uid), MailboxError> {
         self.room_for_mail()?;
         let op = Op::Append {
-            mailbox: self.id,
+            mailbox: place.mailbox,
             folder: folder.to_owned(),
-            flags,
+            flags: place.rights.permitted(flags),
             internal_date: date.unwrap_or_else(groups::now),
-            quota: self.record()?.quota,
+            quota: self.quota_of(place)?,
         };
-        match self.propose(op, body).await? {
+        match self.propose_in(place.group, op, body).await? {
             Applied::Appended { uid_validity, uid, .. } => Ok((uid_validity, uid)),
             _ => unexpected("Append"),
-        }
-    }
-
-    /// Creates a folder and its missing parents.
-    pub async fn create(&self, folder: &str, special_use: Option<SpecialUse>) -> Result<(), MailboxError> {
-        if is_shared(folder) {
-            return Err(MailboxError::ReadOnly);
-        }
-        let op = Op::CreateFolder { mailbox: self.id, folder: folder.to_owned(), special_use };
-        self.propose(op, Bytes::new()).await.map(drop)
-    }
-
-    /// Deletes a folder and its messages.
-    pub async fn delete(&self, folder: &str) -> Result<(), MailboxError> {
-        self.writable(folder).await?;
-        let mut begun = false;
-        loop {
-            let op = Op::DeleteFolder { mailbox: self.id, folder: folder.to_owned() };
-            match self.propose(op, Bytes::new()).await {
-                Ok(Applied::More) => begun = true,
-                // Somebody else has brought it to its end.
-                Err(MailboxError::NonExistent) if begun => return Ok(()),
-                other => return other.map(drop),
-            }
-        }
-    }
-
-    /// Renames a folder and its children. Renaming INBOX moves its messages instead.
-    pub async fn rename(&self, from: &str, to: &str) -> Result<(), MailboxError> {
-        if is_shared(to) {
-            return Err(MailboxError::ReadOnly);
-        }
-        self.writable(from).await?;
-        let op = Op::RenameFolder { mailbox: self.id, from: from.to_owned(), to: to.to_owned() };
-        match self.propose(op, Bytes::new()).await? {
-            Applied::More => self.move_rest_of_inbox(to).await,
-            _ => Ok(()),
         }
     }
 
@@ -253,75 +240,12 @@ impl Mailbox {
         self.propose(op, Bytes::new()).await.map(drop)
     }
 
-    /// Changes the flags of all given messages or, on failure, of none. Messages that were modified after
-    /// `unchanged_since` are skipped (RFC 7162 3.1.3).
-    pub async fn store(
-        &self,
-        folder: FolderKey,
-        uids: &[Uid],
-        mode: StoreFlags,
-        flags: Flags,
-        unchanged_since: Option<ModSeq>,
-    ) -> Result<Stored, MailboxError> {
-        let op = Op::StoreFlags {
-            mailbox: self.id,
-            folder: own(folder)?,
-            uids: uids.to_vec(),
-            mode,
-            flags,
-            unchanged_since,
-        };
-        match self.propose(op, Bytes::new()).await? {
-            Applied::Stored { mod_seq, changed, modified } => {
-                Ok(Stored { mod_seq, messages: changed, modified })
-            }
-            _ => unexpected("StoreFlags"),
-        }
-    }
-
-    /// Copies messages to the folder `to`, or moves them if `remove` is set: all or, on failure, none. Returns the
-    /// UIDVALIDITY of the target and the pairs of source and target UID, ascending.
-    pub async fn copy(
-        &self,
-        folder: FolderKey,
-        uids: &[Uid],
-        to: &str,
-        remove: bool,
-    ) -> Result<(UidValidity, Vec<(Uid, Uid)>), MailboxError> {
-        self.writable(to).await?;
-        if !remove {
-            self.room_for_mail()?;
-        }
-        let (place, from) = self.place(folder)?;
-        match (place.is_archive(), remove) {
-            (true, true) => return Err(MailboxError::ReadOnly),
-            (true, false) => return self.copy_out(folder, uids, to).await,
-            (false, _) => {}
-        }
-        let op = Op::Copy {
-            mailbox: self.id,
-            folder: from,
-            uids: uids.to_vec(),
-            to: to.to_owned(),
-            remove,
-            quota: self.record()?.quota,
-        };
-        match self.propose(op, Bytes::new()).await? {
-            Applied::Copied { uid_validity, uids } => {
-                if let Some(observer) = &self.copy_observer {
-                    observer.copied(Copied { group: self.group, mailbox: self.id, from, to, uids: &uids });
-                }
-                Ok((uid_validity, uids))
-            }
-            _ => unexpected("Copy"),
-        }
-    }
-
     /// Expunges the messages flagged `\Deleted`, only among `uids` if given, and returns their UIDs. Without `uids` it
     /// may expunge only some: call again until it returns none.
     pub async fn expunge(&self, folder: FolderKey, uids: Option<&[Uid]>) -> Result<Vec<Uid>, MailboxError> {
-        let op = Op::Expunge { mailbox: self.id, folder: own(folder)?, uids: uids.map(<[Uid]>::to_vec) };
-        match self.propose(op, Bytes::new()).await? {
+        let (place, folder) = self.place(folder, Rights::EXPUNGE).await?;
+        let op = Op::Expunge { mailbox: place.mailbox, folder, uids: uids.map(<[Uid]>::to_vec) };
+        match self.propose_in(place.group, op, Bytes::new()).await? {
             Applied::Expunged(uids) => Ok(uids),
             _ => unexpected("Expunge"),
         }
@@ -329,7 +253,8 @@ impl Mailbox {
 
     /// Returns when the folder may have changed after `since`, through any node, or after `at_most`.
     pub async fn wait(&self, folder: FolderKey, since: ModSeq, at_most: Duration) {
-        let Ok((place, folder)) = self.place(folder) else { return };
+        let revoked = self.revoked(folder);
+        let Ok((place, folder)) = self.place(folder, Rights::READ).await else { return };
         let news = async {
             if self.groups.consensus.holds(place.group) {
                 self.wait_here(&place, folder, since).await;
@@ -338,7 +263,10 @@ impl Mailbox {
             }
         };
         // Either way the caller looks at the folder next.
-        let _ = tokio::time::timeout(at_most, news).await;
+        tokio::select! {
+            _ = tokio::time::timeout(at_most, news) => {}
+            () = revoked => {}
+        }
     }
 
     /// Creates INBOX and the special-use folders unless they exist.
@@ -361,9 +289,12 @@ impl Mailbox {
     }
 
     async fn propose(&self, op: Op, body: Bytes) -> Result<Applied, MailboxError> {
+        self.propose_in(self.group, op, body).await
+    }
+
+    async fn propose_in(&self, group: GroupId, op: Op, body: Bytes) -> Result<Applied, MailboxError> {
         self.record()?;
-        let applied =
-            self.groups.propose(self.group, groups::random_command(), op, body, WRITE_TIMEOUT).await;
+        let applied = self.groups.propose(group, groups::random_command(), op, body, WRITE_TIMEOUT).await;
         applied.map_err(|failure| match failure {
             CommandFailure::Refused(Refusal::NotFound(_)) => MailboxError::NonExistent,
             CommandFailure::Refused(Refusal::AlreadyExists(_)) => MailboxError::AlreadyExists,
@@ -373,7 +304,7 @@ impl Mailbox {
             }
             CommandFailure::Refused(Refusal::Incomplete) => MailboxError::Unavailable,
             CommandFailure::Unavailable(reason) => {
-                tracing::warn!(group = self.group.0, reason, "a mailbox command could not be completed");
+                tracing::warn!(group = group.0, reason, "a mailbox command could not be completed");
                 MailboxError::Unavailable
             }
         })
@@ -411,13 +342,7 @@ impl Mailbox {
     }
 
     async fn folder_in(&self, place: &Place, name: &str) -> Result<Folder, MailboxError> {
-        match self.query(place.group, Query::Folder { mailbox: place.mailbox, name: name.to_owned() }).await?
-        {
-            Reply::Folder(folder) => {
-                folder.map(|folder| place.shown(folder)).ok_or(MailboxError::NonExistent)
-            }
-            _ => unexpected("Folder"),
-        }
+        Ok(place.shown(self.folder_info(place.group, place.mailbox, name).await?))
     }
 
     /// Waits with a replica on this node.

@@ -1,6 +1,6 @@
 //! When messages were put into their folder (RFC 8514).
 
-use quorumail_store::{MAILBOX_DATA_LEVEL, Octets, Query, Reply, Timestamp, Uid};
+use quorumail_store::{MAILBOX_DATA_LEVEL, Octets, Query, Reply, Rights, Timestamp, Uid};
 
 use super::{FolderKey, Mailbox, MailboxError, unexpected};
 
@@ -23,7 +23,7 @@ impl Mailbox {
                 dates.extend(messages.into_iter().map(|found| found.map(|found| found.meta.internal_date)));
                 continue;
             }
-            let (place, folder) = self.place(folder)?;
+            let (place, folder) = self.place(folder, Rights::READ).await?;
             let query = Query::SaveDates { mailbox: place.mailbox, folder, uids: batch.to_vec() };
             match self.query(place.group, query).await? {
                 Reply::SaveDates(found) if found.len() == batch.len() => dates.extend(found),

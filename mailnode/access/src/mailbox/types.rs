@@ -14,8 +14,8 @@ pub enum MailboxError {
     /// The change would exceed the quota.
     #[error("the mailbox is over quota")]
     OverQuota,
-    /// The folder can only be read.
-    #[error("the folder is read-only")]
+    /// The user may see the folder, but lacks a right that the operation needs.
+    #[error("permission denied")]
     ReadOnly,
     /// The request is invalid, for this reason.
     #[error("{0}")]

@@ -58,6 +58,7 @@ fn of_every_kind_at(level: u32) -> Node {
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),
+        shares: Vec::new(),
         filters: Default::default(),
         revision: "2".to_owned(),
     };

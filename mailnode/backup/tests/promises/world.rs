@@ -230,6 +230,7 @@ fn mailbox(text: &str) -> Op {
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),
+            shares: Vec::new(),
             filters: Default::default(),
             revision: "1".to_owned(),
         },

@@ -13,14 +13,15 @@ use super::{
     wire::{Fields, WireType, write_field},
 };
 use crate::{
-    AutoReply, Command, CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord,
-    FilterPolicy, Flag, FolderId, FolderSource, Forwarding, Founding, ListId, ListMember, ListPost,
-    ListRecord, ListRole, ListSecret, LoginHistory, MailboxId, MailboxRecord, MessageKey, ModSeq, Op,
-    PartitionId, PasswordChange, PasswordOverride, Permissions, PostState, Posting, QuarantineChange,
+    AclChange, AclEntry, AutoReply, Command, CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey,
+    DomainRecord, FilterPolicy, Flag, FolderId, FolderSource, Forwarding, Founding, ListId, ListMember,
+    ListPost, ListRecord, ListRole, ListSecret, LoginHistory, MailboxId, MailboxRecord, MessageKey, ModSeq,
+    Op, PartitionId, PasswordChange, PasswordOverride, Permissions, PostState, Posting, QuarantineChange,
     QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
-    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, SharedBody, SpecialUse,
-    StagedMessage, StoreFlags, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StsMode,
-    SubscriberChange, Subscription, Timestamp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
+    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, Rights, Share, SharedBody,
+    SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport,
+    StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidRange, UidValidity,
+    UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -52,6 +53,7 @@ messages! {
         11 => send_as,
         12 => filters,
         13 => recipients_per_hour,
+        30 => shares,
         35 => sieve,
         36 => auto_reply,
         40 => retention,
@@ -59,6 +61,7 @@ messages! {
     AutoReply { 1 => subject, 2 => text, 3 => start, 4 => end }
     FilterPolicy { 1 => junk, 2 => quarantine, 3 => reject, 4 => allow, 5 => deny }
     Retention { 1 => trash_seconds, 2 => junk_seconds, 3 => archive_seconds }
+    Share { 1 => grantee, 2 => folder, 3 => rights, 4 => send_as, 5 => selected }
     Quota { 1 => bytes, 2 => messages }
     Permissions { 1 => send, 2 => receive, 3 => login }
     Forwarding { 1 => to, 2 => keep_copy }
@@ -89,6 +92,8 @@ messages! {
 messages! {
     PasswordOverride { 1 => hash, 2 => set_at, 3 => expires, 4 => restored_over }
     LoginHistory { 1 => mailbox, 2 => since, 3 => last }
+    StoredAcl { 1 => entries }
+    AclEntry { 1 => folder, 2 => grantee, 3 => rights }
 }
 
 // Arguments of partition commands. Replicas skip their unknown fields.
@@ -218,6 +223,7 @@ oneofs! {
         110 => SetPassword { 1 => mailbox, 2 => password, 3 => change },
         111 => RecordLogins(histories),
         120 => WithSharedBody { 1 => shared, 2 => op },
+        130 => ChangeAcl { 1 => mailbox, 2 => change },
         150 => StoreFlagRanges {
             1 => mailbox,
             2 => folder,
@@ -229,6 +235,12 @@ oneofs! {
         160 => AppendMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => replaces, 5 => quota },
         161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
+    }
+    AclChange {
+        1 => Set { 1 => folder, 2 => grantee, 3 => remove, 4 => add },
+        2 => Inherit { 1 => from, 2 => to },
+        3 => Forget(folders),
+        4 => Restore(entries),
     }
     PasswordChange {
         1 => Reset,
@@ -286,6 +298,7 @@ newtypes! {
     PartitionId(u32),
     QuarantineKey([u8; 32]),
     QueueId(u128),
+    Rights(u32),
     Timestamp(i64),
     Uid(u32),
     UidValidity(u32),

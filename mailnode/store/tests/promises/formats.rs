@@ -44,6 +44,7 @@ pub fn every_kind() -> Vec<(Op, &'static [u8])> {
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),
+        shares: Vec::new(),
         filters: Default::default(),
         revision: "r2".to_owned(),
     };

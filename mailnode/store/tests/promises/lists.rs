@@ -63,6 +63,7 @@ fn put_mailbox(text: &str, alias: &str) -> Op {
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),
+        shares: Vec::new(),
         filters: Default::default(),
         revision: String::new(),
     };

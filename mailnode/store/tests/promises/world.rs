@@ -414,6 +414,7 @@ pub fn mailbox(text: &str, aliases: &[&str]) -> Op {
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),
+            shares: Vec::new(),
             filters: Default::default(),
             revision: "1".to_owned(),
         },

@@ -465,6 +465,7 @@ mod tests {
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),
+            shares: Vec::new(),
             filters: Default::default(),
             revision: revision.to_owned(),
         };

@@ -1,0 +1,116 @@
+//! COPY and MOVE, within a mailbox and between two.
+//!
+//! Within a mailbox one command does it all. Two mailboxes share no log, so each message is appended to the target, and
+//! a move expunges the sources only after every copy is durable. A failure can leave a message in both, never in neither.
+
+use bytes::Bytes;
+use quorumail_store::{Applied, Flag, Flags, FolderId, Octets, Op, Rights, StoreFlags, Uid, UidValidity};
+
+use super::{Copied, FolderKey, Mailbox, MailboxError, place::Place, unexpected};
+use crate::groups::WHOLE_READ_COPIES;
+
+/// The UIDVALIDITY of the target, and pairs of source and target UID.
+type Copies = (UidValidity, Vec<(Uid, Uid)>);
+
+impl Mailbox {
+    /// Copies messages to the folder `to`, or moves them if `remove` is set: all or, on failure, none. Returns the
+    /// UIDVALIDITY of the target and the pairs of source and target UID, ascending.
+    ///
+    /// The copies count against the quota of the target's owner, and lose the flags that the user may not set there. A
+    /// failed move between two mailboxes may leave messages in both.
+    pub async fn copy(
+        &self,
+        folder: FolderKey,
+        uids: &[Uid],
+        to: &str,
+        remove: bool,
+    ) -> Result<(UidValidity, Vec<(Uid, Uid)>), MailboxError> {
+        let (target, to) = self.named(to, Rights::INSERT).await?;
+        // RFC 6851 4.2.
+        let removing = if remove { Rights::DELETE_MESSAGES | Rights::EXPUNGE } else { Rights::NONE };
+        let (source, from) = self.place(folder, Rights::READ | removing).await?;
+        if source.mailbox != target.mailbox || !target.rights.contains(Rights::FLAGS) {
+            let copies = self.copy_between(folder, uids, &target, to).await?;
+            if remove {
+                self.discard(&source, from, copies.1.iter().map(|(uid, _)| *uid).collect()).await?;
+            }
+            return Ok(copies);
+        }
+        if !remove {
+            self.room_for_mail()?;
+        }
+        let Place { group, mailbox, .. } = target;
+        let quota = self.quota_of(&target)?;
+        let op = Op::Copy { mailbox, folder: from, uids: uids.to_vec(), to: to.to_owned(), remove, quota };
+        match self.propose_in(group, op, Bytes::new()).await? {
+            Applied::Copied { uid_validity, uids } => {
+                if let Some(observer) = &self.copy_observer {
+                    observer.copied(Copied { group, mailbox, from, to, uids: &uids });
+                }
+                Ok((uid_validity, uids))
+            }
+            _ => unexpected("Copy"),
+        }
+    }
+
+    /// Appends the messages one by one. If one fails, the earlier copies are removed as far as possible.
+    async fn copy_between(
+        &self,
+        folder: FolderKey,
+        uids: &[Uid],
+        target: &Place,
+        to: &str,
+    ) -> Result<Copies, MailboxError> {
+        let info = self.folder_info(target.group, target.mailbox, to).await?;
+        let mut pairs = Vec::new();
+        match self.append_each(folder, uids, (target, to, info.uid_validity), &mut pairs).await {
+            Ok(()) => Ok((info.uid_validity, pairs)),
+            Err(failure) => {
+                drop(self.discard(target, info.id, pairs.into_iter().map(|(_, uid)| uid).collect()).await);
+                Err(failure)
+            }
+        }
+    }
+
+    async fn append_each(
+        &self,
+        folder: FolderKey,
+        uids: &[Uid],
+        (target, to, uid_validity): (&Place, &str, UidValidity),
+        pairs: &mut Vec<(Uid, Uid)>,
+    ) -> Result<(), MailboxError> {
+        let mut left = uids;
+        while !left.is_empty() {
+            let listed = self.messages(folder, left, Octets::Nothing, Vec::new()).await?;
+            left = &left[listed.len().min(left.len())..];
+            for meta in listed.into_iter().flatten().map(|listed| listed.meta) {
+                let memory = self.groups.memory().replicate(meta.size as usize, WHOLE_READ_COPIES).await;
+                let _memory = memory.map_err(|_| MailboxError::Unavailable)?;
+                let mut found = self.messages(folder, &[meta.uid], Octets::Whole, Vec::new()).await?;
+                let Some(found) = found.pop().flatten() else { continue };
+                let date = Some(meta.internal_date);
+                let (validity, uid) = self.append_in(target, to, meta.flags, date, found.octets).await?;
+                // The name means another folder now, so the earlier copies may be gone.
+                if validity != uid_validity {
+                    return Err(MailboxError::Unavailable);
+                }
+                pairs.push((meta.uid, uid));
+            }
+        }
+        Ok(())
+    }
+
+    /// Expunges messages whatever their flags. The caller has checked the rights.
+    async fn discard(&self, place: &Place, folder: FolderId, uids: Vec<Uid>) -> Result<(), MailboxError> {
+        if uids.is_empty() {
+            return Ok(());
+        }
+        let Place { group, mailbox, .. } = *place;
+        let (mode, flags) = (StoreFlags::Add, Flags::from([Flag("\\Deleted".to_owned())]));
+        let mark = Op::StoreFlags { mailbox, folder, uids: uids.clone(), mode, flags, unchanged_since: None };
+        self.propose_in(group, mark, Bytes::new()).await?;
+        self.propose_in(group, Op::Expunge { mailbox, folder, uids: Some(uids) }, Bytes::new())
+            .await
+            .map(drop)
+    }
+}
