@@ -1,5 +1,7 @@
 //! The IMAP adapter: converts between the types of `quorumail-imap` and the mailbox API of `quorumail-access`.
 
+mod folder_state;
+
 use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -83,12 +85,11 @@ impl Mailbox for OpenMailbox {
     }
 
     async fn select(&self, name: &str) -> Result<Selection, Failure> {
-        let selection = self.0.select(name).await.map_err(failure)?;
-        Ok(Selection {
-            uids: UidSet::from_ranges(pairs_out(selection.uids)),
-            keywords: selection.keywords.into_iter().collect(),
-            folder: folder_out(selection.folder),
-        })
+        self.0.select(name).await.map(selection_out).map_err(failure)
+    }
+
+    fn folder_state(&self) -> Option<&dyn quorumail_imap::FolderState> {
+        Some(self)
     }
 
     async fn changes(&self, folder: u64, since: Since) -> Result<Changes, Failure> {
@@ -222,6 +223,14 @@ fn failure(error: MailboxError) -> Failure {
         MailboxError::Cannot(reason) => Failure::Cannot(reason),
         MailboxError::Unavailable => Failure::Unavailable,
         MailboxError::Unreadable => Failure::Unreadable,
+    }
+}
+
+fn selection_out(selection: mailbox::Selection) -> Selection {
+    Selection {
+        uids: UidSet::from_ranges(pairs_out(selection.uids)),
+        keywords: selection.keywords.into_iter().collect(),
+        folder: folder_out(selection.folder),
     }
 }
 

@@ -9,9 +9,11 @@ mod archives;
 mod body;
 mod copies;
 mod flags;
+mod marks;
 mod place;
 mod save_dates;
 mod shared_folders;
+mod subscriptions;
 mod transfer;
 mod types;
 
@@ -229,15 +231,6 @@ impl Mailbox {
             Applied::Appended { uid_validity, uid, .. } => Ok((uid_validity, uid)),
             _ => unexpected("Append"),
         }
-    }
-
-    /// Subscribes to a folder or unsubscribes from it.
-    pub async fn subscribe(&self, folder: &str, subscribed: bool) -> Result<(), MailboxError> {
-        if is_shared(folder) {
-            return self.subscribe_archive(folder, subscribed).await;
-        }
-        let op = Op::Subscribe { mailbox: self.id, folder: folder.to_owned(), subscribed };
-        self.propose(op, Bytes::new()).await.map(drop)
     }
 
     /// Expunges the messages flagged `\Deleted`, only among `uids` if given, and returns their UIDs. Without `uids` it

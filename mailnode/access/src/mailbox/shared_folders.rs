@@ -58,6 +58,7 @@ impl Mailbox {
         let (Place { group, mailbox, .. }, name) = self.named(folder, Rights::DELETE_FOLDER).await?;
         let acl = self.groups.directory().acl(mailbox);
         let id = if acl.is_empty() { None } else { Some(self.folder_info(group, mailbox, name).await?.id) };
+        self.keep_subscriptions(folder, false).await?;
         let mut begun = false;
         loop {
             let op = Op::DeleteFolder { mailbox, folder: name.to_owned() };
@@ -89,6 +90,9 @@ impl Mailbox {
         }
         let from = stored_name(from);
         target.check_move(&tree, &from)?;
+        if source.mailbox == self.id {
+            self.keep_subscriptions(&from, true).await?;
+        }
         let op = Op::RenameFolder { mailbox: source.mailbox, from: from.into(), to: target.name.to_string() };
         if self.propose_in(source.group, op, Bytes::new()).await? == Applied::More {
             self.move_rest_of_inbox(to).await?;
@@ -223,7 +227,7 @@ fn permit(is_allowed: bool) -> Result<(), MailboxError> {
 }
 
 /// A name as the store spells it: without a final separator, and with INBOX in capitals.
-fn stored_name(name: &str) -> std::borrow::Cow<'_, str> {
+pub(super) fn stored_name(name: &str) -> std::borrow::Cow<'_, str> {
     let name = name.strip_suffix('/').unwrap_or(name);
     let (first, rest) = name.split_at(name.find('/').unwrap_or(name.len()));
     if first.eq_ignore_ascii_case(INBOX) { format!("{INBOX}{rest}").into() } else { name.into() }

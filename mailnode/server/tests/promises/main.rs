@@ -9,6 +9,8 @@ mod cluster;
 mod corruption;
 mod disk;
 mod forgery;
+mod imap_model;
+mod imap_protocol;
 mod kit;
 mod logins;
 mod mail;
