@@ -1,6 +1,7 @@
 //! The IMAP adapter: converts between the types of `quorumail-imap` and the mailbox API of `quorumail-access`.
 
 mod folder_state;
+mod search;
 
 use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
 
@@ -199,6 +200,10 @@ impl Mailbox for OpenMailbox {
 
     async fn wait(&self, folder: u64, since: u64, at_most: Duration) {
         self.0.wait(FolderKey(folder), ModSeq(since), at_most).await;
+    }
+
+    fn text_search(&self) -> Option<&dyn quorumail_imap::TextSearch> {
+        Some(self)
     }
 
     fn revocation(&self) -> Option<CancellationToken> {

@@ -255,6 +255,11 @@ impl Node {
             ready: is_ready.clone(),
         });
         tokio::spawn(compaction.run(rest.clone()));
+        tokio::spawn(quorumail_maintenance::indexer::run(
+            groups.store.clone(),
+            Arc::clone(&disk),
+            rest.clone(),
+        ));
         tokio::spawn(repairs.run(rest.clone()));
         tokio::spawn(scrubbing.run(rest.clone()));
         tokio::spawn(archiver.clone().run(rest.clone()));

@@ -14,6 +14,10 @@ pub(crate) const ROOT_GROUP: u8 = 1;
 pub(crate) const ROOT_FORMAT: u8 = 2;
 /// Key in [`ROOT`] of the number of the last checkpoint.
 pub(crate) const ROOT_CHECKPOINT: u8 = 3;
+/// First tag of keys in [`ROOT`] that describe a segment of the full-text index (`search/`).
+pub(crate) const ROOT_SEGMENT: u8 = 4;
+/// First tag of keys in [`ROOT`] that hold a page of such a segment.
+pub(crate) const ROOT_SEGMENT_PAGE: u8 = 5;
 
 pub(crate) const POSITION: u8 = 1;
 /// Slot of the ring of remembered commands: index and id.

@@ -111,6 +111,7 @@ pub(crate) struct Inner {
     pub(crate) live: LiveBytes,
     pub(crate) readers: Readers,
     pub(crate) pins: Pins,
+    pub(crate) search: crate::search::SearchState,
     /// See [`Store::take_dropped_early`].
     pub(crate) dropped_early: Mutex<BTreeMap<(u32, MailboxId), u64>>,
     groups: RwLock<HashMap<u32, Arc<Group>>>,
@@ -154,6 +155,7 @@ impl Store {
             live: LiveBytes::default(),
             readers: Readers::default(),
             pins: Pins::default(),
+            search: Default::default(),
             dropped_early: Mutex::default(),
             groups: RwLock::default(),
             last_space: Mutex::new(keys::ROOT),
@@ -306,6 +308,9 @@ impl Store {
     pub fn query_bytes(&self, group: u32, query: Bytes) -> Bytes {
         if let Some(query) = crate::BodyQuery::decode(&query) {
             return self.query_body(group, &query);
+        }
+        if let Some(query) = crate::SearchQuery::decode(&query) {
+            return crate::SearchQuery::encode_reply(self.search(group, &query));
         }
         let reply = match Query::decode(&query) {
             Ok(query) => self.query(group, &query),

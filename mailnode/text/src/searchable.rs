@@ -36,6 +36,22 @@ impl Searchable {
         text
     }
 
+    /// The octets of a message that [`Searchable::of`] would decode, found without decoding or copying them.
+    pub fn source_len(message: &[u8]) -> usize {
+        let root = mime::walk(message);
+        let (mut len, mut open) = (0, vec![&root]);
+        while let Some(part) = open.pop() {
+            len += part.header.len();
+            match &part.content {
+                Content::Multipart(parts) if !parts.is_empty() => open.extend(parts),
+                Content::Message(inner) => open.push(inner),
+                _ if is_text(part) => len += part.body.len(),
+                _ => {}
+            }
+        }
+        len
+    }
+
     /// Whether the body contains a folded needle (BODY).
     pub fn body_contains(&self, needle: &str) -> bool {
         contains(&self.body, needle)

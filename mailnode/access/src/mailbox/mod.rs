@@ -12,6 +12,7 @@ mod flags;
 mod marks;
 mod place;
 mod save_dates;
+mod search;
 mod shared_folders;
 mod subscriptions;
 mod transfer;

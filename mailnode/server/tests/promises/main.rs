@@ -18,4 +18,5 @@ mod memory;
 mod passwords;
 mod public_paths;
 mod reports;
+mod search;
 mod verdicts;

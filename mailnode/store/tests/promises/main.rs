@@ -24,6 +24,7 @@ mod queue_parameters;
 mod repair;
 mod reports;
 mod restores;
+mod search;
 mod snapshots;
 mod unknown_fields;
 mod uploads;

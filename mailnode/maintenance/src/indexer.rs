@@ -1,0 +1,143 @@
+//! Keeps the full-text index up to date in the background, within a share of one CPU.
+//!
+//! Searches are correct without it. It spares them the wait for indexing large folders, and removes the index of mail
+//! that is gone.
+
+use std::{
+    collections::{HashSet, VecDeque},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use quorumail_access::disk::Disk;
+use quorumail_metrics::Exposition;
+use quorumail_store::{Change, FolderAddress, FolderId, MailboxId, Store, StoreError};
+use tokio::sync::broadcast::{Receiver, error::TryRecvError};
+use tokio_util::sync::CancellationToken;
+
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
+/// Between passes over all indexed folders, which catch the changes that were missed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+/// The share of time spent on indexing while the node's replicas change, and while they do not.
+const BUSY_SHARE: f64 = 0.03;
+const IDLE_SHARE: f64 = 0.33;
+/// Most working time that can be saved up, in seconds.
+const MAX_CREDIT: f64 = 0.1;
+/// Most tasks that wait. Further changes are dropped; a search or the next sweep makes up for them.
+const MAX_TASKS: usize = 20_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Task {
+    Folder(FolderAddress),
+    /// The indexed folders of one mailbox, from this one on.
+    Mailbox(FolderAddress),
+    /// All indexed folders, from this one on.
+    Sweep(FolderAddress),
+}
+
+/// Tasks in turn, each once.
+#[derive(Default)]
+struct Queue {
+    order: VecDeque<Task>,
+    waiting: HashSet<Task>,
+}
+
+impl Queue {
+    fn push(&mut self, task: Task) {
+        if self.order.len() < MAX_TASKS && self.waiting.insert(task) {
+            self.order.push_back(task);
+        }
+    }
+
+    /// Queues the work that changes call for. Returns whether there were any changes.
+    fn follow(&mut self, changes: &mut Receiver<Change>) -> bool {
+        let waiting = changes.len();
+        for _ in 0..waiting {
+            match changes.try_recv() {
+                Ok(Change::Folder { group, mailbox, folder }) => {
+                    self.push(Task::Folder(FolderAddress { group, mailbox, folder }));
+                }
+                Ok(Change::FolderList { group, mailbox }) => {
+                    self.push(Task::Mailbox(FolderAddress { group, mailbox, folder: FolderId(0) }));
+                }
+                Ok(Change::Group { .. }) => self.push(Task::SWEEP),
+                Ok(_) | Err(TryRecvError::Lagged(_)) => {}
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
+        waiting > 0
+    }
+
+    /// Works for about this many seconds, and returns how long it took. Blocks on disk.
+    fn work(&mut self, store: &Store, seconds: f64) -> f64 {
+        let began = Instant::now();
+        while began.elapsed().as_secs_f64() < seconds
+            && let Some(task) = self.order.pop_front()
+        {
+            self.waiting.remove(&task);
+            match task.step(store) {
+                Ok(Some(next)) => self.push(next),
+                Ok(None) => {}
+                Err(error) => tracing::warn!(%error, "failed to update the full-text index"),
+            }
+        }
+        began.elapsed().as_secs_f64()
+    }
+}
+
+impl Task {
+    const SWEEP: Self = Self::Sweep(FolderAddress { group: 0, mailbox: MailboxId(0), folder: FolderId(0) });
+
+    /// Does one step, and returns what is left to do.
+    fn step(self, store: &Store) -> Result<Option<Self>, StoreError> {
+        let (found, resume): (_, fn(FolderAddress) -> Self) = match self {
+            Self::Folder(address) => return Ok(store.maintain_search_index(address)?.then_some(self)),
+            Self::Sweep(from) => (store.next_indexed_folder(from)?, Self::Sweep),
+            Self::Mailbox(from) => {
+                let is_same =
+                    |found: &FolderAddress| (found.group, found.mailbox) == (from.group, from.mailbox);
+                (store.next_indexed_folder(from)?.filter(is_same), Self::Mailbox)
+            }
+        };
+        let Some(found) = found else { return Ok(None) };
+        let is_done = !store.maintain_search_index(found)?;
+        Ok(Some(resume(FolderAddress { folder: FolderId(found.folder.0 + u64::from(is_done)), ..found })))
+    }
+}
+
+/// Runs until `stop` is cancelled.
+pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
+    let mut changes = store.subscribe();
+    let (mut queue, mut credit, mut next_sweep) = (Queue::default(), 0.0, Instant::now());
+    while stop.run_until_cancelled(tokio::time::sleep(TICK_INTERVAL)).await.is_some() {
+        store.pause_search_indexing(disk.is_nearly_full());
+        if Instant::now() >= next_sweep {
+            queue.push(Task::SWEEP);
+            next_sweep = Instant::now() + SWEEP_INTERVAL;
+        }
+        let share = if queue.follow(&mut changes) { BUSY_SHARE } else { IDLE_SHARE };
+        credit = MAX_CREDIT.min(credit + TICK_INTERVAL.as_secs_f64() * share);
+        if credit <= 0.0 || queue.order.is_empty() {
+            continue;
+        }
+        let (store, mut tasks) = (store.clone(), std::mem::take(&mut queue));
+        match tokio::task::spawn_blocking(move || (tasks.work(&store, credit), tasks)).await {
+            Ok((took, tasks)) => (credit, queue) = (credit - took, tasks),
+            Err(error) => tracing::error!(%error, "background indexing failed"),
+        }
+    }
+}
+
+/// Writes the metrics of the full-text index.
+pub fn sample(text: &mut Exposition, store: &Store) {
+    let totals = store.search_totals();
+    text.counter("search_indexed_messages_total", "Messages written to the full-text index.")
+        .value(totals.indexed_messages);
+    text.counter("search_index_written_bytes_total", "Bytes written to the full-text index.")
+        .value(totals.written_bytes);
+    text.counter(
+        "search_scanned_messages_total",
+        "Messages that searches read because the index did not decide them.",
+    )
+    .value(totals.scanned_messages);
+}

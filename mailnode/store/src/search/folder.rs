@@ -1,0 +1,132 @@
+//! A folder and its segments at one instant, and the changes to those segments.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use roaring::RoaringBitmap;
+
+use super::{
+    FolderAddress,
+    builder::Builder,
+    segment::{self, Head, MAX_MESSAGES},
+};
+use crate::{
+    Store, StoreError, Uid, UidValidity, answers,
+    body_table::{self, Body},
+    folders,
+    index::Batch,
+    keys,
+    records::{self, Message},
+    repair::Reads,
+    txn::{SnapshotView, View},
+};
+
+pub(super) struct FolderIndex<'a> {
+    pub(super) store: &'a Store,
+    pub(super) view: SnapshotView<'a>,
+    pub(super) address: FolderAddress,
+    uid_validity: UidValidity,
+    /// The UIDs of the folder's messages.
+    pub(super) live: RoaringBitmap,
+    /// By number. No two share a UID.
+    pub(super) segments: Vec<(u64, Head)>,
+    /// Segments of another version, UIDVALIDITY or state of the group.
+    invalid: Vec<u64>,
+    next_number: u64,
+}
+
+impl<'a> FolderIndex<'a> {
+    /// `None` if the folder does not exist on this node. To read bodies, enter the store's readers first; to change
+    /// segments, take the writer's lock first.
+    pub(super) fn open(store: &'a Store, address: FolderAddress) -> Result<Option<Self>, StoreError> {
+        let Some(view) = store.view(address.group)? else { return Ok(None) };
+        let Some(folder) = folders::folder_by_id(&view, address.mailbox, address.folder)? else {
+            return Ok(None);
+        };
+        let mut live = RoaringBitmap::new();
+        for (first, last) in answers::uids_from(&view, address.mailbox, &folder, Uid(0))?.ranges()? {
+            live.insert_range(first.0..=last.0);
+        }
+        let uid_validity = folder.state.uid_validity;
+        let (mut segments, mut invalid, mut next_number) = (Vec::new(), Vec::new(), 0);
+        let prefix = address.prefix(keys::ROOT_SEGMENT);
+        for pair in view.snapshot.range(prefix.clone()..keys::after(&prefix)) {
+            let (key, value) = pair?;
+            let number = segment::number_of(&key)?;
+            match Head::decode(&value)
+                .filter(|head| (head.space, head.uid_validity) == (view.space, uid_validity))
+            {
+                Some(head) => segments.push((number, head)),
+                None => invalid.push(number),
+            }
+            next_number = number + 1;
+        }
+        Ok(Some(Self { store, view, address, uid_validity, live, segments, invalid, next_number }))
+    }
+
+    /// The messages that no segment covers.
+    pub(super) fn unindexed(&self) -> RoaringBitmap {
+        let mut unindexed = self.live.clone();
+        self.segments.iter().for_each(|(_, head)| unindexed -= &head.uids);
+        unindexed
+    }
+
+    pub(super) fn body(&self, uid: u32) -> Result<Body, StoreError> {
+        let value = self.view.get(&keys::message(self.address.mailbox, self.address.folder, Uid(uid)))?;
+        let value = value.ok_or(StoreError::Damaged("a UID in use has no message"))?;
+        Ok(records::decode::<Message>(&value)?.body)
+    }
+
+    /// `None` if it is corrupt. Repairing it is left to the reader that it is then handed to.
+    pub(super) fn read(&self, body: Body) -> Result<Option<Bytes>, StoreError> {
+        let reads = Reads { repair: None, ..self.store.reads(self.address.group) };
+        Ok(body_table::read(&self.view, &reads, body.id, None)?.ok())
+    }
+
+    /// Removes the segments that are invalid or have lost more than half of their messages. Returns whether there were
+    /// any.
+    pub(super) fn remove_obsolete(&mut self) -> Result<bool, StoreError> {
+        let mut obsolete = std::mem::take(&mut self.invalid);
+        let is_sparse =
+            |(_, head): &mut (u64, Head)| head.uids.intersection_len(&self.live) * 2 < head.uids.len();
+        obsolete.extend(self.segments.extract_if(.., is_sparse).map(|(number, _)| number));
+        self.store.remove_segments(self.address, Some(&obsolete))
+    }
+
+    /// Builds one segment of the first of these unindexed messages. Segments of similar or smaller size are merged into
+    /// it, so that a message is indexed only a few times and a folder has few small segments.
+    pub(super) fn build(mut self, mut uids: RoaringBitmap) -> Result<(), StoreError> {
+        self.segments.retain(|(_, head)| !head.is_full);
+        self.segments.sort_by_key(|(_, head)| head.uids.len());
+        let mut merged = Vec::new();
+        for (number, head) in &self.segments {
+            if head.uids.len() > uids.len() * 2 || head.uids.len() + uids.len() > MAX_MESSAGES as u64 {
+                break;
+            }
+            uids |= &head.uids & &self.live;
+            merged.push(*number);
+        }
+        let mut builder = Builder::default();
+        for uid in &uids {
+            builder.add(uid, self.read(self.body(uid)?)?.as_deref());
+            if builder.is_full() {
+                break;
+            }
+        }
+        let mut batch = Batch::default();
+        let prefix = segment::pages_prefix(self.address, self.next_number);
+        let head = builder.finish(self.view.space, self.uid_validity, &prefix, &mut batch);
+        batch.put(segment::head_key(self.address, self.next_number), head.encode());
+        let bytes =
+            batch.0.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.len()));
+        let bytes = bytes.sum::<usize>() as u64;
+        // In this order, so that segments never overlap.
+        self.store.remove_segments(self.address, Some(&merged))?;
+        self.store.0.index.commit(batch)?;
+        self.store.committed();
+        let state = &self.store.0.search;
+        state.indexed_messages.fetch_add(head.uids.len(), Relaxed);
+        state.written_bytes.fetch_add(bytes, Relaxed);
+        Ok(())
+    }
+}
