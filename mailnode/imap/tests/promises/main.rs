@@ -5,6 +5,7 @@
 mod budget;
 mod clients;
 mod compress;
+mod recent;
 mod session;
 mod testkit;
 mod tls;

@@ -70,6 +70,8 @@ pub struct Store {
     pub unreadable: Mutex<BTreeSet<u32>>,
     /// Forgets what was expunged, so that changes() has to answer all there is.
     pub forget: std::sync::atomic::AtomicBool,
+    /// Tracks `\Recent` with claims that never end (`recent.rs`).
+    pub claims_hang: std::sync::atomic::AtomicBool,
 }
 
 impl Memory {
@@ -84,6 +86,7 @@ impl Memory {
             copies_left: AtomicUsize::new(usize::MAX),
             unreadable: Mutex::default(),
             forget: false.into(),
+            claims_hang: false.into(),
         };
         let special = [
             ("INBOX", None),
@@ -232,6 +235,10 @@ impl Backend for Memory {
 
 #[async_trait]
 impl Mailbox for Store {
+    fn folder_state(&self) -> Option<&dyn quorumail_imap::FolderState> {
+        self.claims_hang.load(Ordering::Relaxed).then_some(self)
+    }
+
     async fn folders(&self) -> Result<Vec<Folder>, Failure> {
         Ok(self.state.lock().unwrap().folders.iter().map(|(name, kept)| kept.folder(name)).collect())
     }

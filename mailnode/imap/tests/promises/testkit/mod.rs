@@ -5,7 +5,7 @@ mod client;
 mod memory;
 
 pub use client::Client;
-pub use memory::Memory;
+pub use memory::{Memory, Store};
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
