@@ -1,7 +1,11 @@
 //! What an IMAP session asks of the rest. Names follow IMAP except that its "mailbox" is a folder here: a mailbox is
 //! the account that holds the folders.
 
+mod append;
 mod folder_state;
+mod metadata;
+mod notify;
+mod quota;
 mod search;
 
 use std::{
@@ -16,7 +20,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_memory::Budget;
 
+pub use self::append::{AppendTransaction, Appending, NewMessage};
 pub use self::folder_state::{FolderCounts, FolderMarks, FolderState};
+pub use self::metadata::Metadata;
+pub use self::notify::{Notifications, Snapshot, Watch, WatchedFolder};
+pub use self::quota::{QuotaRoot, Quotas};
 pub use self::search::TextSearch;
 use crate::{digest::Digest, uid_set::UidSet};
 
@@ -281,6 +289,22 @@ pub trait Mailbox: Send + Sync + 'static {
         date: Option<Millis>,
         body: Bytes,
     ) -> Result<(u32, u32), Failure>;
+    /// The backend of MULTIAPPEND and REPLACE. By default none.
+    fn appending(&self) -> Option<&dyn Appending> {
+        None
+    }
+    /// The backend of QUOTA. By default none.
+    fn quotas(&self) -> Option<&dyn Quotas> {
+        None
+    }
+    /// The backend of METADATA. By default none.
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        None
+    }
+    /// The backend of NOTIFY. By default none.
+    fn notifications(&self) -> Option<&dyn Notifications> {
+        None
+    }
     /// Makes a folder and the levels above it.
     async fn create(&self, folder: &str, special_use: Option<SpecialUse>) -> Result<(), Failure>;
     /// Deletes a folder and its messages.

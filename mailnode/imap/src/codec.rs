@@ -4,15 +4,18 @@
 //! literal the client waits until it is invited, so a refused one costs nothing; a non-synchronizing literal
 //! (`{n+}`) comes without being invited and has to be read and thrown away when it is too long.
 //! Frames keep literals in place, announcement included, and the parser reads them there without copying.
+//!
+//! A session reads the literals of APPEND and REPLACE itself, so its framer returns these commands line by line.
 
 use bytes::{Buf, Bytes, BytesMut};
-use quorumail_memory::ALLOWANCE;
 
 /// Longest command without the message of an APPEND, short literals included. RFC 7162 4 asks for 8192 at least; sets
 /// of UIDs get long.
 pub const MAX_COMMAND: usize = 64 * 1024;
-/// Longest literal of anything but a message.
+/// Longest literal of anything but a message or a metadata value.
 pub const MAX_LITERAL: u64 = 8 * 1024;
+/// Longest value of SETMETADATA.
+pub const MAX_METADATA_VALUE: u64 = 32 * 1024;
 /// Longest command before log-in: a name and a password.
 pub const MAX_COMMAND_BEFORE_LOGIN: usize = 8 * 1024;
 /// Longest literal before log-in. RFC 7888 5 bounds non-synchronizing literals alike for LITERAL-.
@@ -47,21 +50,10 @@ pub enum Input {
 pub struct Refusal {
     /// The start of the command, for its tag.
     pub start: Bytes,
-    /// Whether the message of an APPEND was too big: `NO [TOOBIG]` and not BAD.
+    /// Whether a message or a metadata value was too big, which is NO and not BAD.
     pub too_big: bool,
     /// What is wrong.
     pub why: &'static str,
-}
-
-/// The start of an APPEND whose message the session reads itself, so that it need not fit into the framer.
-#[derive(Debug)]
-pub(crate) struct LongAppend {
-    /// The command, with a literal of one octet in place of the message.
-    pub(crate) command: Bytes,
-    /// Length of the message.
-    pub(crate) octets: usize,
-    /// Whether the client sends the message without waiting for a continuation request.
-    pub(crate) non_sync: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +63,7 @@ enum State {
     /// Waiting until the buffer holds this many octets.
     Literal { until: usize },
     /// Throwing away a refused literal and the rest of its command.
-    Discard { octets: u64, line: bool },
+    Discard { octets: u64 },
 }
 
 /// Splits the input of one connection into commands.
@@ -87,6 +79,10 @@ pub struct Framer {
     line_start: usize,
     max_message: u64,
     authenticated: bool,
+    /// Whether APPEND and REPLACE are returned line by line.
+    streams: bool,
+    /// Whether the next line continues one of them.
+    in_append: bool,
 }
 
 impl Framer {
@@ -100,7 +96,20 @@ impl Framer {
             line_start: 0,
             max_message,
             authenticated: false,
+            streams: false,
+            in_append: false,
         }
+    }
+
+    /// Like [`Framer::new`], but after login an APPEND or REPLACE ends with its first line. The caller then either takes
+    /// the literal from the buffer and calls [`Framer::continue_append`], or calls [`Framer::skip`].
+    pub(crate) fn streaming(max_message: u64) -> Self {
+        Self { streams: true, ..Self::new(max_message) }
+    }
+
+    /// Whether no part of a command has been received.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.buffer.is_empty() && matches!(self.state, State::Line { .. })
     }
 
     /// Raises the bounds after log-in.
@@ -128,8 +137,8 @@ impl Framer {
 
     /// Throws away what was read but not used: what came in plain text before TLS must not count (RFC 9051 11.1).
     pub fn clear(&mut self) {
-        let (max_message, authenticated) = (self.max_message, self.authenticated);
-        *self = Self { authenticated, ..Self::new(max_message) };
+        let Self { max_message, authenticated, streams, .. } = *self;
+        *self = Self { authenticated, streams, ..Self::new(max_message) };
     }
 
     /// The next command, if the buffer holds all of it.
@@ -151,70 +160,43 @@ impl Framer {
                     self.state = State::Line { scanned: until };
                 }
                 State::Literal { .. } => return None,
-                State::Discard { octets: 0, line: false } => self.reset(),
-                State::Discard { octets: 0, line: true } => {
+                State::Discard { octets: 0 } => {
                     let Some(at) = find_lf(&self.buffer) else {
                         self.keep_tail();
                         return None;
                     };
                     // The rest of the command may announce another literal that comes uninvited.
                     let announced = literal(strip_crlf(&self.buffer[..=at]).unwrap_or_default());
-                    let more =
-                        announced.and_then(|found| found.non_sync.then_some(found.octets)).unwrap_or(0);
                     self.buffer.advance(at + 1);
-                    if more > self.discard_limit() {
+                    self.reset();
+                    if announced.is_some_and(|announced| !self.skip(announced)) {
                         return Some(Input::Fatal("literal too long"));
                     }
-                    self.state = State::Discard { octets: more, line: more > 0 };
                 }
-                State::Discard { octets, line } => {
+                State::Discard { octets } => {
                     if self.buffer.is_empty() {
                         return None;
                     }
                     let here = self.buffer.len().min(usize::try_from(octets).unwrap_or(usize::MAX));
                     self.buffer.advance(here);
-                    self.state = State::Discard { octets: octets - here as u64, line };
+                    self.state = State::Discard { octets: octets - here as u64 };
                 }
             }
         }
     }
 
-    /// If a long message of an APPEND is awaited, ends the frame before it. The caller then either takes the message
-    /// from the buffer and calls [`Framer::end_command`], or calls [`Framer::skip`].
-    pub(crate) fn take_long_append(&mut self) -> Option<LongAppend> {
-        let State::Literal { until } = self.state else { return None };
-        let (octets, start) = (self.message, until - self.message);
-        // An announcement that has been passed belongs to an earlier literal.
-        if octets <= ALLOWANCE || start <= self.line_start {
-            return None;
-        }
-        let found = literal(strip_crlf(self.buffer.get(self.line_start..start)?)?)?;
-        let command = [&self.buffer[..start - found.written - 2], b"{1}\r\n."].concat().into();
-        self.buffer.advance(start);
-        self.reset();
-        Some(LongAppend { command, octets, non_sync: found.non_sync })
+    /// Makes the next input the line that follows a literal of APPEND or REPLACE.
+    pub(crate) fn continue_append(&mut self) {
+        self.in_append = true;
     }
 
-    /// Discards the message of a refused APPEND, if the client sends it unasked.
-    pub(crate) fn skip(&mut self, append: &LongAppend) {
-        if append.non_sync {
-            self.state = State::Discard { octets: append.octets as u64, line: true };
+    /// Discards a literal and the rest of its command, if the client sends them unasked. Returns false if the literal is
+    /// too long for that.
+    pub(crate) fn skip(&mut self, literal: Literal) -> bool {
+        if literal.non_sync {
+            self.state = State::Discard { octets: literal.octets };
         }
-    }
-
-    /// After the message of a [`LongAppend`]: whether the command ends here. If not, its rest is discarded. `None`:
-    /// more input is needed.
-    pub(crate) fn end_command(&mut self) -> Option<bool> {
-        let ends = match self.buffer[..] {
-            [] | [b'\r'] => return None,
-            _ => self.buffer.starts_with(b"\r\n"),
-        };
-        if ends {
-            self.buffer.advance(2);
-        } else {
-            self.state = State::Discard { octets: 0, line: true };
-        }
-        Some(ends)
+        !literal.non_sync || literal.octets <= self.discard_limit()
     }
 
     /// One line that is no command (an answer to a SASL challenge, DONE), without its CRLF. Err: too long or not
@@ -243,20 +225,23 @@ impl Framer {
         if end - self.message > self.max_command() {
             return Some(self.refuse(end, found, false, "command too long"));
         }
-        let Some(found) = found else {
+        let by_line = self.in_append || (self.streams && self.authenticated && uploads(&self.buffer[..end]));
+        let Some(found) = found.filter(|_| !by_line) else {
             let frame = self.buffer.split_to(end).freeze().slice(..text_end);
             self.reset();
             return Some(Input::Command(frame));
         };
-        let for_message = self.authenticated && is_append(&self.buffer[..end]);
+        let for_message = self.authenticated && is_command(&self.buffer[..end], "APPEND");
+        let for_value = self.authenticated && is_command(&self.buffer[..end], "SETMETADATA");
         let room = if for_message && found.octets > MAX_LITERAL { self.message == 0 } else { true };
         let max = match (for_message, self.authenticated) {
             (true, _) => self.max_message,
+            (false, true) if for_value => MAX_METADATA_VALUE,
             (false, true) => MAX_LITERAL,
             (false, false) => MAX_LITERAL_BEFORE_LOGIN,
         };
         let Some(octets) = usize::try_from(found.octets).ok().filter(|_| found.octets <= max && room) else {
-            return Some(self.refuse(end, Some(found), for_message, "literal too long"));
+            return Some(self.refuse(end, Some(found), for_message || for_value, "literal too long"));
         };
         if for_message && self.message == 0 && found.octets > MAX_LITERAL {
             self.message = octets;
@@ -286,7 +271,7 @@ impl Framer {
         let start = self.start();
         self.reset();
         self.keep_tail();
-        self.state = State::Discard { octets: 0, line: true };
+        self.state = State::Discard { octets: 0 };
         Some(Input::Refused(Refusal { start, too_big: false, why: "command too long" }))
     }
 
@@ -294,11 +279,8 @@ impl Framer {
         let start = self.start();
         self.buffer.advance(end);
         self.reset();
-        if let Some(announced) = announced.filter(|announced| announced.non_sync) {
-            if announced.octets > self.discard_limit() {
-                return Input::Fatal(why);
-            }
-            self.state = State::Discard { octets: announced.octets, line: true };
+        if announced.is_some_and(|announced| !self.skip(announced)) {
+            return Input::Fatal(why);
         }
         Input::Refused(Refusal { start, too_big, why })
     }
@@ -320,6 +302,7 @@ impl Framer {
         self.literals = 0;
         self.message = 0;
         self.line_start = 0;
+        self.in_append = false;
         if self.buffer.is_empty() && self.buffer.capacity() > KEEP_CAPACITY {
             self.buffer = BytesMut::new();
         }
@@ -356,12 +339,18 @@ pub(crate) fn literal(line: &[u8]) -> Option<Literal> {
     Some(Literal { octets, non_sync, written: digits + 2 + usize::from(non_sync) })
 }
 
-/// Whether a frame starts with a tag and APPEND.
-fn is_append(frame: &[u8]) -> bool {
+/// Whether a frame starts an APPEND or a REPLACE.
+pub(crate) fn uploads(frame: &[u8]) -> bool {
+    ["APPEND", "REPLACE", "UID REPLACE"].into_iter().any(|name| is_command(frame, name))
+}
+
+/// Whether a frame starts with a tag and this command, which has arguments.
+pub(crate) fn is_command(frame: &[u8], name: &str) -> bool {
     let Some(space) = frame.iter().position(|b| !b.is_ascii_graphic()).filter(|&at| frame[at] == b' ') else {
         return false;
     };
-    frame[space + 1..].get(..7).is_some_and(|word| word.eq_ignore_ascii_case(b"APPEND "))
+    let words = frame[space + 1..].split_at_checked(name.len());
+    words.is_some_and(|(word, rest)| word.eq_ignore_ascii_case(name.as_bytes()) && rest.starts_with(b" "))
 }
 
 fn find_lf(bytes: &[u8]) -> Option<usize> {

@@ -1,11 +1,17 @@
 //! Commands as the parser hands them to the session. RFC 9051 6 and RFC 3501 6 with the extensions that
 //! [`crate::session`] advertises.
 
+mod metadata;
+mod notify;
 mod qresync;
+mod quota;
 
 use bytes::Bytes;
 
+pub use self::metadata::{GetMetadata, SetMetadata};
+pub use self::notify::{NotifyEvents, NotifyFilter, NotifySet};
 pub use self::qresync::Qresync;
+pub use self::quota::QuotaCommand;
 use crate::{FlagChange, Flags, Millis, SpecialUse, sequence::SequenceSet};
 
 /// A command with its tag.
@@ -79,6 +85,11 @@ pub enum Command {
         date: Option<Millis>,
         body: Bytes,
     },
+    Quota(QuotaCommand),
+    GetMetadata(GetMetadata),
+    SetMetadata(SetMetadata),
+    /// `None`: NOTIFY NONE.
+    Notify(Option<NotifySet>),
     Idle,
     Check,
     Close,
@@ -124,6 +135,10 @@ impl Command {
             Self::List(_) => "LIST",
             Self::Status { .. } => "STATUS",
             Self::Append { .. } => "APPEND",
+            Self::Quota(command) => command.name(),
+            Self::GetMetadata(_) => "GETMETADATA",
+            Self::SetMetadata(_) => "SETMETADATA",
+            Self::Notify(_) => "NOTIFY",
             Self::Idle => "IDLE",
             Self::Check => "CHECK",
             Self::Close => "CLOSE",
@@ -178,6 +193,8 @@ pub enum StatusItem {
     HighestModSeq,
     /// RFC 7889.
     AppendLimit,
+    /// RFC 9208 4.1.4.
+    DeletedStorage,
 }
 
 /// FETCH and UID FETCH.

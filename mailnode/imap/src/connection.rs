@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Closed,
-    codec::{Framer, Input, LongAppend, READ_LITERAL},
+    codec::{Framer, Input, READ_LITERAL},
     compression::{self, Inflater},
     config::TlsSource,
     response::Out,
@@ -81,12 +81,6 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// What the client sent next.
-pub(crate) enum Next {
-    Input(Input),
-    LongAppend(LongAppend),
-}
-
 /// One client.
 pub(crate) struct Connection {
     stream: Stream,
@@ -112,7 +106,7 @@ impl Connection {
         // Without it the connection only takes more memory.
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_LIMIT);
-        let framer = Framer::new(max_message as u64);
+        let framer = Framer::streaming(max_message as u64);
         let revoked = CancellationToken::new();
         Self {
             stream: Stream::Plain(stream),
@@ -209,19 +203,15 @@ impl Connection {
     }
 
     /// The next command, or why there is none. Writes what waits before it waits.
-    pub(crate) async fn next_input(&mut self, until: Instant) -> Result<Next, Closed> {
+    pub(crate) async fn next_input(&mut self, until: Instant) -> Result<Input, Closed> {
         loop {
             // Also before commands that are already buffered.
             if self.revoked.is_cancelled() {
                 self.out.line(REVOKED);
                 return Err(Closed::Ended);
             }
-            let input = self.framer.next_input();
-            if let Some(append) = self.framer.take_long_append() {
-                return Ok(Next::LongAppend(append));
-            }
-            if let Some(input) = input {
-                return Ok(Next::Input(input));
+            if let Some(input) = self.framer.next_input() {
+                return Ok(input);
             }
             self.flush().await?;
             self.read(until).await?;

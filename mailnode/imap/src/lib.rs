@@ -27,9 +27,15 @@ pub mod sequence;
 mod server;
 mod session;
 pub mod structure;
+mod transcode;
 mod uid_set;
+mod url;
 mod view;
 
+pub use backend::{
+    AppendTransaction, Appending, Metadata, NewMessage, Notifications, QuotaRoot, Quotas, Snapshot, Watch,
+    WatchedFolder,
+};
 pub use backend::{
     Backend, Body, Changes, Failure, FlagChange, Flags, Folder, Found, LoginFailure, Mailbox, Message,
     Millis, Octets, SHARED_NAMESPACE, Selection, Since, SpecialUse, Stored, TextSearch,

@@ -6,12 +6,11 @@ use bytes::Bytes;
 use super::{
     fetch,
     lexer::{Lexer, ParseError, Parsed},
-    qresync, search,
+    metadata, notify, qresync, quota, search,
 };
 use crate::{
     FlagChange, Flags, SpecialUse,
     command::{Command, List, StatusItem, Store},
-    date,
 };
 
 pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
@@ -24,6 +23,10 @@ pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
         "NAMESPACE" => Command::Namespace,
         "IDLE" => Command::Idle,
         "COMPRESS" => compress(lexer)?,
+        "GETQUOTA" | "GETQUOTAROOT" | "SETQUOTA" => Command::Quota(quota::quota(&name, lexer)?),
+        "GETMETADATA" => Command::GetMetadata(metadata::get(lexer)?),
+        "SETMETADATA" => Command::SetMetadata(metadata::set(lexer)?),
+        "NOTIFY" => Command::Notify(notify::notify(lexer)?),
         "CHECK" => Command::Check,
         "CLOSE" => Command::Close,
         "UNSELECT" => Command::Unselect,
@@ -298,6 +301,7 @@ fn status_items(lexer: &mut Lexer<'_>) -> Parsed<Vec<StatusItem>> {
             "UNSEEN" => StatusItem::Unseen,
             "SIZE" => StatusItem::Size,
             "HIGHESTMODSEQ" => StatusItem::HighestModSeq,
+            "DELETED-STORAGE" => StatusItem::DeletedStorage,
             "APPENDLIMIT" => StatusItem::AppendLimit,
             _ => return Err(ParseError("unknown STATUS item")),
         })
@@ -305,20 +309,11 @@ fn status_items(lexer: &mut Lexer<'_>) -> Parsed<Vec<StatusItem>> {
     if items.is_empty() { Err(ParseError("STATUS requires at least one item")) } else { Ok(items) }
 }
 
+/// The basic form, as a whole. After login, sessions read APPEND with [`super::append`].
 fn append(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     let folder = lexer.folder()?;
     lexer.space()?;
-    let mut flags = Flags::new();
-    if lexer.peek() == Some(b'(') {
-        flags = lexer.list(Lexer::flag)?.into_iter().collect();
-        lexer.space()?;
-    }
-    let mut date = None;
-    if lexer.peek() == Some(b'"') {
-        let text = lexer.text()?;
-        date = Some(date::parse_internal_date(&text).ok_or(ParseError("invalid date"))?);
-        lexer.space()?;
-    }
+    let (flags, date) = super::append::options(lexer)?;
     if lexer.peek() != Some(b'{') {
         return Err(ParseError("the message must be a literal"));
     }

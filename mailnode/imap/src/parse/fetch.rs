@@ -13,15 +13,7 @@ use crate::{
 };
 
 pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parsed<Command> {
-    let mut items = Vec::new();
-    if lexer.peek() == Some(b'(') {
-        lexer.list(|l| item(l, &mut items, false))?;
-        if items.is_empty() {
-            return Err(ParseError("FETCH requires at least one item"));
-        }
-    } else {
-        item(lexer, &mut items, true)?;
-    }
+    let mut items = items(lexer)?;
     let (changed_since, vanished) = qresync::fetch_modifiers(lexer, uid)?;
     // RFC 9051 6.4.8: UID FETCH answers the UID whether it was asked for or not.
     if uid && !items.contains(&FetchItem::Uid) {
@@ -33,6 +25,20 @@ pub(super) fn fetch(lexer: &mut Lexer<'_>, uid: bool, set: SequenceSet) -> Parse
     }
     let fetch = Fetch { uid, set, items, changed_since };
     Ok(if vanished { Command::FetchVanished(fetch) } else { Command::Fetch(fetch) })
+}
+
+/// A list of items, a single one, or a macro.
+pub(super) fn items(lexer: &mut Lexer<'_>) -> Parsed<Vec<FetchItem>> {
+    let mut items = Vec::new();
+    if lexer.peek() == Some(b'(') {
+        lexer.list(|l| item(l, &mut items, false))?;
+        if items.is_empty() {
+            return Err(ParseError("FETCH requires at least one item"));
+        }
+    } else {
+        item(lexer, &mut items, true)?;
+    }
+    Ok(items)
 }
 
 fn item(lexer: &mut Lexer<'_>, items: &mut Vec<FetchItem>, macros: bool) -> Parsed<()> {

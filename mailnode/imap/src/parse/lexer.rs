@@ -34,7 +34,7 @@ impl<'a> Lexer<'a> {
         self.frame.get(self.at).copied()
     }
 
-    fn rest(&self) -> &'a [u8] {
+    pub(super) fn rest(&self) -> &'a [u8] {
         self.frame.get(self.at..).unwrap_or_default()
     }
 

@@ -1,10 +1,14 @@
 //! The parser: one frame of the [`crate::codec`] in, one [`Command`](crate::command::Command) out. RFC 9051 9 and
 //! RFC 3501 9. It never panics, whatever comes, and nests no deeper than [`MAX_NESTING`].
 
+pub(crate) mod append;
 mod commands;
 mod fetch;
 mod lexer;
+mod metadata;
+mod notify;
 mod qresync;
+mod quota;
 mod search;
 
 use bytes::Bytes;
@@ -43,8 +47,8 @@ pub fn parse_with(frame: &Bytes, utf8: bool) -> Result<Tagged, Rejected> {
     lexer.utf8 = utf8;
     let tag = lexer.tag().map_err(|e| Rejected { tag: None, why: e.0 })?;
     let refuse = |e: ParseError| Rejected { tag: Some(tag.clone()), why: e.0 };
-    // RFC 9051 9 (CHAR8, TEXT-CHAR): NUL is nowhere allowed, not in literals either.
-    if frame.contains(&0) {
+    // RFC 9051 9 (CHAR8, TEXT-CHAR): NUL is nowhere allowed, not in literals either. SETMETADATA takes a literal8.
+    if frame.contains(&0) && !crate::codec::is_command(frame, "SETMETADATA") {
         return Err(refuse(ParseError("NUL is not allowed")));
     }
     let command = commands::command(&mut lexer).map_err(refuse)?;

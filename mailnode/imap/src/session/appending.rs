@@ -1,106 +1,109 @@
-//! APPEND. RFC 9051 6.3.12; RFC 4315 3 (APPENDUID).
-//!
-//! A long message does not pass through the framer: it is received into an [`Incoming`], which spools it, and is in
-//! memory only while it is replicated.
+//! Stores the messages of APPEND and REPLACE. RFC 9051 6.3.12, RFC 3502, RFC 8508, RFC 4315 3 (APPENDUID).
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use quorumail_memory::{Exhausted, Incoming, Reservation};
-use tokio::time::Instant;
+use quorumail_memory::Reservation;
 
-use super::{CONTINUE, Done, Reply, Session, Stop, or_try_create};
+use super::{
+    Done, Reply, Session, Stop, or_try_create,
+    upload::{Batch, Upload},
+};
 use crate::{
-    Closed, Flags, Mailbox, Millis,
-    codec::LongAppend,
-    command::{Command, Tagged},
-    parse,
+    Appending, Closed, Mailbox, NewMessage, codec,
+    parse::{self, append::Replaced},
+    response::put,
 };
 
-impl From<Exhausted> for Stop {
-    /// RFC 5530 3: UNAVAILABLE is temporary.
-    fn from(exhausted: Exhausted) -> Self {
-        Reply::no("[UNAVAILABLE]", &exhausted.to_string()).into()
-    }
+fn backend(mailbox: &Arc<dyn Mailbox>) -> Result<&dyn Appending, Reply> {
+    mailbox.appending().ok_or_else(|| Reply::bad("unknown command"))
 }
 
 impl Session {
-    /// Serves an APPEND of which everything before the message has been read.
-    pub(super) async fn long_append(&mut self, append: LongAppend) -> Result<(), Closed> {
-        let (tag, folder, flags, date, mailbox) = match (parse::parse(&append.command), self.mailbox.clone())
-        {
-            (Ok(Tagged { tag, command: Command::Append { folder, flags, date, .. } }), Some(mailbox)) => {
-                (tag, folder, flags, date, mailbox)
+    /// Serves an APPEND or REPLACE, given its first line.
+    pub(super) async fn append(&mut self, mailbox: Arc<dyn Mailbox>, line: Bytes) -> Result<(), Closed> {
+        let tag = parse::tag_of(&line).unwrap_or_else(|| "*".to_owned());
+        let name = if codec::is_command(&line, "APPEND") { "APPEND" } else { "REPLACE" };
+        let mut received = self.receive(&mailbox, line).await;
+        if let Ok(upload) = &mut received {
+            self.normalize_name(&mailbox, &mut upload.folder).await;
+        }
+        let began = Instant::now();
+        let done = match received {
+            Ok(Upload { folder, replaced: Some(old), batches, .. }) => {
+                self.replace(&mailbox, &old, &folder, batches).await
             }
-            (parsed, _) => {
-                self.connection.framer.skip(&append);
-                let why = parsed.map_or_else(|rejected| rejected.why, |_| "literal too long");
-                return self.not_understood(parse::tag_of(&append.command), why);
+            Ok(Upload { folder, batches, messages, .. }) => {
+                self.add(&mailbox, &folder, batches, messages).await
             }
+            Err(stop) => Err(stop),
         };
-        let received = self.receive(&append).await;
-        let began = std::time::Instant::now();
-        let done = async {
-            let (body, memory) = received?.finish(1).await?;
-            self.append(mailbox, &folder, flags, date, body, memory).await
-        };
-        let done = done.await;
-        self.complete(&tag, "APPEND", began, done).map(drop)
+        self.complete(&tag, name, began, done).map(drop)
     }
 
-    /// Reads the message and the end of the command.
-    async fn receive(&mut self, append: &LongAppend) -> Result<Incoming, Stop> {
-        // Responses to pipelined commands must not wait for spool space.
-        self.connection.flush().await?;
-        let incoming = Incoming::with_size(self.shared.backend.memory(), append.octets).await;
-        let mut incoming = incoming.inspect_err(|_| self.connection.framer.skip(append))?;
-        if !append.non_sync {
-            self.connection.out.line(CONTINUE);
-            self.connection.flush().await?;
-        }
-        let until = self.until();
-        let mut has_nul = false;
-        while incoming.len() < append.octets {
-            let piece = self.connection.read_literal(append.octets - incoming.len(), until).await?;
-            has_nul |= piece.contains(&0);
-            incoming.extend(&piece);
-            drop(piece);
-            incoming.spill().await;
-        }
-        if !self.command_ends(until).await? {
-            return Err(Reply::bad("the message must be the last argument").into());
-        }
-        // RFC 9051 9 (CHAR8).
-        if has_nul {
-            return Err(Reply::bad("NUL is not allowed").into());
-        }
-        Ok(incoming)
-    }
-
-    async fn command_ends(&mut self, until: Instant) -> Result<bool, Closed> {
-        loop {
-            if let Some(ends) = self.connection.framer.end_command() {
-                return Ok(ends);
-            }
-            self.connection.read(until).await?;
-        }
-    }
-
-    /// Stores the message. `memory` covers `body`.
-    pub(super) async fn append(
+    async fn add(
         &mut self,
-        mailbox: Arc<dyn Mailbox>,
+        mailbox: &Arc<dyn Mailbox>,
         folder: &str,
-        flags: Flags,
-        date: Option<Millis>,
-        body: Bytes,
-        memory: Reservation,
+        batches: Vec<Batch>,
+        count: usize,
     ) -> Done {
-        let (validity, uid) =
-            self.ask(mailbox.append(folder, flags, date, body)).await.map_err(or_try_create)?;
-        // What follows waits for the client.
+        let code = if count == 1 {
+            let (NewMessage { flags, date, body }, _memory) = self.only_message(batches).await?;
+            let appended = self.ask(mailbox.append(folder, flags, date, body)).await;
+            let (validity, uid) = appended.map_err(or_try_create)?;
+            format!("[APPENDUID {validity} {uid}]")
+        } else {
+            let mut transaction = self.ask(backend(mailbox)?.begin(folder)).await.map_err(or_try_create)?;
+            for batch in batches {
+                let (messages, _memory) = batch.load(self.shared.config.max_message_size).await?;
+                self.ask(transaction.stage(messages)).await?;
+            }
+            let (validity, first) = self.ask(transaction.commit()).await.map_err(or_try_create)?;
+            format!("[APPENDUID {validity} {first}:{}]", first as usize + count - 1)
+        };
+        // The memory has been released: what follows waits for the client.
+        self.sync_after(mailbox).await?;
+        Ok(Reply { code, ..Reply::ok("appended") })
+    }
+
+    /// Refuses a REPLACE that cannot succeed, before the client sends the message.
+    pub(super) fn check_replaceable(&mut self, mailbox: &Arc<dyn Mailbox>) -> Result<(), Stop> {
+        backend(mailbox)?;
+        if self.view.is_none() {
+            return Err(Reply::bad("REPLACE needs a selected folder").into());
+        }
+        self.writable()
+    }
+
+    async fn replace(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        old: &Replaced,
+        to: &str,
+        batches: Vec<Batch>,
+    ) -> Done {
+        let numbers = self.begin(mailbox, &old.set, old.uid).await?;
+        let view = self.selected();
+        let uid = numbers.iter().next().map(|number| view.uid_of(number)).filter(|uid| !view.is_gone(*uid));
+        let uid = uid.ok_or_else(|| Reply::no("[EXPUNGEISSUED]", "the message to replace does not exist"))?;
+        let folder = view.folder.id;
+        let (message, memory) = self.only_message(batches).await?;
+        let replaced = self.ask(backend(mailbox)?.replace(folder, uid, to, message)).await;
         drop(memory);
-        self.sync_after(&mailbox).await?;
-        Ok(Reply { code: format!("[APPENDUID {validity} {uid}]"), ..Reply::ok("appended") })
+        let (validity, new) = replaced.map_err(or_try_create)?;
+        // RFC 8508 4.3: APPENDUID and EXISTS come before the EXPUNGE.
+        put!(&mut self.connection.out, "* OK [APPENDUID {validity} {new}] replacement stored\r\n");
+        if let Err(Stop::Closed(closed)) = self.sync(mailbox, false).await {
+            return Err(closed.into());
+        }
+        self.sync_after(mailbox).await?;
+        Ok(Reply::ok("replaced"))
+    }
+
+    async fn only_message(&self, mut batches: Vec<Batch>) -> Result<(NewMessage, Reservation), Stop> {
+        let batch = batches.pop().expect("the parser requires a message");
+        let (mut messages, memory) = batch.load(self.shared.config.max_message_size).await?;
+        Ok((messages.pop().expect("a batch has a message"), memory))
     }
 }

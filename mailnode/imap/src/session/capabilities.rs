@@ -12,13 +12,12 @@ const AFTER_LOGIN: &[&str] = &[
     // Folders.
     "CHILDREN SPECIAL-USE CREATE-SPECIAL-USE LIST-EXTENDED LIST-STATUS STATUS=SIZE",
     // Adding and moving messages.
-    "UIDPLUS MOVE",
+    "UIDPLUS MOVE CATENATE",
     // Fetching.
     // Searching.
     "ESEARCH SEARCHRES WITHIN",
     // Sorting and threading.
     // Sharing.
-    // Quota, metadata and notifications.
 ];
 
 /// The extensions that the client has switched on with ENABLE.
@@ -34,9 +33,17 @@ pub(crate) struct Enabled {
 
 impl Session {
     pub(super) fn capabilities(&self) -> String {
-        if self.mailbox.is_some() {
+        if let Some(mailbox) = &self.mailbox {
+            let optional = [
+                mailbox.appending().map(|_| "MULTIAPPEND REPLACE"),
+                mailbox.quotas().map(|_| "QUOTA QUOTA=RES-STORAGE QUOTA=RES-MESSAGE"),
+                mailbox.metadata().map(|_| "METADATA"),
+                mailbox.notifications().map(|_| "NOTIFY"),
+            ];
+            let words: Vec<&str> =
+                AFTER_LOGIN.iter().copied().chain(optional.into_iter().flatten()).collect();
             let limit = self.shared.config.max_message_size;
-            return format!("{ALWAYS} {} APPENDLIMIT={limit}", AFTER_LOGIN.join(" "));
+            return format!("{ALWAYS} {} APPENDLIMIT={limit}", words.join(" "));
         }
         let mut out = ALWAYS.to_owned();
         if self.tls_offered() {

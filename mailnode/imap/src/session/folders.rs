@@ -100,7 +100,21 @@ impl Session {
             // What this session has claimed is still recent in it.
             counts.recent = (counts.recent + view.count_recent()).min(folder.messages);
         }
-        write_status(&mut self.connection.out, folder, counts, items, self.shared.config.max_message_size);
+        let mut deleted_bytes = 0;
+        if items.contains(&StatusItem::DeletedStorage) {
+            let quotas = mailbox.quotas().ok_or_else(|| Reply::bad("unknown STATUS item"))?;
+            if folder.messages > 0 {
+                deleted_bytes = self.ask(quotas.deleted_bytes(folder.id)).await?;
+            }
+        }
+        write_status(
+            &mut self.connection.out,
+            folder,
+            counts,
+            deleted_bytes,
+            items,
+            self.shared.config.max_message_size,
+        );
         Ok(())
     }
 
@@ -124,6 +138,7 @@ fn write_status(
     out: &mut Out,
     folder: &Folder,
     counts: FolderCounts,
+    deleted_bytes: u64,
     items: &[StatusItem],
     append_limit: usize,
 ) {
@@ -138,6 +153,7 @@ fn write_status(
             StatusItem::Messages => put!(out, "MESSAGES {}", folder.messages),
             StatusItem::Recent => put!(out, "RECENT {}", counts.recent),
             StatusItem::Deleted => put!(out, "DELETED {}", counts.deleted),
+            StatusItem::DeletedStorage => put!(out, "DELETED-STORAGE {deleted_bytes}"),
             StatusItem::UidNext => put!(out, "UIDNEXT {}", folder.uid_next),
             StatusItem::UidValidity => put!(out, "UIDVALIDITY {}", folder.uid_validity),
             StatusItem::Unseen => put!(out, "UNSEEN {}", folder.unseen),

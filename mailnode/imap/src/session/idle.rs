@@ -8,11 +8,11 @@ use super::{Done, Reply, Session, Stop};
 use crate::{Closed, Mailbox};
 
 /// Least time between two looks at the folder, for a backend that wakes too often or cannot be asked.
-const LEAST_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const LEAST_PAUSE: Duration = Duration::from_millis(50);
 /// Most time between two looks at a folder that cannot be asked.
-const MOST_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const MOST_PAUSE: Duration = Duration::from_secs(5);
 /// Most time between two looks at a folder for which no change is announced.
-const LOOK_INTERVAL: Duration = Duration::from_secs(120);
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(120);
 
 impl Session {
     pub(super) async fn idle(&mut self, mailbox: Arc<dyn Mailbox>) -> Done {
@@ -21,7 +21,12 @@ impl Session {
         let mut pause = Duration::ZERO;
         let mut keepalive = Instant::now() + self.shared.config.limits.idle_sign;
         loop {
-            pause = self.look(&mailbox, pause).await?;
+            // RFC 5465 4: after NOTIFY SET, IDLE reports the events that were asked for.
+            if self.notifier.is_some() {
+                Box::pin(self.report_events(&mailbox, true)).await?;
+            } else {
+                pause = self.look(&mailbox, pause).await?;
+            }
             self.connection.flush().await?;
             if let Some(line) = self.connection.framer.next_line() {
                 return match line {
@@ -57,7 +62,11 @@ impl Session {
         keepalive: &mut Instant,
     ) -> Result<(), Closed> {
         let watched = self.view.as_ref().map(|view| (view.folder.id, view.folder.highest_mod_seq));
+        let notifier = self.notifier.as_mut();
         let mut change = std::pin::pin!(async {
+            if let Some(notifier) = notifier {
+                return notifier.wait().await;
+            }
             sleep(pause).await;
             match watched {
                 Some((folder, since)) => mailbox.wait(folder, since, LOOK_INTERVAL).await,

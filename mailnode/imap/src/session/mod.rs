@@ -6,6 +6,7 @@
 mod appending;
 mod auth;
 mod capabilities;
+mod catenate;
 mod copy;
 mod fetch;
 mod fetching;
@@ -14,24 +15,28 @@ mod idle;
 mod listing;
 mod matching;
 mod messages;
+mod metadata;
 mod names;
+mod notify;
+mod notify_events;
 mod qresync;
+mod quota;
 mod recent;
 mod search;
 mod selecting;
 mod store;
 mod streaming;
+mod upload;
 
 use std::{future::Future, net::IpAddr, sync::Arc, time::Instant};
 
-use quorumail_memory::Reservation;
 use tokio::time::timeout;
 
 use crate::{
     Backend, Closed, Config, Event, Failure, Limit, Mailbox, Observer, SHARED_NAMESPACE, Status,
-    codec::{Input, Refusal},
+    codec::{self, Input, Refusal},
     command::{Command, Tagged},
-    connection::{Connection, Next},
+    connection::Connection,
     parse,
     response::put,
     view::View,
@@ -60,6 +65,8 @@ pub(crate) struct Session {
     /// Whether the client has shown that it knows MODSEQ. RFC 7162 3.1.
     condstore: bool,
     enabled: Enabled,
+    /// After NOTIFY SET.
+    notifier: Option<Box<notify::Notifier>>,
     /// A folder name of the current command in NFC, and as the client gave it.
     normalized: Option<(String, String)>,
     /// Commands in a row that could not be read.
@@ -156,6 +163,7 @@ impl Session {
             view: None,
             condstore: false,
             enabled: Enabled::default(),
+            notifier: None,
             normalized: None,
             errors: 0,
             auth_failures: 0,
@@ -193,20 +201,19 @@ impl Session {
 
     async fn step(&mut self) -> Result<(), Closed> {
         let until = self.until();
-        let input = match self.connection.next_input(until).await? {
-            Next::Input(input) => input,
-            Next::LongAppend(append) => return Box::pin(self.long_append(append)).await,
-        };
-        match input {
+        if self.notifier.is_some() {
+            Box::pin(self.notify_until_input(until)).await?;
+        }
+        match self.connection.next_input(until).await? {
             Input::Continue => self.connection.out.line(CONTINUE),
             Input::Refused(refusal) => self.refused(&refusal)?,
-            Input::Fatal(why) => {
-                self.shared.observer.observe(Event::Limited(Limit::CommandLength));
-                return Err(self.bye(why));
-            }
-            Input::Command(frame) => match self.parse(&frame) {
-                Ok(tagged) => self.tagged(tagged).await?,
-                Err(rejected) => self.not_understood(rejected.tag, rejected.why)?,
+            Input::Fatal(why) => return Err(self.too_long(why)),
+            Input::Command(frame) => match self.mailbox.clone().filter(|_| codec::uploads(&frame)) {
+                Some(mailbox) => Box::pin(self.append(mailbox, frame)).await?,
+                None => match self.parse(&frame) {
+                    Ok(tagged) => self.tagged(tagged).await?,
+                    Err(rejected) => self.not_understood(rejected.tag, rejected.why)?,
+                },
             },
         }
         Ok(())
@@ -214,13 +221,11 @@ impl Session {
 
     fn refused(&mut self, refusal: &Refusal) -> Result<(), Closed> {
         let tag = parse::tag_of(&refusal.start);
-        let limit = if refusal.too_big { Limit::MessageSize } else { Limit::CommandLength };
-        self.shared.observer.observe(Event::Limited(limit));
+        self.shared.observer.observe(Event::Limited(Limit::CommandLength));
         match tag {
-            // RFC 7889 4.
+            // The framer checks no other size: see `upload` for messages.
             Some(tag) if refusal.too_big => {
-                put!(&mut self.connection.out, "{tag} NO [TOOBIG] the message is too big\r\n");
-                Ok(())
+                self.complete(&tag, "SETMETADATA", Instant::now(), Ok(metadata::value_too_long())).map(drop)
             }
             tag => self.not_understood(tag, refusal.why),
         }
@@ -355,10 +360,10 @@ impl Session {
             Command::Subscribe { folder, subscribed } => self.subscribe(mailbox, &folder, subscribed).await,
             Command::List(list) => self.list(mailbox, list).await,
             Command::Status { folder, items } => self.status(mailbox, &folder, &items).await,
-            Command::Append { folder, flags, date, body } => {
-                // Longer messages take the way of `long_append`.
-                self.append(mailbox, &folder, flags, date, body, Reservation::default()).await
-            }
+            Command::Quota(command) => self.quota(mailbox, command).await,
+            Command::GetMetadata(get) => self.get_metadata(mailbox, get).await,
+            Command::SetMetadata(set) => self.set_metadata(mailbox, set).await,
+            Command::Notify(set) => self.notify(mailbox, set).await,
             command if self.view.is_none() => {
                 Err(Reply::bad(&format!("{} needs a selected folder", command.name())).into())
             }

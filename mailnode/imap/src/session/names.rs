@@ -5,7 +5,10 @@ use std::sync::Arc;
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use super::{Reply, Session};
-use crate::{Failure, Mailbox, command::Command};
+use crate::{
+    Failure, Mailbox,
+    command::{Command, QuotaCommand},
+};
 
 /// Longest folder name in octets of UTF-8.
 const MAX_FOLDER_NAME: usize = 512;
@@ -39,8 +42,10 @@ fn folder_names(command: &mut Command) -> Vec<&mut String> {
         | Command::Delete(folder)
         | Command::Subscribe { folder, .. }
         | Command::Status { folder, .. }
-        | Command::Append { folder, .. }
+        | Command::Quota(QuotaCommand::GetRoot(folder))
         | Command::Copy { folder, .. } => vec![folder],
+        Command::GetMetadata(get) => get.folder.iter_mut().collect(),
+        Command::SetMetadata(set) => set.folder.iter_mut().collect(),
         Command::Rename { from, to } => vec![from, to],
         _ => Vec::new(),
     }
