@@ -19,6 +19,7 @@ pub mod password;
 pub mod password_change;
 pub mod read_scope;
 mod revocation;
+pub mod scripts;
 mod shared_body;
 pub mod signer;
 mod slow_lane;

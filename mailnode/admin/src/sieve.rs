@@ -13,6 +13,7 @@ pub(crate) fn checked_script(script: String) -> Result<String, String> {
     if script.len() > MAX_SCRIPT_BYTES {
         return Err(format!("the Sieve script is longer than {MAX_SCRIPT_BYTES} bytes"));
     }
+    quorumail_sieve::compile(&script).map_err(|error| format!("invalid Sieve script: {error}"))?;
     Ok(script)
 }
 

@@ -1,1 +1,59 @@
 //! The Sieve filtering language (RFC 5228): compiler and interpreter, without I/O.
+//!
+//! [`compile`] checks a script, and [`run`] evaluates it for one message. The result is an [`Outcome`], which the
+//! caller carries out; [`vacation`] helps with the replies. `docs/reference/sieve.md` lists the extensions with their
+//! RFCs, and the limits.
+
+mod addresses;
+mod body;
+mod compile;
+mod date;
+mod error;
+mod flags;
+mod lexer;
+mod limits;
+mod matching;
+mod outcome;
+mod posix_regex;
+mod run;
+mod script;
+mod strings;
+mod syntax;
+pub mod vacation;
+
+pub use compile::compile;
+pub use error::{CompileError, RunError};
+pub use limits::{
+    MAX_COPIES, MAX_DUPLICATE_TESTS, MAX_INCLUDED_SCRIPTS, MAX_NESTING, MAX_REDIRECTS, MAX_SCRIPT_BYTES,
+};
+pub use outcome::{DuplicateCheck, FileInto, Outcome, TrackingKey};
+pub use run::{Folder, Input, run};
+pub use script::Script;
+
+/// The capabilities that `require` accepts.
+pub const EXTENSIONS: &[&str] = &[
+    "body",
+    "comparator-i;ascii-casemap",
+    "comparator-i;ascii-numeric",
+    "comparator-i;octet",
+    "comparator-i;unicode-casemap",
+    "copy",
+    "date",
+    "duplicate",
+    "encoded-character",
+    "envelope",
+    "ereject",
+    "fileinto",
+    "imap4flags",
+    "include",
+    "index",
+    "mailbox",
+    "regex",
+    "reject",
+    "relational",
+    "special-use",
+    "subaddress",
+    "vacation",
+    "vacation-seconds",
+    "variables",
+];

@@ -1,0 +1,86 @@
+//! The parts of a message that `body` compares. RFC 5173.
+
+use quorumail_message::mime::{self, Content, Part};
+use quorumail_text::{decode_charset, part_text};
+
+use crate::{limits::MAX_BODY_BYTES, strings::truncated};
+
+/// The undecoded body. RFC 5173 4: a message without the empty line has none.
+pub(crate) fn raw(message: &[u8]) -> Vec<String> {
+    mime::header_end(message).map(|start| text_of(&message[start..])).into_iter().collect()
+}
+
+/// The decoded parts of these types. With `as_text`, HTML loses its markup.
+pub(crate) fn content(message: &[u8], types: &[String], as_text: bool) -> Vec<String> {
+    if mime::header_end(message).is_none() {
+        return Vec::new();
+    }
+    let root = mime::walk(message);
+    let (mut texts, mut room, mut open) = (Vec::new(), MAX_BODY_BYTES, vec![&root]);
+    while let Some(part) = open.pop().filter(|_| room > 0) {
+        match &part.content {
+            Content::Multipart(parts) => open.extend(parts.iter().rev()),
+            Content::Message(inner) => open.push(inner),
+            Content::Leaf => {}
+        }
+        if !types.iter().any(|wanted| has_type(part, wanted)) {
+            continue;
+        }
+        for text in own_texts(message, part) {
+            let text = truncated(&text, room);
+            room -= text.len();
+            let is_html = as_text && part.content_type.is("text", "html");
+            texts.push(if is_html { without_markup(text) } else { text.to_owned() });
+        }
+    }
+    texts
+}
+
+/// RFC 5173 5.2: an empty type matches all, and one without a subtype all of its subtypes.
+fn has_type(part: &Part, wanted: &str) -> bool {
+    match wanted.split_once('/') {
+        Some((kind, subtype)) => part.content_type.is(kind, subtype),
+        None => wanted.is_empty() || part.content_type.kind.eq_ignore_ascii_case(wanted.as_bytes()),
+    }
+}
+
+/// RFC 5173 5.2: of a multipart its prologue and epilogue, and of an attached message its header.
+fn own_texts(message: &[u8], part: &Part) -> Vec<String> {
+    match &part.content {
+        Content::Leaf => vec![part_text(message, part).into_owned()],
+        Content::Message(inner) => vec![text_of(&message[inner.header.clone()])],
+        Content::Multipart(parts) => {
+            let range = |start: usize, end: usize| message.get(start..end).unwrap_or_default();
+            let before =
+                range(part.body.start, parts.first().map_or(part.body.end, |first| first.header.start));
+            let after = range(parts.last().map_or(part.body.end, |last| last.body.end), part.body.end);
+            // Both ranges include a delimiter line.
+            let is_line_end = |byte: &u8| *byte == b'\n';
+            let prologue = before.trim_ascii_end().rsplitn(2, is_line_end).nth(1);
+            let epilogue = after.trim_ascii_start().splitn(2, is_line_end).nth(1);
+            [prologue, epilogue].into_iter().flatten().map(text_of).collect()
+        }
+    }
+}
+
+fn text_of(octets: &[u8]) -> String {
+    decode_charset(None, &octets[..octets.len().min(MAX_BODY_BYTES)]).into_owned()
+}
+
+fn without_markup(html: &str) -> String {
+    let mut pieces = html.split('<');
+    let mut text = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let (tag, after) = piece.split_once('>').unwrap_or(("", piece));
+        let name = tag.split_ascii_whitespace().next().unwrap_or_default().to_ascii_lowercase();
+        match name.trim_end_matches('/') {
+            "script" | "style" => continue,
+            "br" | "p" | "div" | "li" | "td" | "tr" => text.push(' '),
+            _ => {}
+        }
+        text.push_str(after);
+    }
+    let entities =
+        [("&nbsp;", " "), ("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#39;", "'"), ("&amp;", "&")];
+    entities.into_iter().fold(text, |text, (entity, character)| text.replace(entity, character))
+}

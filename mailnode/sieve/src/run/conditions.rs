@@ -1,0 +1,230 @@
+//! Evaluates tests.
+
+use std::{collections::HashMap, rc::Rc};
+
+use jiff::{Timestamp, tz::Offset};
+use quorumail_message::headers;
+use quorumail_text::{decode_charset, decode_header};
+
+use super::Run;
+use crate::{
+    addresses::{self, AddressPart},
+    body, date,
+    limits::MAX_DUPLICATE_TESTS,
+    matching::{MatchType, find_match},
+    outcome::{DuplicateCheck, TrackingKey},
+    script::{BodyTransform, Comparison, DuplicateId, Fields, Source, Test},
+    strings::Text,
+};
+
+/// Header fields that a script sees.
+const MAX_FIELDS: usize = 10_000;
+/// Decoded bodies that a run keeps for later tests.
+const MAX_CACHED_BODIES: usize = 4;
+/// The work of decoding, for each byte of a header field.
+const DECODING_WORK: usize = 4;
+
+/// The raw values of the header fields, by their names in lower case.
+pub(super) type FieldIndex<'a> = HashMap<Vec<u8>, Vec<&'a [u8]>>;
+/// By the transform's name and content types.
+pub(super) type BodyCache = HashMap<(&'static str, Vec<String>), Rc<[String]>>;
+
+pub(super) fn index_fields(message: &[u8]) -> FieldIndex<'_> {
+    let mut index = FieldIndex::new();
+    for field in headers::fields(message).take(MAX_FIELDS) {
+        let value = field.raw.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
+        index.entry(field.name.to_ascii_lowercase()).or_default().push(value);
+    }
+    index
+}
+
+/// A structured value on one line. Encoded words stay, because they may hide commas and brackets.
+fn unfolded(value: &[u8]) -> String {
+    decode_charset(None, value).replace(['\r', '\n'], "")
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn test(&mut self, test: &Test) -> Result<bool, String> {
+        self.budget.step()?;
+        let folders = self.input.folders;
+        Ok(match test {
+            Test::Constant(result) => *result,
+            Test::Not(test) => !self.test(test)?,
+            Test::AllOf(tests) => !self.any_is(false, tests)?,
+            Test::AnyOf(tests) => self.any_is(true, tests)?,
+            Test::SizeOver(limit) => self.input.message.len() as u64 > *limit,
+            Test::SizeUnder(limit) => (self.input.message.len() as u64) < *limit,
+            Test::Exists(names) => {
+                let names = self.expand_all(names)?;
+                names.iter().all(|name| self.fields.contains_key(name.to_ascii_lowercase().as_bytes()))
+            }
+            Test::MailboxExists(names) => {
+                self.budget.spend(names.len() * folders.len())?;
+                self.expand_all(names)?.iter().all(|name| folders.iter().any(|folder| folder.is_named(name)))
+            }
+            Test::SpecialUseExists { folder, uses } => {
+                self.budget.spend(uses.len() * folders.len())?;
+                let name = self.expand_optional(folder.as_ref())?;
+                let named =
+                    folders.iter().filter(|folder| name.as_ref().is_none_or(|name| folder.is_named(name)));
+                self.expand_all(uses)?.iter().all(|wanted| named.clone().any(|folder| folder.has_use(wanted)))
+            }
+            Test::Duplicate { handle, id, seconds, last } => self.duplicate(handle, id, *seconds, *last)?,
+            Test::Compare(comparison) => self.compare(comparison)?,
+        })
+    }
+
+    /// Stops at the first test with this result, because later ones could change the match variables.
+    fn any_is(&mut self, result: bool, tests: &[Test]) -> Result<bool, String> {
+        for test in tests {
+            if self.test(test)? == result {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn duplicate(
+        &mut self,
+        handle: &Text,
+        id: &DuplicateId,
+        seconds: u64,
+        last: bool,
+    ) -> Result<bool, String> {
+        let id = match id {
+            DuplicateId::Value(value) => Some(self.expand(value)?),
+            DuplicateId::Header(name) => {
+                let first = Fields { names: vec![name.clone()], index: Some((1, false)) };
+                self.field_values(&first)?.pop().map(decode_header).filter(|id| !id.is_empty())
+            }
+        };
+        // RFC 7352 3.1 and 3.3: false without the field, and with a period of zero.
+        let Some(id) = id.filter(|_| seconds > 0) else { return Ok(false) };
+        let key = TrackingKey::of(&["duplicate", &self.expand(handle)?, &id]);
+        let checks = &mut self.outcome.duplicate_checks;
+        checks.retain(|check| check.key != key);
+        checks.push(DuplicateCheck { key, seconds, last });
+        if checks.len() > MAX_DUPLICATE_TESTS {
+            return Err(format!("duplicate may check at most {MAX_DUPLICATE_TESTS} ids for a message"));
+        }
+        Ok(self.input.duplicates.contains(&key))
+    }
+
+    fn compare(&mut self, comparison: &Comparison) -> Result<bool, String> {
+        let Comparison { source, comparator, match_type, keys } = comparison;
+        let values = self.values(source, matches!(match_type, MatchType::Count(_)))?;
+        let mut keys = self.expand_all(keys)?;
+        if matches!(source, Source::Flags(_)) {
+            // RFC 5232 2: a string may hold several flags.
+            self.budget.spend(keys.iter().map(|key| 32 * key.len()).sum())?;
+            keys = keys.iter().flat_map(|key| key.split_ascii_whitespace()).map(str::to_owned).collect();
+        }
+        let Some(captures) = find_match((*comparator, *match_type), &values, &keys, &mut self.budget)? else {
+            return Ok(false);
+        };
+        // RFC 5173 6: body sets no match variables.
+        if self.frame.has_variables && !captures.is_empty() && !matches!(source, Source::Body(_)) {
+            self.budget.spend(captures.iter().map(String::len).sum())?;
+            self.frame.captures = captures;
+        }
+        Ok(true)
+    }
+
+    fn values(&mut self, source: &Source, for_count: bool) -> Result<Rc<[String]>, String> {
+        let values: Vec<String> = match source {
+            Source::Body(transform) => return self.body(transform),
+            Source::Header(fields) => self.field_values(fields)?.into_iter().map(decode_header).collect(),
+            Source::Address(fields, part) => {
+                let values = self.field_values(fields)?;
+                self.budget.spend(values.iter().map(|value| 16 * value.len()).sum())?;
+                let all = values.into_iter().flat_map(|value| addresses::parse_list(&unfolded(value)));
+                all.filter_map(|found| part.of(&found.address).map(str::to_owned)).collect()
+            }
+            Source::Envelope(names, part) => self
+                .expand_all(names)?
+                .iter()
+                .filter_map(|name| self.envelope(name, *part, for_count))
+                .collect(),
+            // RFC 5229 5: an empty string counts as none.
+            Source::Strings(texts) => {
+                self.expand_all(texts)?.into_iter().filter(|text| !(for_count && text.is_empty())).collect()
+            }
+            Source::Flags(variables) if variables.is_empty() => self.parse_flags(&[self.flags.to_owned()])?,
+            Source::Flags(variables) => {
+                let mut flags = Vec::new();
+                for variable in variables {
+                    let list = self.value(variable).to_owned();
+                    flags.extend(self.parse_flags(&[list])?);
+                }
+                flags
+            }
+            Source::Date { field, zone, part } => {
+                self.date(field.as_ref(), zone.as_ref(), part)?.into_iter().collect()
+            }
+        };
+        Ok(values.into())
+    }
+
+    fn field_values(&mut self, fields: &Fields) -> Result<Vec<&'a [u8]>, String> {
+        let mut values: Vec<&'a [u8]> = Vec::new();
+        for name in self.expand_all(&fields.names)? {
+            let found =
+                self.fields.get(name.to_ascii_lowercase().as_bytes()).map(Vec::as_slice).unwrap_or_default();
+            self.budget.spend(found.iter().map(|value| 64 + DECODING_WORK * value.len()).sum())?;
+            values.extend(found);
+        }
+        Ok(match fields.index {
+            None => values,
+            Some((index, false)) => values.into_iter().skip(index - 1).take(1).collect(),
+            Some((index, true)) => values.into_iter().rev().skip(index - 1).take(1).collect(),
+        })
+    }
+
+    fn envelope(&self, name: &str, part: AddressPart, for_count: bool) -> Option<String> {
+        match name.to_ascii_lowercase().as_str() {
+            // RFC 5228 5.4: the null reverse-path is the empty string in each part. RFC 5231 4.2: it counts as none.
+            "from" if self.input.sender.is_empty() => (!for_count).then(String::new),
+            "from" => part.of(self.input.sender).map(str::to_owned),
+            "to" => part.of(self.input.recipient).map(str::to_owned),
+            _ => None,
+        }
+    }
+
+    fn date(
+        &mut self,
+        field: Option<&Fields>,
+        zone: Option<&Text>,
+        part: &Text,
+    ) -> Result<Option<String>, String> {
+        let found = match field {
+            Some(field) => {
+                self.field_values(field)?.pop().and_then(|value| date::parse_field(&unfolded(value)))
+            }
+            None => Timestamp::from_millisecond(self.input.now_millis).ok().map(|now| (now, Offset::UTC)),
+        };
+        let Some((instant, original)) = found else { return Ok(None) };
+        let zone = self.expand_optional(zone)?.map_or(Ok(original), |zone| date::parse_zone(&zone))?;
+        date::part(&self.expand(part)?, instant, zone).map(Some)
+    }
+
+    fn body(&mut self, transform: &BodyTransform) -> Result<Rc<[String]>, String> {
+        let key = match transform {
+            BodyTransform::Raw => ("raw", Vec::new()),
+            BodyTransform::Text => ("text", vec!["text".to_owned()]),
+            BodyTransform::Content(types) => ("content", self.expand_all(types)?),
+        };
+        if let Some(parts) = self.bodies.get(&key) {
+            return Ok(Rc::clone(parts));
+        }
+        let message = self.input.message;
+        self.budget.spend(message.len() / 4 + 1000 * key.1.len())?;
+        let parts: Rc<[String]> = match key.0 {
+            "raw" => body::raw(message).into(),
+            kind => body::content(message, &key.1, kind == "text").into(),
+        };
+        if self.bodies.len() < MAX_CACHED_BODIES {
+            self.bodies.insert(key, Rc::clone(&parts));
+        }
+        Ok(parts)
+    }
+}
