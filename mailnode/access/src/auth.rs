@@ -56,11 +56,22 @@ pub enum Purpose {
     Read,
 }
 
+/// A protocol besides IMAP through which users work on their mailbox. It needs the same permission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reader {
+    /// RFC 1939.
+    Pop3,
+    /// RFC 5804.
+    ManageSieve,
+}
+
 /// Where a login happens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Service {
     Smtp,
     Imap,
+    Reader(Reader),
     Console,
     /// The page for changing a password: the only one that a one-time password opens.
     Account,
@@ -71,6 +82,8 @@ impl Service {
         match self {
             Self::Smtp => "smtp",
             Self::Imap => "imap",
+            Self::Reader(Reader::Pop3) => "pop3",
+            Self::Reader(Reader::ManageSieve) => "managesieve",
             Self::Console => "console",
             Self::Account => "account",
         }
@@ -180,6 +193,27 @@ impl Authenticator {
             Purpose::Send => Service::Smtp,
             Purpose::Read => Service::Imap,
         };
+        self.session_of(service, user, password, remote).await
+    }
+
+    /// As [`Self::open_session`] with [`Purpose::Read`], under the reader's name in the mail log.
+    pub async fn open_reader_session(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+        reader: Reader,
+    ) -> Result<(Arc<MailboxRecord>, CancellationToken), Failure> {
+        self.session_of(Service::Reader(reader), user, password, remote).await
+    }
+
+    async fn session_of(
+        &self,
+        service: Service,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<(Arc<MailboxRecord>, CancellationToken), Failure> {
         let login = self.login_to(service, user, password, remote).await?;
         let revoked = self.revocations.token(&self.groups.directory(), &login);
         Ok((login.record, revoked))
@@ -228,7 +262,12 @@ impl Authenticator {
             Ok(found) if service != Service::Account && found.one_time_until().is_some() => {
                 Cause::OneTimePassword
             }
-            Ok(found) if service == Service::Imap && !found.record.permissions.login => Cause::NotPermitted,
+            Ok(found)
+                if matches!(service, Service::Imap | Service::Reader(_))
+                    && !found.record.permissions.login =>
+            {
+                Cause::NotPermitted
+            }
             Ok(found) => {
                 log.0.result = "ok";
                 self.remember(found.record.id, remote);

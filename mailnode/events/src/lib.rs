@@ -210,7 +210,7 @@ impl DeliveryStatus {
 /// A login attempt.
 #[derive(Debug, Clone)]
 pub struct Login {
-    /// `smtp`, `imap`, `console` or `account`.
+    /// `smtp`, `imap`, `pop3`, `managesieve`, `console` or `account`.
     pub protocol: &'static str,
     /// The client's IP address.
     pub client: IpAddr,

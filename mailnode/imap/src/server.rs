@@ -1,13 +1,8 @@
 //! The listener: takes connections within its limits, runs a session for each, and stops in an orderly way.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use quorumail_listener::{Accepted, Listener};
+use quorumail_listener::{Accepted, ConnectionLimit, Gate, Listener};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
@@ -56,7 +51,7 @@ pub async fn serve_listener(
     observer: Arc<dyn Observer>,
 ) {
     assert!(!config.implicit_tls || config.tls.is_some(), "implicit TLS needs a certificate");
-    let gate = Arc::new(Gate::default());
+    let gate = Gate::new(config.limits.connections, config.limits.connections_per_address);
     let sessions = TaskTracker::new();
     let refusals = Arc::new(Semaphore::new(REFUSALS));
     let force = CancellationToken::new();
@@ -79,7 +74,7 @@ pub async fn serve_listener(
         };
         let remote = client.ip();
         let shared = if proxied { &proxied_shared } else { &shared };
-        match gate.enter(remote, &shared.config) {
+        match gate.enter(remote) {
             Ok(place) => {
                 let (shared, shutdown, force) = (shared.clone(), shutdown.clone(), force.clone());
                 sessions.spawn(async move {
@@ -92,7 +87,10 @@ pub async fn serve_listener(
                 });
             }
             Err(limit) => {
-                shared.observer.observe(Event::Refused(limit));
+                shared.observer.observe(Event::Refused(match limit {
+                    ConnectionLimit::Total => Limit::Connections,
+                    ConnectionLimit::PerAddress => Limit::ConnectionsPerAddress,
+                }));
                 refuse(stream, &shared.config, &refusals);
             }
         }
@@ -137,63 +135,4 @@ fn refuse(mut stream: TcpStream, config: &Config, refusals: &Arc<Semaphore>) {
         let told = stream.write_all(b"* BYE [UNAVAILABLE] too many connections, try again later\r\n");
         let _ = timeout(REFUSAL, told).await;
     });
-}
-
-/// Counts connections.
-#[derive(Default)]
-struct Gate {
-    counts: Mutex<Counts>,
-}
-
-#[derive(Default)]
-struct Counts {
-    all: usize,
-    by_address: HashMap<IpAddr, usize>,
-}
-
-/// A connection's place; gone when dropped.
-struct Place {
-    gate: Arc<Gate>,
-    address: IpAddr,
-}
-
-impl Gate {
-    fn enter(self: &Arc<Self>, remote: IpAddr, config: &Config) -> Result<Place, Limit> {
-        let address = network(remote);
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        if counts.all >= config.limits.connections {
-            return Err(Limit::Connections);
-        }
-        let here = counts.by_address.entry(address).or_default();
-        if *here >= config.limits.connections_per_address {
-            return Err(Limit::ConnectionsPerAddress);
-        }
-        *here += 1;
-        counts.all += 1;
-        Ok(Place { gate: self.clone(), address })
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        let mut counts = self.gate.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.all -= 1;
-        if let Some(here) = counts.by_address.get_mut(&self.address) {
-            *here -= 1;
-            if *here == 0 {
-                counts.by_address.remove(&self.address);
-            }
-        }
-    }
-}
-
-/// One IPv6 client has a /64 to itself.
-fn network(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
-        IpAddr::V6(v6) => {
-            let [a, b, c, d, ..] = v6.segments();
-            IpAddr::V6([a, b, c, d, 0, 0, 0, 0].into())
-        }
-    }
 }

@@ -2,12 +2,17 @@
 //!
 //! [`bind`] opens a socket for IPv6 and IPv4. A [`Listener`] accepts connections and reads the PROXY protocol header
 //! of those that come from trusted networks, before the mail or HTTP protocol and before TLS.
+//! A [`Gate`] limits the connections, and [`session`] runs the sessions of POP3 and ManageSieve.
 
 mod accept;
+mod gate;
 mod proxy;
+pub mod sasl;
+pub mod session;
 mod socket;
 #[cfg(test)]
 mod tests;
 
 pub use accept::{Accepted, Listener};
+pub use gate::{Admission, ConnectionLimit, Gate};
 pub use socket::{bind, canonical};

@@ -13,6 +13,7 @@ mod memory;
 pub mod metrics;
 pub mod node;
 mod reports;
+mod services;
 pub mod smtp;
 mod trace;
 pub mod transport;

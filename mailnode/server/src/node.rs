@@ -39,8 +39,8 @@ use quorumail_journal::{Journal, Options};
 use quorumail_listener::Listener;
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
-    archiver::Archiver, compactor::Compaction, janitor, mail_load::MailLoad, repairer::Repairer,
-    scrubber::Scrubbing,
+    archiver::Archiver, compactor::Compaction, janitor, mail_load::MailLoad, quota, repairer::Repairer,
+    retention, scrubber::Scrubbing,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -65,6 +65,7 @@ use crate::{
     memory,
     metrics::{Metrics, sampled::Sources},
     reports::Reporting,
+    services::{self, Services},
     smtp::SmtpAdapter,
     trace::Trace,
     transport::{Outgoing, delivery_config},
@@ -112,6 +113,9 @@ impl Sockets {
     fn bind(config: &Config) -> anyhow::Result<Self> {
         let mut mail = Vec::new();
         for port in [Port::SmtpMx, Port::Submission, Port::SubmissionTls, Port::Imap, Port::ImapTls] {
+            mail.push((port, bind(config.address(port))?));
+        }
+        for port in services::PORTS.into_iter().filter(|port| config.listen.serves(*port)) {
             mail.push((port, bind(config.address(port))?));
         }
         Ok(Self {
@@ -182,7 +186,7 @@ impl Node {
         let limits =
             Limits::new(&config, metrics.limits.clone()).context("failed to set up limits on mail")?;
         let filters = start_filters(&config, &metrics, &rest)?;
-        let public = Public::new(config.hostname.clone());
+        let public = Public::with_pop3(config.hostname.clone(), config.listen.serves(Port::Pop3Tls));
         spawn(
             "http",
             http::serve(http, is_ready.clone(), Arc::clone(&metrics), public.routes(), rest.clone()),
@@ -477,6 +481,9 @@ impl Mail {
         let mut tasks = JoinSet::new();
         let (groups, metrics) = (Arc::clone(&self.groups), self.metrics.deleted_mail.clone());
         tasks.spawn(janitor::run(groups, self.config.deleted_mail.keep, metrics, stop.clone()));
+        let (groups, care) = (Arc::clone(&self.groups), self.metrics.mailbox_care.clone());
+        tasks.spawn(retention::run(Arc::clone(&groups), care.clone(), stop.clone()));
+        tasks.spawn(quota::run(groups, self.config.hostname.clone(), care, stop.clone()));
         let watchers = Watchers::start(&self.groups.store, rest.clone());
         let verdicts = Arc::new(Verdicts::new(&self.config.filters, self.metrics.verdicts.clone()));
         let queue = DeliveryQueue::new(
@@ -522,6 +529,13 @@ impl Mail {
             Trainer::start(&self.groups, &self.filters, self.metrics.verdicts.clone(), stop.clone());
         let mailboxes =
             Mailboxes { groups: Arc::clone(&self.groups), watchers, disk: self.disk, copy_observer };
+        let services = Services {
+            config: Arc::clone(&self.config),
+            tls: self.public_tls.server_config(),
+            auth: Arc::clone(&self.auth),
+            mailboxes: mailboxes.clone(),
+            metrics: self.metrics.services.clone(),
+        };
         let imap = ImapAdapter { auth: self.auth, mailboxes };
         let listeners = MailListeners {
             config: self.config,
@@ -530,7 +544,7 @@ impl Mail {
             imap: Arc::new(imap),
             metrics: self.metrics,
         };
-        tasks.spawn(serve_mail(self.groups, listeners, sockets, served, stop.clone()));
+        tasks.spawn(serve_mail(self.groups, listeners, services, sockets, served, stop.clone()));
         tasks
     }
 }
@@ -577,6 +591,7 @@ async fn follow_room(groups: Arc<Groups>, disk: Arc<Disk>, stop: CancellationTok
 async fn serve_mail(
     groups: Arc<Groups>,
     listeners: MailListeners<SmtpAdapter, ImapAdapter>,
+    services: Services,
     sockets: Vec<(Port, TcpListener)>,
     served: Arc<AtomicBool>,
     stop: CancellationToken,
@@ -588,7 +603,8 @@ async fn serve_mail(
     }
     served.store(true, Relaxed);
     tracing::info!("serving mail");
-    listeners.serve(sockets, stop).await;
+    let (of_services, of_mail) = sockets.into_iter().partition(|(port, _)| services::PORTS.contains(port));
+    tokio::join!(services.serve(of_services, stop.clone()), listeners.serve(of_mail, stop));
 }
 
 fn consensus_config(

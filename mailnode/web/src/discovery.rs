@@ -26,13 +26,19 @@ const AUTOCONFIG_HOST: &str = "autoconfig.";
 /// Answers the public.
 pub struct Public {
     hostname: Domain,
+    offers_pop3: bool,
     directory: OnceLock<Directory>,
 }
 
 impl Public {
     /// `hostname`: that others connect to. Nothing is known before [`Public::open`].
     pub fn new(hostname: Domain) -> Arc<Self> {
-        Arc::new(Self { hostname, directory: OnceLock::new() })
+        Self::with_pop3(hostname, false)
+    }
+
+    /// As [`Public::new`]. With `offers_pop3`, mail clients learn of POP3 as an alternative to IMAP.
+    pub fn with_pop3(hostname: Domain, offers_pop3: bool) -> Arc<Self> {
+        Arc::new(Self { hostname, offers_pop3, directory: OnceLock::new() })
     }
 
     /// From now on this directory is asked.
@@ -62,13 +68,13 @@ impl Public {
     fn settings(&self, host: &str) -> Option<String> {
         let domain: Domain = host.strip_prefix(AUTOCONFIG_HOST).unwrap_or(host).parse().ok()?;
         self.directory.get()?.domain(&domain)?;
-        Some(settings_of(domain.as_str(), self.hostname.as_str()))
+        Some(settings_of(domain.as_str(), self.hostname.as_str(), self.offers_pop3))
     }
 }
 
 /// The form that Thunderbird and others read. Both names are host names, which hold nothing that XML would take for its own.
 /// The ports are those of the Service, which are not those of the node.
-fn settings_of(domain: &str, host: &str) -> String {
+fn settings_of(domain: &str, host: &str, offers_pop3: bool) -> String {
     let mut text = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<clientConfig version=\"1.1\">\n  <emailProvider id=\"{domain}\">\n    \
          <domain>{domain}</domain>\n    <displayName>{domain}</displayName>\n    \
@@ -77,9 +83,13 @@ fn settings_of(domain: &str, host: &str) -> String {
     for (element, kind, port, socket) in [
         ("incomingServer", "imap", 993, "SSL"),
         ("incomingServer", "imap", 143, "STARTTLS"),
+        ("incomingServer", "pop3", 995, "SSL"),
         ("outgoingServer", "smtp", 465, "SSL"),
         ("outgoingServer", "smtp", 587, "STARTTLS"),
     ] {
+        if kind == "pop3" && !offers_pop3 {
+            continue;
+        }
         let _ = write!(
             text,
             "    <{element} type=\"{kind}\">\n      <hostname>{host}</hostname>\n      <port>{port}</port>\n      \

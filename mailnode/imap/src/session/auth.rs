@@ -1,6 +1,7 @@
 //! TLS and login. RFC 9051 6.2; RFC 4616 (PLAIN), RFC 4959 (SASL-IR).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use quorumail_listener::sasl::plain;
 
 use super::{Done, Reply, Session};
 use crate::{Closed, Event, Limit, LoginFailure};
@@ -112,28 +113,5 @@ impl Session {
             return Err(Reply::bad("authentication cancelled").into());
         }
         STANDARD.decode(&line).map_err(|_| Reply::bad("invalid base64 in response").into())
-    }
-}
-
-/// RFC 4616 2: authorization identity, user and password, with NUL between. Acting for another is not served.
-fn plain(response: &[u8]) -> Option<(&str, &str)> {
-    let mut parts = std::str::from_utf8(response).ok()?.split('\0');
-    let (acting, user, password) = (parts.next()?, parts.next()?, parts.next()?);
-    let fits = parts.next().is_none() && !user.is_empty() && (acting.is_empty() || acting == user);
-    fits.then_some((user, password))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::plain;
-
-    #[test]
-    fn only_proper_plain_responses_are_taken() {
-        assert_eq!(plain(b"\0alice\0secret"), Some(("alice", "secret")));
-        assert_eq!(plain(b"alice\0alice\0"), Some(("alice", "")));
-        for wrong in [&b"bob\0alice\0secret"[..], b"alice\0secret", b"\0\0x", b"\0a\0b\0c", b"\0\xff\0b", b""]
-        {
-            assert_eq!(plain(wrong), None, "{wrong:?}");
-        }
     }
 }

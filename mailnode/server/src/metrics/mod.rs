@@ -5,6 +5,7 @@
 
 mod imap;
 pub mod sampled;
+mod services;
 mod smtp;
 
 use std::sync::{Arc, OnceLock};
@@ -13,7 +14,7 @@ use prometheus::{Encoder as _, Registry, TextEncoder};
 use quorumail_filter::metrics::FilterMetrics;
 use quorumail_lists::metrics::ListMetrics;
 pub use quorumail_lists::metrics::PostOutcome;
-use quorumail_maintenance::metrics::DeletedMailMetrics;
+use quorumail_maintenance::metrics::{DeletedMailMetrics, MailboxCareMetrics};
 pub use quorumail_pipeline::metrics::Outgoing;
 use quorumail_pipeline::metrics::{
     AuthenticationMetrics, DeliveryMetrics, OutboundTlsMetrics, VerdictMetrics,
@@ -22,12 +23,15 @@ use quorumail_pipeline::reports::ReportMetrics;
 use quorumail_quarantine::metrics::QuarantineMetrics;
 use quorumail_trace::metrics::TraceMetrics;
 use sampled::Sources;
+pub(crate) use services::ServiceMetrics;
 
 /// All numbers of the node.
 pub struct Metrics {
     registry: Registry,
     smtp: smtp::Smtp,
     imap: imap::Imap,
+    pub(crate) services: ServiceMetrics,
+    pub(crate) mailbox_care: MailboxCareMetrics,
     pub(crate) deleted_mail: DeletedMailMetrics,
     pub(crate) delivery: Arc<DeliveryMetrics>,
     pub(crate) filters: FilterMetrics,
@@ -59,6 +63,8 @@ impl Default for Metrics {
         let reports = ReportMetrics::new(&registry);
         let authentication = AuthenticationMetrics::new(&registry);
         Self {
+            services: ServiceMetrics::new(&registry),
+            mailbox_care: MailboxCareMetrics::new(&registry),
             registry,
             smtp,
             imap,

@@ -1,0 +1,103 @@
+//! The ManageSieve adapter: converts between `quorumail-managesieve` and the script API of `quorumail-access`.
+
+use std::{net::IpAddr, sync::Arc};
+
+use async_trait::async_trait;
+use quorumail_access::{
+    auth::Reader,
+    scripts::{self, ScriptError},
+};
+use quorumail_listener::session::LoginFailure;
+use quorumail_managesieve::{Backend, Config, Failure, Scripts, Server};
+use quorumail_memory::Budget;
+use quorumail_sieve::{EXTENSIONS, MAX_REDIRECTS, MAX_SCRIPT_BYTES};
+use tokio_util::sync::CancellationToken;
+
+use super::Services;
+
+pub(super) fn server(services: Arc<Services>) -> Server {
+    let config =
+        Config { extensions: EXTENSIONS, max_script_bytes: MAX_SCRIPT_BYTES, max_redirects: MAX_REDIRECTS };
+    Server::new(config, services)
+}
+
+#[async_trait]
+impl Backend for Services {
+    async fn login(
+        &self,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<(Box<dyn Scripts>, CancellationToken), LoginFailure> {
+        let (account, mailbox, revocation) = self.open(Reader::ManageSieve, user, password, remote).await?;
+        Ok((
+            Box::new(UserScripts { owner: account.address.to_string(), scripts: mailbox.scripts() }),
+            revocation,
+        ))
+    }
+
+    fn memory(&self) -> Arc<Budget> {
+        Arc::clone(self.mailboxes.groups.memory())
+    }
+}
+
+struct UserScripts {
+    owner: String,
+    scripts: scripts::Scripts,
+}
+
+#[async_trait]
+impl Scripts for UserScripts {
+    fn owner(&self) -> &str {
+        &self.owner
+    }
+
+    async fn list(&self) -> Result<Vec<(String, bool)>, Failure> {
+        self.scripts.list().await.map_err(failure)
+    }
+
+    async fn get(&self, name: &str) -> Result<String, Failure> {
+        self.scripts.get(name).await.map_err(failure)
+    }
+
+    async fn check(&self, text: &str) -> Result<(), Failure> {
+        let text = text.to_owned();
+        let compiled = tokio::task::spawn_blocking(move || quorumail_sieve::compile(&text).map(drop)).await;
+        compiled
+            .map_err(|_| failure(ScriptError::Unavailable))?
+            .map_err(|error| failure(ScriptError::Invalid(error)))
+    }
+
+    async fn put(&self, name: &str, text: &str) -> Result<(), Failure> {
+        self.scripts.put(name, text).await.map_err(failure)
+    }
+
+    async fn activate(&self, name: Option<&str>) -> Result<(), Failure> {
+        self.scripts.activate(name).await.map_err(failure)
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), Failure> {
+        self.scripts.delete(name).await.map_err(failure)
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> Result<(), Failure> {
+        self.scripts.rename(from, to).await.map_err(failure)
+    }
+
+    async fn have_space(&self, name: &str, size: u64) -> Result<(), Failure> {
+        self.scripts.have_space(name, size).await.map_err(failure)
+    }
+}
+
+fn failure(error: ScriptError) -> Failure {
+    let text = error.to_string();
+    match error {
+        ScriptError::NotFound => Failure::NonExistent(text),
+        ScriptError::AlreadyExists => Failure::AlreadyExists(text),
+        ScriptError::Active => Failure::Active(text),
+        ScriptError::TooLarge => Failure::TooLarge(text),
+        ScriptError::TooMany => Failure::TooMany(text),
+        ScriptError::Unavailable => Failure::TryLater(text),
+        ScriptError::InvalidName(_) | ScriptError::Invalid(_) => Failure::Invalid(text),
+    }
+}
