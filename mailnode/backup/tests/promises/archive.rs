@@ -8,7 +8,7 @@ use quorumail_backup::{
     retention::{ArchiveKept, Reason, Retention},
     *,
 };
-use quorumail_store::Timestamp;
+use quorumail_store::{ContentHash, Op, SharedBody, TAGGED_LEVEL, Timestamp, UploadId};
 
 use crate::world::*;
 
@@ -88,6 +88,34 @@ async fn any_instant_of_the_window_comes_back_and_others_are_refused_with_the_wi
     assert!(
         matches!(repository.for_instant("nobody", at).await, Err(RepositoryError::OutsideWindow { windows, .. }) if windows.is_empty())
     );
+}
+
+#[tokio::test]
+async fn shared_bodies_and_save_dates_come_back_from_a_backup_and_from_the_archive() {
+    let (place, mut node) = (Place::new(), node_of_today());
+    node.level = TAGGED_LEVEL;
+    let (repository, common) = (place.open().await, noise(1, 50_000));
+    let deliver = |node: &mut Node, upload, own: &[u8]| {
+        let shared = SharedBody { hash: ContentHash([1; 32]), len: 50_000, upload, chunks: 1 };
+        node.run(GROUP, Op::WithSharedBody { shared, op: Box::new(append("INBOX")) }, own);
+    };
+    node.run(GROUP, Op::Chunk { upload: UploadId(1), number: 0 }, &common);
+    deliver(&mut node, Some(UploadId(1)), b"first");
+    deliver(&mut node, None, b"second");
+    let manifest = node.back_up(&repository, None).await;
+    assert_loads(&repository, &manifest, &Snapshot::of(&node.store)).await;
+
+    // Its header fields are in the archive, and the rest is in the backup.
+    deliver(&mut node, None, b"third");
+    for group in [0, GROUP] {
+        ship(&repository, &node, group, manifest.group(group).unwrap().log_index, 7).await;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let loaded = repository.load(&manifest, &[], Some(Timestamp(node.clock)), dir.path()).await.unwrap();
+    let restored = Snapshot::of(loaded.store());
+    assert_eq!(restored, Snapshot::of(&node.store));
+    let third = [&b"third"[..], &common].concat();
+    assert!(restored.messages.values().any(|body| body.as_ref().is_ok_and(|body| *body == third)));
 }
 
 #[tokio::test]

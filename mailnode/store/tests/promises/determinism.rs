@@ -278,7 +278,7 @@ pub fn check(group: u32, log: &[(u64, Command)], sizes: &[usize], cut: prop::sam
     let reached = cut.checked_sub(1).map_or(0, |last| log[last].0);
     assert_eq!(restarted.position(group), reached);
     let upload = |(_, command): &&(u64, Command)| {
-        matches!(command.op, Op::WithUpload { .. } | Op::RestoreMessages { .. })
+        matches!(command.op, Op::WithUpload { .. } | Op::WithSharedBody { .. } | Op::RestoreMessages { .. })
     };
     let from = cut - log[..cut].iter().rev().take(again).take_while(|entry| !upload(entry)).count();
     assert_eq!(in_batches(&restarted, group, &log[from..], sizes), outcomes[from..]);

@@ -215,8 +215,22 @@ fn check_raised_level(group: u32, log: &[(u64, Command)], raised: Index, followe
     assert_eq!(directory(&late.store), directory(&positional.store));
     assert_eq!(directory(&installed.store), directory(&positional.store));
     if group != 0 {
-        assert_eq!(late.store.fingerprint(group).unwrap(), positional.store.fingerprint(group).unwrap());
+        assert_equal_but_for_save_dates(&late.store, &positional.store, group, log);
     }
+}
+
+/// The value of a message may end with the time of one of the commands; all else is the same byte for byte.
+fn assert_equal_but_for_save_dates(raised: &Store, positional: &Store, group: u32, log: &[(u64, Command)]) {
+    let dates: Vec<_> = log.iter().map(|(_, command)| legacy::encode(&command.at)).collect();
+    let (mut raised, mut positional) = (raised.backup(group).unwrap(), positional.backup(group).unwrap());
+    while let Some(expected) = positional.next_pair().unwrap() {
+        let mut found = raised.next_pair().unwrap().unwrap();
+        if found.kind == PairKind::Message && found.value.len() > expected.value.len() {
+            assert!(dates.contains(&found.value.split_off(expected.value.len())));
+        }
+        assert_eq!(found, expected);
+    }
+    assert_eq!(raised.next_pair().unwrap(), None);
 }
 
 proptest! {
@@ -230,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn raising_the_level_changes_nothing_in_a_partition(
+    fn raising_the_level_only_adds_save_dates_in_a_partition(
         log in log(partition_op()), raised in any::<Index>(), followed in any::<Index>()
     ) {
         check_raised_level(GROUP, &log, raised, followed);
