@@ -114,7 +114,8 @@ def source(tmp_path_factory):
 def test_a_lost_cluster_gets_scripts_acls_annotations_and_ids_back(source, tmp_path):
     _, place, before = source
     assert before["scripts"] == ['"forward" ACTIVE', '"spare"'] and BOB.encode() in before["acl"][0], before
-    assert before["annotations"][""] and "Elsewhere" in before["subscribed"] and b"EMAILID (" in before["ids"][1][0], before
+    assert before["annotations"][""] and "Elsewhere" in before["subscribed"], before
+    assert b"EMAILID (" in before["ids"][1][0] and b"MAILBOXID (" in before["ids"][0][0], before
     with Dev(tmp_path, CLUSTER, nodes=1) as new:
         restore = ["restore", "--all", "--until", "latest"]
         restored = place.run(*restore, dev=new)

@@ -24,7 +24,8 @@ LIST = {"address": "all@example.org", "posting": "Anyone", "members": [{"address
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    resources = {"cluster.yaml": CLUSTER, "people.yaml": people(NAMES), "list.yaml": json.dumps(manifest("MailingList", "all", LIST))}
+    resources = {"cluster.yaml": CLUSTER, "people.yaml": people(NAMES)}
+    resources["list.yaml"] = json.dumps(manifest("MailingList", "all", LIST))
     with Dev(tmp_path_factory.mktemp("shared"), resources) as cluster:
         mail.wait_for(lambda: all(metric(cluster, "quorumail_format_level", node) >= 3 for node in range(3)), within=60)
         yield cluster

@@ -23,8 +23,8 @@ pub const MAX_SCRIPTS: usize = 64;
 const MAX_NAME_CHARS: usize = 128;
 /// Bytes of a script's name, which is part of a key.
 const MAX_NAME_BYTES: usize = 480;
-/// Rewritten by each change.
-const VERSION_KEY: &str = "state/sieve/version";
+/// The key that each change of the scripts rewrites, a restore included.
+pub const VERSION_KEY: &str = "state/sieve/version";
 /// How often a change is tried while other sessions change the scripts too.
 const MAX_ATTEMPTS: usize = 16;
 

@@ -11,6 +11,7 @@ use quorumail_access::{
     data::MailboxData,
     groups::{self, Groups},
     mailbox::MailboxError,
+    scripts,
 };
 use quorumail_proto::admin::{
     RestoreMailboxDataRequest, RestoreMailboxDataResponse, RestoredRecord,
@@ -149,6 +150,9 @@ async fn add_absent(
         added += 1;
     }
     let absent = writes.iter().map(|write| RecordCondition { key: write.key.clone(), version: 0 }).collect();
+    if writes.iter().any(|write| write.key.starts_with(SCRIPT_PREFIX)) {
+        writes.push(put(scripts::VERSION_KEY.to_owned(), ""));
+    }
     writes.extend(completion);
     if writes.is_empty() || data.commit(absent, writes).await.map_err(status)? {
         return Ok((added, kept));
