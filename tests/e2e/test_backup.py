@@ -774,14 +774,15 @@ def test_what_cannot_come_back_is_named_with_what_to_do_and_the_rest_is_there(th
     place.backup(three)
     before = contents(three, "alice")
     assert count(before) > 20
-    small = people(["alice"]).replace('"spec": {', '"spec": {"quota": {"messages": 20}, ')
+    # Too small for a quota warning, which would add a message.
+    small = people(["alice"]).replace('"spec": {', '"spec": {"quota": {"messages": 4}, ')
     command = ["--domain", "example.org", "--without-accounts"]
     with Dev(tmp_path / "other", {"people.yaml": small}, nodes=1) as dev:
         done = restored(place, dev, *command)
         missing, *over = done["problems"]
         assert "no mailbox or mailing list bob@example.org, carol@example.org" in missing and "create the missing ones" in missing, done
         assert over and all("quota" in text and "raise the quota of the mailbox and run the restore again" in text for text in over), done
-        assert (done["messages"], count(contents(dev, "alice"))) == (20, 20), done
+        assert (done["messages"], count(contents(dev, "alice"))) == (4, 4), done
         dev.write("people.yaml", people(["alice"]))
 
         def whole():

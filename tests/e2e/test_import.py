@@ -399,7 +399,8 @@ def test_an_export_goes_on_when_a_mailnode_the_other_server_and_the_program_are_
 def test_what_the_other_server_refuses_is_named_and_the_rest_is_exported(tmp_path):
     everybody = people(["alice", "bob"])
     address = '"spec": {"address": "bob@'
-    small = everybody.replace(address, address.replace("{", '{"quota": {"storage": "100Ki", "messages": 12}, '))
+    # Too few messages for a quota warning, which would add one.
+    small = everybody.replace(address, address.replace("{", '{"quota": {"storage": "100Ki", "messages": 4}, '))
     assert small != everybody
     with Dev(tmp_path, {"people.yaml": small}, nodes=1) as dev:
         client = mail.login(dev.node(0)["imaps"], ALICE, PASSWORD)
@@ -412,10 +413,10 @@ def test_what_the_other_server_refuses_is_named_and_the_rest_is_exported(tmp_pat
         words = ["--to-imap", dev.node(0)["imap"], "--security", "none", "--user", BOB, "--password-file", "-"]
         told = subprocess.run(command(dev, ALICE, *words, way="export"), capture_output=True, timeout=240, text=True, input=PASSWORD)
         done = json.loads(told.stdout)
-        assert told.returncode == 1 and done["messages"] == 12, told
+        assert told.returncode == 1 and done["messages"] == 4, told
         assert done["problems"][0].startswith('folder INBOX, UID 2 "number 1": NO [OVERQUOTA]'), done["problems"][0]
-        # 10 of 200 were taken, and nobody wants to wait for as many refusals as there are messages.
-        assert done["problems"][-1] == "folder Many: the remaining messages were skipped" and done["problemCount"] == 192, done
+        # 2 of 200 were taken, and nobody wants to wait for as many refusals as there are messages.
+        assert done["problems"][-1] == "folder Many: the remaining messages were skipped" and done["problemCount"] == 200, done
         dev.write("people.yaml", everybody)
         mail.wait_for(lambda: exported(dev, ALICE, *words, stdin=PASSWORD), within=60, what="a larger quota")
 

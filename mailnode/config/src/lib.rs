@@ -223,7 +223,7 @@ pub struct Listen {
     /// Whether ManageSieve is served.
     pub manage_sieve: bool,
     /// Whether POP3 is served. Absent: only if `host` is a loopback address, so that `quorumail dev` gets it from a file
-    /// that older mailnodes can read too.
+    /// that older mailnodes can read too. Autoconfiguration offers POP3 only if it is set.
     pub pop3: Option<bool>,
 }
 

@@ -186,7 +186,7 @@ impl Node {
         let limits =
             Limits::new(&config, metrics.limits.clone()).context("failed to set up limits on mail")?;
         let filters = start_filters(&config, &metrics, &rest)?;
-        let public = Public::with_pop3(config.hostname.clone(), config.listen.serves(Port::Pop3Tls));
+        let public = Public::with_pop3(config.hostname.clone(), config.listen.pop3 == Some(true));
         spawn(
             "http",
             http::serve(http, is_ready.clone(), Arc::clone(&metrics), public.routes(), rest.clone()),

@@ -437,6 +437,9 @@ fn prepare(
         })
         .collect();
     let deleted_mail = spec.and_then(|cluster| cluster.spec.deleted_mail.as_ref()).map(Into::into);
+    // The nodes serve POP3 on loopback anyway. The key adds it to autoconfiguration, as on Kubernetes.
+    let pop3s = quorumail_crds::mailcluster::PublicPort::Pop3s;
+    let pop3 = spec.is_some_and(|cluster| cluster.spec.service.enables(pop3s)).then_some(true);
     let mut nodes = Vec::new();
     for place in places {
         let dir = state.node_dir(place.node)?;
@@ -445,7 +448,7 @@ fn prepare(
             node: Some(place.node),
             hostname: hostname(spec),
             data_dir: dir.join("data").display().to_string(),
-            listen: Listen { host: place.host.to_string(), port_offset: place.offset, pop3: None },
+            listen: Listen { host: place.host.to_string(), port_offset: place.offset, pop3 },
             peers: peers.clone(),
             generation: cluster.shape.generation,
             founders: (0..cluster.shape.founders).collect(),
