@@ -28,7 +28,7 @@ class Client:
         line = self.file.readline()
         assert line.endswith(b"\r\n"), f"the connection was closed after {line!r}"
         if literal := re.search(rb"\{(\d+)\}\r\n$", line):
-            return (line[:literal.start()] + self.file.read(int(literal[1]))).decode() + self.line()
+            return (line[: literal.start()] + self.file.read(int(literal[1]))).decode() + self.line()
         return line[:-2].decode()
 
     def response(self):
@@ -40,7 +40,9 @@ class Client:
 
     def read_capabilities(self):
         self.greeting, lines = self.response()
-        self.capabilities = {name: value for name, value, *_ in (re.findall(r'"([^"]*)"', line) + [None] for line in lines)}
+        self.capabilities = {
+            name: value for name, value, *_ in (re.findall(r'"([^"]*)"', line) + [None] for line in lines)
+        }
 
     def command(self, text, literal=None):
         """Sends a command, with `literal` as its last argument."""

@@ -17,14 +17,23 @@ from test_mail_log import event
 PASSWORD = "a password"
 NAMES = ["alice", "bob", "carol", "dave", "erin"]
 ALICE, BOB, CAROL, DAVE, ERIN = (f"{name}@example.org" for name in NAMES)
-SCRIPT = 'require ["fileinto", "mailbox"];\r\n# für "Rechnungen"\r\nif header :contains "subject" "invoice" { fileinto :create "Bills"; }\r\n'
+SCRIPT = """require ["fileinto", "mailbox"];\r
+# für "Rechnungen"\r
+if header :contains "subject" "invoice" { fileinto :create "Bills"; }\r
+"""
 
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    cluster = {"apiVersion": "quorumail.io/v1alpha1", "kind": "MailCluster", "metadata": {"name": "mail"},
-               "spec": {"partitions": 1, "service": SERVICE}}
-    with Dev(tmp_path_factory.mktemp("dev"), {"cluster.yaml": json.dumps(cluster), "people.yaml": people(NAMES)}, nodes=1) as dev:
+    cluster = {
+        "apiVersion": "quorumail.io/v1alpha1",
+        "kind": "MailCluster",
+        "metadata": {"name": "mail"},
+        "spec": {"partitions": 1, "service": SERVICE},
+    }
+    with Dev(
+        tmp_path_factory.mktemp("dev"), {"cluster.yaml": json.dumps(cluster), "people.yaml": people(NAMES)}, nodes=1
+    ) as dev:
         with session(dev, ERIN) as client:
             mail.wait_for(lambda: client.ok('PUTSCRIPT "first"', "keep;") == [], what="the format level for scripts")
         yield dev
@@ -44,8 +53,11 @@ def test_passwords_and_scripts_need_tls_and_a_login(dev):
         assert client.capabilities["SASL"] == "PLAIN" and "STARTTLS" not in client.capabilities
         assert {"fileinto", "vacation"} <= set(client.capabilities["SIEVE"].split())
         assert client.command("LISTSCRIPTS")[0] == 'NO "log in first"'
-        assert client.command(f'AUTHENTICATE "PLAIN" "{plain(ALICE, "wrong")}"')[0] == 'NO "authentication failed"'
-        for answer, status in [('"*"', 'NO "authentication cancelled"'), (f'"{plain(ALICE, PASSWORD)}"', 'OK "logged in"')]:
+        assert client.command('AUTHENTICATE "PLAIN"', plain(ALICE, "wrong"))[0] == 'NO "authentication failed"'
+        for answer, status in [
+            ('"*"', 'NO "authentication cancelled"'),
+            (f'"{plain(ALICE, PASSWORD)}"', 'OK "logged in"'),
+        ]:
             client.socket.sendall(b'authenticate "plain"\r\n')
             assert client.line() == '""'
             assert client.command(answer)[0] == status
@@ -67,9 +79,13 @@ def test_an_uploaded_script_is_managed_and_filters_mail(dev):
         client.ok('RENAMESCRIPT "Größe" "my \\"rules\\""')
         assert client.ok("LISTSCRIPTS") == ['"my \\"rules\\"" ACTIVE', '"other"']
         assert client.ok("GETSCRIPT", 'my "rules"') == [SCRIPT]
-        for command, code in [('GETSCRIPT "gone"', "NONEXISTENT"), ('SETACTIVE "gone"', "NONEXISTENT"),
-                              ('DELETESCRIPT "my \\"rules\\""', "ACTIVE"), ('RENAMESCRIPT "other" "my \\"rules\\""', "ALREADYEXISTS"),
-                              ('HAVESPACE "large" 100000000', "QUOTA/MAXSIZE")]:
+        for command, code in [
+            ('GETSCRIPT "gone"', "NONEXISTENT"),
+            ('SETACTIVE "gone"', "NONEXISTENT"),
+            ('DELETESCRIPT "my \\"rules\\""', "ACTIVE"),
+            ('RENAMESCRIPT "other" "my \\"rules\\""', "ALREADYEXISTS"),
+            ('HAVESPACE "large" 100000000', "QUOTA/MAXSIZE"),
+        ]:
             assert client.command(command)[0].startswith(f"NO ({code})"), command
         with session(dev, CAROL) as other_user:
             assert other_user.command('GETSCRIPT "other"')[0].startswith("NO (NONEXISTENT)")

@@ -16,15 +16,25 @@ from test_mail_log import event
 PASSWORD = "a password"
 NAMES = ["alice", "bob", "carol", "dave", "erin", "frank"]
 ALICE, BOB, CAROL, DAVE, ERIN, FRANK = (f"{name}@example.org" for name in NAMES)
-NO_LOGIN = {"apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "metadata": {"name": "team"},
-            "spec": {"address": "team@example.org", "permissions": {"login": False},
-                     "passwordSecretRef": {"name": "people", "key": "alice"}}}
+NO_LOGIN = {
+    "apiVersion": "quorumail.io/v1alpha1",
+    "kind": "Mailbox",
+    "metadata": {"name": "team"},
+    "spec": {
+        "address": "team@example.org",
+        "permissions": {"login": False},
+        "passwordSecretRef": {"name": "people", "key": "alice"},
+    },
+}
 
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory):
-    resources = {"cluster.yaml": cluster(3, partitions=1, service={"pop3": True}), "people.yaml": people(NAMES),
-                 "team.yaml": json.dumps(NO_LOGIN)}
+    resources = {
+        "cluster.yaml": cluster(3, partitions=1, service={"pop3": True}),
+        "people.yaml": people(NAMES),
+        "team.yaml": json.dumps(NO_LOGIN),
+    }
     with Dev(tmp_path_factory.mktemp("three"), resources) as dev:
         yield dev
 
@@ -126,11 +136,25 @@ def test_other_clients_may_change_the_inbox_meanwhile(three):
 def test_pipelined_commands_and_invalid_ones_are_answered_in_order(three):
     fill(three, DAVE, numbered(1))
     token = base64.b64encode(f"\0{DAVE}\0{PASSWORD}".encode())
-    dialogue = [(b"STAT", b"-ERR log in first"), (b"PASS x", b"-ERR send USER"), (b"AUTH CRAM-MD5", b"-ERR"),
-                (b"AUTH PLAIN !", b"-ERR invalid base64"), (b"AUTH PLAIN", b"+ "), (b"*", b"-ERR authentication cancelled"),
-                (b"auth plain", b"+ "), (token, b"+OK"), (b"USER x", b"-ERR already"), (b"\xff\0", b"-ERR unknown"),
-                (b"DELE 0", b"-ERR no such"), (b"DELE 2", b"-ERR no such"), (b"DELE 4294967297", b"-ERR no such"),
-                (b"TOP 1 -1", b"-ERR"), (b"LIST 1", b"+OK 1 20"), (b"DELE 1", b"+OK"), (b"x" * 100_000, b"-ERR command too long")]
+    dialogue = [
+        (b"STAT", b"-ERR log in first"),
+        (b"PASS x", b"-ERR send USER"),
+        (b"AUTH CRAM-MD5", b"-ERR"),
+        (b"AUTH PLAIN !", b"-ERR invalid base64"),
+        (b"AUTH PLAIN", b"+ "),
+        (b"*", b"-ERR authentication cancelled"),
+        (b"auth plain", b"+ "),
+        (token, b"+OK"),
+        (b"USER x", b"-ERR already"),
+        (b"\xff\0", b"-ERR unknown"),
+        (b"DELE 0", b"-ERR no such"),
+        (b"DELE 2", b"-ERR no such"),
+        (b"DELE 4294967297", b"-ERR no such"),
+        (b"TOP 1 -1", b"-ERR"),
+        (b"LIST 1", b"+OK 1 20"),
+        (b"DELE 1", b"+OK"),
+        (b"x" * 100_000, b"-ERR command too long"),
+    ]
     with contextlib.closing(connect(three)) as client:
         client.sock.sendall(b"".join(line + b"\r\n" for line, _ in dialogue))
         for line, expected in dialogue:
@@ -152,7 +176,9 @@ def test_logins_follow_the_rules_of_imap_and_are_logged_and_counted(three):
 
 
 def test_autoconfiguration_offers_pop3_after_imap(three):
-    request = urllib.request.Request(f"http://{three.node(0)['web']}/mail/config-v1.1.xml", headers={"Host": "example.org"})
+    request = urllib.request.Request(
+        f"http://{three.node(0)['web']}/mail/config-v1.1.xml", headers={"Host": "example.org"}
+    )
     settings = urllib.request.urlopen(request, timeout=30).read().decode()
     assert settings.rindex('type="imap"') < settings.index('type="pop3"') and "<port>995</port>" in settings
 

@@ -29,8 +29,10 @@ def resources(**changes):
     def resource(kind, name, spec):
         return {"apiVersion": "quorumail.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
-    found = [resource("MailDomain", "example", {"domain": "example.org", "defaultRetention": DEFAULT}),
-             {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "people"}, "stringData": {"all": PASSWORD}}]
+    found = [
+        resource("MailDomain", "example", {"domain": "example.org", "defaultRetention": DEFAULT}),
+        {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "people"}, "stringData": {"all": PASSWORD}},
+    ]
     for name, spec in (MAILBOXES | changes).items():
         login = {"address": f"{name}@example.org", "passwordSecretRef": {"name": "people", "key": "all"}}
         found.append(resource("Mailbox", name, login | spec))
@@ -39,7 +41,9 @@ def resources(**changes):
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("three"), {"cluster.yaml": cluster(3, partitions=1), "people.yaml": resources()}) as dev:
+    with Dev(
+        tmp_path_factory.mktemp("three"), {"cluster.yaml": cluster(3, partitions=1), "people.yaml": resources()}
+    ) as dev:
         yield dev
 
 
@@ -49,7 +53,9 @@ def session(dev, name, node=0):
 
 def add(imap, folder, count=1, flags=None, size=10):
     for _ in range(count):
-        assert imap.append(folder, flags, LONG_AGO, b"Subject: filler\r\n\r\n" + b"12345678\r\n" * (size // 10))[0] == "OK"
+        assert (
+            imap.append(folder, flags, LONG_AGO, b"Subject: filler\r\n\r\n" + b"12345678\r\n" * (size // 10))[0] == "OK"
+        )
 
 
 def count(imap, folder):
@@ -75,7 +81,9 @@ def test_retention_follows_the_domain_and_the_mailbox_and_counts_from_the_save_d
                 add(imap, folder)
         # More than the first page of a pass.
         add(tidy, "Trash", 40)
-        mail.wait_for(lambda: [count(tidy, "Trash"), count(tidy, "Junk"), count(patient, "Junk")] == [0, 0, 0], within=60)
+        mail.wait_for(
+            lambda: [count(tidy, "Trash"), count(tidy, "Junk"), count(patient, "Junk")] == [0, 0, 0], within=60
+        )
         assert [count(tidy, folder) for folder in ("INBOX", "Sent")] == [1, 1]
         assert [count(patient, folder) for folder in ("INBOX", "Sent", "Trash")] == [1, 1, 1]
         assert [count(exempt, folder) for folder in ("INBOX", "Sent", "Trash", "Junk")] == [1, 1, 1, 1]
