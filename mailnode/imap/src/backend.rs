@@ -1,6 +1,7 @@
 //! What an IMAP session asks of the rest. Names follow IMAP except that its "mailbox" is a folder here: a mailbox is
 //! the account that holds the folders.
 
+mod acl;
 mod append;
 mod folder_state;
 mod metadata;
@@ -20,6 +21,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_memory::Budget;
 
+pub use self::acl::{ALL_RIGHTS, Acl, USERS_NAMESPACE};
 pub use self::append::{AppendTransaction, Appending, NewMessage};
 pub use self::folder_state::{FolderCounts, FolderMarks, FolderState};
 pub use self::metadata::Metadata;
@@ -61,8 +63,8 @@ pub enum Failure {
     /// OVERQUOTA.
     #[error("the mailbox is over its quota")]
     OverQuota,
-    /// NOPERM: it is there, and only to be read.
-    #[error("shared folders are read-only")]
+    /// NOPERM: the user may see the folder, but lacks a right that the operation needs.
+    #[error("you do not have the rights for this in a shared folder")]
     ReadOnly,
     /// CANNOT, with a text.
     #[error("{0}")]
@@ -340,6 +342,10 @@ pub trait Mailbox: Send + Sync + 'static {
     async fn expunge(&self, folder: u64, uids: Option<&[u32]>) -> Result<Vec<u32>, Failure>;
     /// Returns when the folder may have changed after `since`, from whichever node, or after `at_most`.
     async fn wait(&self, folder: u64, since: u64, at_most: Duration);
+    /// Rights and other users' folders (RFC 4314). By default not supported.
+    fn acl(&self) -> Option<&dyn Acl> {
+        None
+    }
     /// A token that ends the session when it is cancelled, because the password was replaced. By default none.
     fn revocation(&self) -> Option<tokio_util::sync::CancellationToken> {
         None

@@ -1,6 +1,7 @@
 //! Commands as the parser hands them to the session. RFC 9051 6 and RFC 3501 6 with the extensions that
 //! [`crate::session`] advertises.
 
+mod acl;
 mod metadata;
 mod notify;
 mod qresync;
@@ -8,6 +9,8 @@ mod quota;
 
 use bytes::Bytes;
 
+pub use self::acl::AclCommand;
+pub(crate) use self::acl::VIRTUAL_RIGHTS;
 pub use self::metadata::{GetMetadata, SetMetadata};
 pub use self::notify::{NotifyEvents, NotifyFilter, NotifySet};
 pub use self::qresync::Qresync;
@@ -75,6 +78,13 @@ pub enum Command {
         subscribed: bool,
     },
     List(List),
+    /// LIST with the return option MYRIGHTS. RFC 8440.
+    ListWithRights(List),
+    /// RFC 4314 3.
+    Acl {
+        folder: String,
+        command: AclCommand,
+    },
     Status {
         folder: String,
         items: Vec<StatusItem>,
@@ -132,7 +142,8 @@ impl Command {
             Self::Subscribe { subscribed: true, .. } => "SUBSCRIBE",
             Self::Subscribe { .. } => "UNSUBSCRIBE",
             Self::List(list) if list.lsub => "LSUB",
-            Self::List(_) => "LIST",
+            Self::List(_) | Self::ListWithRights(_) => "LIST",
+            Self::Acl { command, .. } => command.name(),
             Self::Status { .. } => "STATUS",
             Self::Append { .. } => "APPEND",
             Self::Quota(command) => command.name(),

@@ -32,6 +32,7 @@ mod uid_set;
 mod url;
 mod view;
 
+pub use backend::{ALL_RIGHTS, Acl, USERS_NAMESPACE};
 pub use backend::{
     AppendTransaction, Appending, Metadata, NewMessage, Notifications, QuotaRoot, Quotas, Snapshot, Watch,
     WatchedFolder,

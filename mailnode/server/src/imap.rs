@@ -1,5 +1,6 @@
 //! The IMAP adapter: converts between the types of `quorumail-imap` and the mailbox API of `quorumail-access`.
 
+mod acl;
 mod folder_state;
 mod search;
 
@@ -203,6 +204,10 @@ impl Mailbox for OpenMailbox {
     }
 
     fn text_search(&self) -> Option<&dyn quorumail_imap::TextSearch> {
+        Some(self)
+    }
+
+    fn acl(&self) -> Option<&dyn quorumail_imap::Acl> {
         Some(self)
     }
 

@@ -27,6 +27,7 @@ pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
         "GETMETADATA" => Command::GetMetadata(metadata::get(lexer)?),
         "SETMETADATA" => Command::SetMetadata(metadata::set(lexer)?),
         "NOTIFY" => Command::Notify(notify::notify(lexer)?),
+        "SETACL" | "DELETEACL" | "GETACL" | "LISTRIGHTS" | "MYRIGHTS" => super::acl::acl(lexer, &name)?,
         "CHECK" => Command::Check,
         "CLOSE" => Command::Close,
         "UNSELECT" => Command::Unselect,
@@ -234,7 +235,7 @@ fn special_use_of(word: &str) -> Option<SpecialUse> {
 
 /// RFC 5258 3 with the options of RFC 5819 and RFC 6154.
 fn list(lexer: &mut Lexer<'_>) -> Parsed<Command> {
-    let mut list = List::default();
+    let (mut list, mut with_rights) = (List::default(), false);
     if lexer.peek() == Some(b'(') {
         list.extended = true;
         for option in lexer.list(Lexer::word)? {
@@ -268,17 +269,18 @@ fn list(lexer: &mut Lexer<'_>) -> Parsed<Command> {
             return Err(ParseError("expected RETURN"));
         }
         lexer.space()?;
-        lexer.list(|l| return_option(l, &mut list))?;
+        lexer.list(|l| return_option(l, &mut list, &mut with_rights))?;
     }
     if list.patterns.is_empty() {
         return Err(ParseError("missing pattern"));
     }
-    Ok(Command::List(list))
+    Ok(if with_rights { Command::ListWithRights(list) } else { Command::List(list) })
 }
 
-fn return_option(lexer: &mut Lexer<'_>, list: &mut List) -> Parsed<()> {
+fn return_option(lexer: &mut Lexer<'_>, list: &mut List, with_rights: &mut bool) -> Parsed<()> {
     match lexer.word()?.as_str() {
         "SUBSCRIBED" => list.return_subscribed = true,
+        "MYRIGHTS" => *with_rights = true,
         // Both are always in the answer.
         "CHILDREN" | "SPECIAL-USE" => {}
         "STATUS" => {

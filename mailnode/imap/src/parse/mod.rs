@@ -1,6 +1,7 @@
 //! The parser: one frame of the [`crate::codec`] in, one [`Command`](crate::command::Command) out. RFC 9051 9 and
 //! RFC 3501 9. It never panics, whatever comes, and nests no deeper than [`MAX_NESTING`].
 
+mod acl;
 pub(crate) mod append;
 mod commands;
 mod fetch;

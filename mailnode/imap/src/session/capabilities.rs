@@ -17,7 +17,6 @@ const AFTER_LOGIN: &[&str] = &[
     // Searching.
     "ESEARCH SEARCHRES WITHIN",
     // Sorting and threading.
-    // Sharing.
 ];
 
 /// The extensions that the client has switched on with ENABLE.
@@ -36,6 +35,7 @@ impl Session {
         if let Some(mailbox) = &self.mailbox {
             let optional = [
                 mailbox.appending().map(|_| "MULTIAPPEND REPLACE"),
+                mailbox.acl().map(|_| "ACL RIGHTS=texk LIST-MYRIGHTS"),
                 mailbox.quotas().map(|_| "QUOTA QUOTA=RES-STORAGE QUOTA=RES-MESSAGE"),
                 mailbox.metadata().map(|_| "METADATA"),
                 mailbox.notifications().map(|_| "NOTIFY"),

@@ -8,10 +8,13 @@ use super::{
     or_try_create,
 };
 use crate::{
-    FlagChange, Flags, Mailbox,
+    FlagChange, Flags, Mailbox, SHARED_NAMESPACE, USERS_NAMESPACE,
     response::put,
     sequence::{Runs, SequenceSet},
 };
+
+/// Messages of one step from or to a shared folder. They are transferred one by one, within the backend's time limit.
+const TRANSFERRED_AT_ONCE: usize = 50;
 
 impl Session {
     pub(super) async fn copy(
@@ -30,18 +33,24 @@ impl Session {
         let (mut validity, mut sources, mut targets) = (0, Runs::default(), Runs::default());
         let mut failed = None;
         let mut steps = Steps::new(numbers);
-        while let Some(uids) = steps.next(self.selected(), &mut false) {
-            match self.ask(mailbox.copy(from, &uids, folder, remove)).await {
-                Ok((uid_validity, pairs)) => {
-                    validity = uid_validity;
-                    for (source, target) in pairs {
-                        sources.push(source, source);
-                        targets.push(target, target);
+        let is_transfer = is_shared(folder) || is_shared(&self.selected().folder.name);
+        let at_once = if is_transfer { TRANSFERRED_AT_ONCE } else { usize::MAX };
+        while failed.is_none()
+            && let Some(uids) = steps.next(self.selected(), &mut false)
+        {
+            for uids in uids.chunks(at_once) {
+                match self.ask(mailbox.copy(from, uids, folder, remove)).await {
+                    Ok((uid_validity, pairs)) => {
+                        validity = uid_validity;
+                        for (source, target) in pairs {
+                            sources.push(source, source);
+                            targets.push(target, target);
+                        }
                     }
-                }
-                Err(failure) => {
-                    failed = Some(failure);
-                    break;
+                    Err(failure) => {
+                        failed = Some(failure);
+                        break;
+                    }
                 }
             }
         }
@@ -101,4 +110,8 @@ impl Session {
         self.sync_after(&mailbox).await?;
         Ok(Reply::ok("expunged"))
     }
+}
+
+fn is_shared(name: &str) -> bool {
+    name.starts_with(USERS_NAMESPACE) || name.starts_with(SHARED_NAMESPACE)
 }

@@ -32,9 +32,13 @@ impl Session {
             return Err(Reply::no("[CANNOT]", "INBOX cannot be deleted").into());
         }
         let selected = self.view.as_ref().map(|view| view.folder.id);
-        let found = self.ask(mailbox.folder(folder)).await?;
+        let found = match self.ask(mailbox.folder(folder)).await {
+            // RFC 4314 4: deleting a folder does not take the right to read it.
+            Err(crate::Failure::ReadOnly) => None,
+            found => Some(found?.id),
+        };
         self.ask(mailbox.delete(folder)).await?;
-        if selected == Some(found.id) {
+        if selected == found {
             self.view = None;
         }
         Ok(Reply::ok("deleted"))

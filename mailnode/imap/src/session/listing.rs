@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
-use super::{Done, Reply, Session, Stop};
+use super::{Done, Reply, Session, Stop, acl::rights_on};
 use crate::{
     Folder, Mailbox, SpecialUse,
     command::{List, StatusItem},
@@ -27,7 +27,7 @@ struct Entry<'a> {
 type Tree<'a> = BTreeMap<&'a str, Entry<'a>>;
 
 impl Session {
-    pub(super) async fn list(&mut self, mailbox: Arc<dyn Mailbox>, list: List) -> Done {
+    pub(super) async fn list(&mut self, mailbox: Arc<dyn Mailbox>, list: List, with_rights: bool) -> Done {
         if list.patterns.iter().map(|p| p.len() + list.reference.len()).sum::<usize>() > MAX_PATTERNS {
             return Err(Reply::no("[LIMIT]", "the patterns are too long").into());
         }
@@ -60,9 +60,13 @@ impl Session {
             let shown = if list.lsub { lsub(&list, entry, &below) } else { listed(&list, entry, &below) };
             let Some((attributes, child_info)) = shown else { continue };
             write(&mut self.connection.out, &list, name, &attributes, &child_info);
+            if let Some(folder) = entry.folder.filter(|_| with_rights && is_selected(&list, entry)) {
+                self.write_my_rights(&mailbox, folder);
+            }
             // RFC 5819 2: no STATUS for a name that is listed only for its children, or whose STATUS fails.
             if let Some(folder) =
                 entry.folder.filter(|_| !list.status.is_empty() && is_selected(&list, entry))
+                && rights_on(&mailbox, folder).contains('r')
                 && let Err(Stop::Closed(closed)) = self.report_status(&mailbox, folder, &list.status).await
             {
                 return Err(closed.into());

@@ -3,6 +3,7 @@
 //! The parts without I/O are elsewhere: the parser, the view of the selected folder, the rendering of messages and the
 //! search. Here they are put in order around the calls of the backend.
 
+mod acl;
 mod appending;
 mod auth;
 mod capabilities;
@@ -33,7 +34,7 @@ use std::{future::Future, net::IpAddr, sync::Arc, time::Instant};
 use tokio::time::timeout;
 
 use crate::{
-    Backend, Closed, Config, Event, Failure, Limit, Mailbox, Observer, SHARED_NAMESPACE, Status,
+    Backend, Closed, Config, Event, Failure, Limit, Mailbox, Observer, Status,
     codec::{self, Input, Refusal},
     command::{Command, Tagged},
     connection::Connection,
@@ -343,14 +344,8 @@ impl Session {
             Command::SelectQresync { folder, read_only, known } => {
                 self.select_qresync(mailbox, &folder, read_only, known).await
             }
-            Command::Namespace => {
-                // RFC 2342 5: one personal namespace without a prefix, and one that is shared.
-                put!(
-                    &mut self.connection.out,
-                    "* NAMESPACE ((\"\" \"/\")) NIL ((\"{SHARED_NAMESPACE}\" \"/\"))\r\n"
-                );
-                Ok(Reply::ok("done"))
-            }
+            Command::Namespace => Ok(self.namespace(&mailbox)),
+            Command::Acl { folder, command } => self.acl(mailbox, &folder, command).await,
             Command::Select { folder, read_only, condstore } => {
                 self.select(mailbox, &folder, read_only, condstore).await
             }
@@ -358,7 +353,8 @@ impl Session {
             Command::Delete(folder) => self.delete(mailbox, &folder).await,
             Command::Rename { from, to } => self.rename(mailbox, &from, &to).await,
             Command::Subscribe { folder, subscribed } => self.subscribe(mailbox, &folder, subscribed).await,
-            Command::List(list) => self.list(mailbox, list).await,
+            Command::List(list) => self.list(mailbox, list, false).await,
+            Command::ListWithRights(list) => self.list(mailbox, list, true).await,
             Command::Status { folder, items } => self.status(mailbox, &folder, &items).await,
             Command::Quota(command) => self.quota(mailbox, command).await,
             Command::GetMetadata(get) => self.get_metadata(mailbox, get).await,
@@ -404,7 +400,9 @@ impl Session {
             let changes = match self.ask(mailbox.changes(folder, since)).await {
                 Ok(changes) => changes,
                 Err(Failure::NonExistent) => {
-                    return Err(Stop::Closed(self.bye("the selected folder was deleted")));
+                    return Err(Stop::Closed(
+                        self.bye("the selected folder was deleted or is no longer shared"),
+                    ));
                 }
                 Err(failure) => return Err(failure.into()),
             };

@@ -42,6 +42,7 @@ fn folder_names(command: &mut Command) -> Vec<&mut String> {
         | Command::Delete(folder)
         | Command::Subscribe { folder, .. }
         | Command::Status { folder, .. }
+        | Command::Acl { folder, .. }
         | Command::Quota(QuotaCommand::GetRoot(folder))
         | Command::Copy { folder, .. } => vec![folder],
         Command::GetMetadata(get) => get.folder.iter_mut().collect(),

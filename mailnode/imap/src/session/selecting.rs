@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Done, Reply, Session, Stop, listing::special_use_attribute};
-use crate::{FolderMarks, Mailbox, Selection, parse::SYSTEM_FLAGS, response::put, view::View};
+use super::{Done, Reply, Session, Stop, acl::permanent_flags, listing::special_use_attribute};
+use crate::{Failure, FolderMarks, Mailbox, Selection, response::put, view::View};
 
 impl Session {
     pub(super) async fn select(
@@ -27,15 +27,7 @@ impl Session {
         view.track_recent(marks.map(|marks| marks.recent_from));
         let out = &mut self.connection.out;
         view.write_flags(out);
-        let mut permanent = String::new();
-        if !read_only {
-            permanent = SYSTEM_FLAGS.join(" ");
-            for keyword in view.keywords() {
-                permanent.push(' ');
-                permanent.push_str(keyword);
-            }
-            permanent.push_str(" \\*");
-        }
+        let permanent = permanent_flags(&mailbox, &view);
         put!(out, "* OK [PERMANENTFLAGS ({permanent})] flags permitted\r\n");
         view.write_exists(out);
         self.view = Some(view);
@@ -90,7 +82,14 @@ impl Session {
     pub(super) async fn close(&mut self, mailbox: Arc<dyn Mailbox>) -> Done {
         let Some(view) = self.view.take() else { return Ok(Reply::ok("closed")) };
         if !view.read_only {
-            while !self.ask(mailbox.expunge(view.folder.id, None)).await?.is_empty() {}
+            loop {
+                match self.ask(mailbox.expunge(view.folder.id, None)).await {
+                    Ok(expunged) if !expunged.is_empty() => {}
+                    // RFC 4314 4: without the right to expunge, it only closes.
+                    Ok(_) | Err(Failure::ReadOnly) => break,
+                    Err(failure) => return Err(failure.into()),
+                }
+            }
         }
         Ok(Reply::ok("closed"))
     }
