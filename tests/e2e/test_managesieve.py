@@ -138,6 +138,13 @@ def test_the_proxy_header_names_the_client_for_the_log_and_the_limit(dev):
         assert greeting(header.replace(b"192.0.2.7", b"192.0.2.8")) == b'"IMPLEMENTATIO'
 
 
+def test_a_suspended_user_cannot_change_scripts_in_an_open_session(dev):
+    with session(dev, BOB) as client:
+        dev.write("people.yaml", people(NAMES).replace(f'"address": "{BOB}"', f'"address": "{BOB}", "suspended": true'))
+        mail.wait_for(lambda: client.command("LISTSCRIPTS")[0] == 'NO "the account is disabled"', what="the suspension")
+        assert client.command('PUTSCRIPT "late"', "keep;")[0] == 'NO "the account is disabled"'
+
+
 def test_a_new_password_and_a_shutdown_end_sessions_with_their_reason(dev):
     with session(dev, ALICE) as alice, session(dev, ERIN) as erin:
         dev.write("people.yaml", people(NAMES).replace(f'"alice": "{PASSWORD}"', '"alice": "another password"'))

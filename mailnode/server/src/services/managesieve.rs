@@ -11,6 +11,7 @@ use quorumail_listener::session::LoginFailure;
 use quorumail_managesieve::{Backend, Config, Failure, Scripts, Server};
 use quorumail_memory::Budget;
 use quorumail_sieve::{EXTENSIONS, MAX_REDIRECTS, MAX_SCRIPT_BYTES};
+use quorumail_store::{Directory, MailboxId};
 use tokio_util::sync::CancellationToken;
 
 use super::Services;
@@ -30,10 +31,13 @@ impl Backend for Services {
         remote: IpAddr,
     ) -> Result<(Box<dyn Scripts>, CancellationToken), LoginFailure> {
         let (account, mailbox, revocation) = self.open(Reader::ManageSieve, user, password, remote).await?;
-        Ok((
-            Box::new(UserScripts { owner: account.address.to_string(), scripts: mailbox.scripts() }),
-            revocation,
-        ))
+        let scripts = UserScripts {
+            owner: account.address.to_string(),
+            id: account.id,
+            directory: self.mailboxes.groups.directory(),
+            scripts: mailbox.scripts(),
+        };
+        Ok((Box::new(scripts), revocation))
     }
 
     fn memory(&self) -> Arc<Budget> {
@@ -43,7 +47,19 @@ impl Backend for Services {
 
 struct UserScripts {
     owner: String,
+    id: MailboxId,
+    directory: Directory,
     scripts: scripts::Scripts,
+}
+
+impl UserScripts {
+    /// Fails once the account is deleted or suspended, or may no longer log in: a script can redirect its mail.
+    fn scripts(&self) -> Result<&scripts::Scripts, Failure> {
+        match self.directory.mailbox(self.id) {
+            Some(account) if !account.suspended && account.permissions.login => Ok(&self.scripts),
+            _ => Err(Failure::Invalid("the account is disabled".to_owned())),
+        }
+    }
 }
 
 #[async_trait]
@@ -53,11 +69,11 @@ impl Scripts for UserScripts {
     }
 
     async fn list(&self) -> Result<Vec<(String, bool)>, Failure> {
-        self.scripts.list().await.map_err(failure)
+        self.scripts()?.list().await.map_err(failure)
     }
 
     async fn get(&self, name: &str) -> Result<String, Failure> {
-        self.scripts.get(name).await.map_err(failure)
+        self.scripts()?.get(name).await.map_err(failure)
     }
 
     async fn check(&self, text: &str) -> Result<(), Failure> {
@@ -69,23 +85,23 @@ impl Scripts for UserScripts {
     }
 
     async fn put(&self, name: &str, text: &str) -> Result<(), Failure> {
-        self.scripts.put(name, text).await.map_err(failure)
+        self.scripts()?.put(name, text).await.map_err(failure)
     }
 
     async fn activate(&self, name: Option<&str>) -> Result<(), Failure> {
-        self.scripts.activate(name).await.map_err(failure)
+        self.scripts()?.activate(name).await.map_err(failure)
     }
 
     async fn delete(&self, name: &str) -> Result<(), Failure> {
-        self.scripts.delete(name).await.map_err(failure)
+        self.scripts()?.delete(name).await.map_err(failure)
     }
 
     async fn rename(&self, from: &str, to: &str) -> Result<(), Failure> {
-        self.scripts.rename(from, to).await.map_err(failure)
+        self.scripts()?.rename(from, to).await.map_err(failure)
     }
 
     async fn have_space(&self, name: &str, size: u64) -> Result<(), Failure> {
-        self.scripts.have_space(name, size).await.map_err(failure)
+        self.scripts()?.have_space(name, size).await.map_err(failure)
     }
 }
 
