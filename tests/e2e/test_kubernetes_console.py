@@ -98,6 +98,30 @@ def test_mail_becomes_a_ticket_that_the_console_and_the_cli_show(helpdesk):
     assert subject in quorumail(helpdesk, "ticket", "list")
 
 
+def test_the_restore_form_brings_a_mailbox_back_from_a_backup(helpdesk):
+    lost, imaps = mail.message(ALICE, ALICE, "Minutes"), helpdesk.address("service/mail", 993, NAMESPACE)
+    with mail.login(imaps, ALICE, PASSWORD) as client:
+        assert client.create("Minutes")[0] == client.append("Minutes", None, None, lost.as_bytes())[0] == "OK"
+    policy = {"schedule": "0 3 1 1 *", "target": {"volume": {"size": "1Gi"}},
+              "encryptionKeySecretRef": {"name": "backup-key"}}
+    helpdesk.kubectl("-n", NAMESPACE, "create", "secret", "generic", "backup-key", f"--from-literal=key={'7a' * 32}")
+    helpdesk.apply(documents([manifest("BackupPolicy", "nightly", policy, NAMESPACE)]))
+    helpdesk.apply(documents([manifest("MailBackup", "before", {"policyRef": {"name": "nightly"}}, NAMESPACE)]))
+    session = staff(helpdesk)
+    mail.wait_for(lambda: "backup/before" in session.get("/restore/backup").text, within=240, every=1, what="a backup")
+    with mail.login(imaps, ALICE, PASSWORD) as client:
+        assert client.delete("Minutes")[0] == "OK"
+
+    form = {"address": ALICE, "source": "backup/before", "folder": "Minutes"}
+    assert f"The restore of {ALICE} has started" in session.post("/restore/backup", form).text
+    mail.wait_for(lambda: "restored to the folder" in session.get("/restore/").visible, within=120, every=1,
+                  what="the result on the page")
+    with mail.login(imaps, ALICE, PASSWORD) as client:
+        [folder] = [name for name in mail.folders(client)[0] if re.fullmatch("Restored .*/Minutes", name)]
+        mail.wait_for(lambda: mail.tokens(client, f'"{folder}"') == {lost["X-Token"]: 1}, what="the message")
+    assert "restore.backup" in quorumail(helpdesk, "audit")
+
+
 def test_an_applied_mailbox_waits_for_its_approver(helpdesk):
     helpdesk.apply(documents([desk(approvers={"mailboxes": [ADMIN]})]))
     generation = helpdesk.get("-n", NAMESPACE, "supportdesk", "support")["metadata"]["generation"]
