@@ -172,6 +172,25 @@ pub(crate) fn address_pattern() -> String {
     address().replace(r"\\", r"\").replace(r"\'", "'")
 }
 
+/// A definition as YAML. Times of day are quoted, because YAML 1.1 reads a bare `18:00` as a number.
+///
+/// # Errors
+/// If it cannot be serialized.
+pub fn to_yaml(definition: &CustomResourceDefinition) -> Result<String, serde_yaml::Error> {
+    let is_time = |value: &str| {
+        value
+            .split_once(':')
+            .is_some_and(|(hour, minute)| hour.parse::<u8>().is_ok() && minute.parse::<u8>().is_ok())
+    };
+    let quoted = |line: &str| match line.split_once(": ") {
+        Some((key, value)) if is_time(value) && !key.trim_start().contains(' ') => {
+            format!("{key}: '{value}'\n")
+        }
+        _ => format!("{line}\n"),
+    };
+    Ok(serde_yaml::to_string(definition)?.lines().map(quoted).collect())
+}
+
 /// Every CustomResourceDefinition, in the order in which it is written.
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     let mut all = vec![

@@ -16,7 +16,7 @@ fn assert_current(path: &str, expected: &str) {
 fn checked_in_definitions_are_current() {
     for crd in quorumail_crds::definitions() {
         let name = crd.spec.names.kind.to_lowercase();
-        assert_current(&format!("crds/yaml/{name}.yaml"), &serde_yaml::to_string(&crd).unwrap());
+        assert_current(&format!("crds/yaml/{name}.yaml"), &quorumail_crds::to_yaml(&crd).unwrap());
     }
 }
 

@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let name = crd.spec.names.kind.to_lowercase();
         if let Some(directory) = &yaml {
             fs::create_dir_all(directory)?;
-            fs::write(directory.join(format!("{name}.yaml")), serde_yaml::to_string(&crd)?)?;
+            fs::write(directory.join(format!("{name}.yaml")), quorumail_crds::to_yaml(&crd)?)?;
         }
         if let Some(directory) = &docs {
             fs::create_dir_all(directory)?;
