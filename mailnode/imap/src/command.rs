@@ -6,6 +6,7 @@ mod metadata;
 mod notify;
 mod qresync;
 mod quota;
+mod sort;
 
 use bytes::Bytes;
 
@@ -15,6 +16,7 @@ pub use self::metadata::{GetMetadata, SetMetadata};
 pub use self::notify::{NotifyEvents, NotifyFilter, NotifySet};
 pub use self::qresync::Qresync;
 pub use self::quota::QuotaCommand;
+pub use self::sort::{Sort, SortCriterion, SortKey, Thread, ThreadAlgorithm};
 use crate::{FlagChange, Flags, Millis, SpecialUse, sequence::SequenceSet};
 
 /// A command with its tag.
@@ -109,6 +111,8 @@ pub enum Command {
     Search(Search),
     /// SEARCH with the return option SAVE (RFC 5182).
     SaveSearch(Search),
+    Sort(Sort),
+    Thread(Thread),
     Fetch(Fetch),
     Store(Store),
     /// COPY and MOVE.
@@ -156,6 +160,8 @@ impl Command {
             Self::Unselect => "UNSELECT",
             Self::Expunge(_) => "EXPUNGE",
             Self::Search(_) | Self::SaveSearch(_) => "SEARCH",
+            Self::Sort(_) => "SORT",
+            Self::Thread(_) => "THREAD",
             Self::Fetch(_) | Self::FetchVanished(_) => "FETCH",
             Self::Store(_) => "STORE",
             Self::Copy { remove: false, .. } => "COPY",

@@ -1,7 +1,7 @@
 //! Digests: ENVELOPE, BODY and BODYSTRUCTURE as they stand in an answer. Mail lists are made of them, and a message never
 //! changes: so they are computed once, by whoever keeps the message, and kept with it.
 
-use crate::{envelope, mime, response::Out, structure};
+use crate::{envelope, mime, ordering, response::Out, structure};
 
 /// Goes up when the octets of a digest change for the same message.
 pub const DIGEST_VERSION: u8 = 2;
@@ -20,6 +20,10 @@ pub enum Digest {
     BodyStructure = 3,
     /// The header as it is in the message, with the empty line that ends it.
     Header = 4,
+    /// What SORT compares.
+    SortKeys = 10,
+    /// What THREAD needs.
+    ThreadKeys = 11,
 }
 
 impl Digest {
@@ -33,6 +37,8 @@ impl Digest {
             2 => Self::Body,
             3 => Self::BodyStructure,
             4 => Self::Header,
+            10 => Self::SortKeys,
+            11 => Self::ThreadKeys,
             _ => return None,
         })
     }
@@ -45,7 +51,7 @@ impl Digest {
     /// How many octets from the start of a message are enough for most; None: it takes all.
     pub fn prefix(self) -> Option<u32> {
         match self {
-            Self::Envelope | Self::Header => Some(HEADER_PREFIX),
+            Self::Envelope | Self::Header | Self::SortKeys | Self::ThreadKeys => Some(HEADER_PREFIX),
             Self::Body | Self::BodyStructure => None,
         }
     }
@@ -55,6 +61,8 @@ impl Digest {
         let mut out = Out::default();
         match self {
             Self::Envelope => envelope::write(&mut out, header(octets, whole)?),
+            Self::SortKeys => return header(octets, whole).map(ordering::sort_digest),
+            Self::ThreadKeys => return header(octets, whole).map(ordering::thread_digest),
             Self::Header => return header(octets, whole).map(<[u8]>::to_vec),
             Self::Body | Self::BodyStructure if !whole => return None,
             Self::Body => structure::write(&mut out, octets, &mime::walk(octets), false),

@@ -20,6 +20,7 @@ mod digest;
 pub mod envelope;
 mod fetch;
 mod observer;
+mod ordering;
 pub mod parse;
 pub mod response;
 mod search;

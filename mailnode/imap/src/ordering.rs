@@ -21,7 +21,9 @@ const TEXTS: [SortKey; 6] =
 pub(crate) fn sort_digest(header: &[u8]) -> Vec<u8> {
     let [from, to, cc] = ["From", "To", "Cc"].map(|name| first_address(header, name));
     let mut out = sent(header).to_be_bytes().to_vec();
-    for text in [base_subject(&subject(header)).text, from.local, to.local, cc.local, from.display, to.display] {
+    for text in
+        [base_subject(&subject(header)).text, from.local, to.local, cc.local, from.display, to.display]
+    {
         put_text(&mut out, &text);
     }
     out
@@ -50,16 +52,16 @@ pub(crate) fn post(digest: &[u8], arrival: Millis) -> Option<Post> {
 }
 
 /// The messages of one SORT, each with one byte string for each criterion.
-pub(crate) struct Table<'a> {
-    order: &'a [SortCriterion],
+pub(crate) struct Table {
+    order: Vec<SortCriterion>,
     numbers: Vec<u32>,
     /// The values of all messages, one after the other, and the offsets between them.
     values: Vec<u8>,
     offsets: Vec<usize>,
 }
 
-impl<'a> Table<'a> {
-    pub(crate) fn new(order: &'a [SortCriterion]) -> Self {
+impl Table {
+    pub(crate) fn new(order: Vec<SortCriterion>) -> Self {
         Self { order, numbers: Vec::new(), values: Vec::new(), offsets: vec![0] }
     }
 
@@ -72,7 +74,7 @@ impl<'a> Table<'a> {
     pub(crate) fn push(&mut self, number: u32, arrival: Millis, size: u32, digest: &[u8]) -> Option<()> {
         // Bytes that compare as the signed number does.
         let time = |seconds: i64| (seconds ^ i64::MIN).to_be_bytes();
-        for criterion in self.order {
+        for criterion in &self.order {
             match criterion.key {
                 SortKey::Arrival => self.values.extend(time(arrival.div_euclid(1000))),
                 SortKey::Size => self.values.extend(size.to_be_bytes()),
@@ -171,7 +173,7 @@ mod tests {
 
     fn sorted(headers: &[&str], order: &[(SortKey, bool)]) -> Vec<u32> {
         let order: Vec<_> = order.iter().map(|&(key, reverse)| SortCriterion { key, reverse }).collect();
-        let mut table = Table::new(&order);
+        let mut table = Table::new(order);
         for (number, header) in (1..).zip(headers) {
             let digest = sort_digest(format!("{header}\r\n\r\n").as_bytes());
             table.push(number, 1_000_000_000_000, 0, &digest).unwrap();
@@ -181,8 +183,12 @@ mod tests {
 
     #[test]
     fn senders_sort_by_address_or_by_name() {
-        let headers =
-            ["From: Zoe <a@example.org>", "From: =?utf-8?q?=C3=89mile?= <z@example.org>", "From: m@example.org", "To: x"];
+        let headers = [
+            "From: Zoe <a@example.org>",
+            "From: =?utf-8?q?=C3=89mile?= <z@example.org>",
+            "From: m@example.org",
+            "To: x",
+        ];
         assert_eq!(sorted(&headers, &[(SortKey::From, false)]), [4, 1, 3, 2]);
         assert_eq!(sorted(&headers, &[(SortKey::DisplayFrom, false)]), [4, 2, 3, 1]);
     }
@@ -202,7 +208,8 @@ mod tests {
     #[test]
     fn a_thread_digest_is_read_back() {
         let header = b"Subject: Re: Plan\r\nMessage-ID: <c@x>\r\nReferences: <a@x>\r\n <b@x>\r\n\r\n";
-        let expected = Post { links: Links::of_header(header), sent: 7, subject: (*b"PLAN").into(), is_reply: true };
+        let expected =
+            Post { links: Links::of_header(header), sent: 7, subject: (*b"PLAN").into(), is_reply: true };
         assert_eq!(expected.links.references.len(), 2);
         assert_eq!(post(&thread_digest(header), 7_999), Some(expected));
     }

@@ -9,7 +9,9 @@ mod fold;
 mod header;
 mod ids;
 mod searchable;
+mod subject;
 mod text_key;
+mod threading;
 mod transfer;
 
 pub use body::{MAX_PREVIEW_CHARS, body_text, part_text, preview};
@@ -18,5 +20,7 @@ pub use fold::fold;
 pub use header::{decode_header, decode_parameter};
 pub use ids::{content_hash, email_id, email_id_of, folder_id, thread_id};
 pub use searchable::{Searchable, searchable_field, squeeze};
+pub use subject::{BaseSubject, base_subject, sort_key};
 pub use text_key::{INDEXED_FIELDS, Scope, TextHits, TextKey};
+pub use threading::{Forest, Links, Post};
 pub use transfer::decode_transfer;

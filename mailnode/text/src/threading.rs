@@ -39,7 +39,8 @@ impl Links {
 fn hashed_ids(value: &[u8]) -> Vec<u64> {
     let hash = |text: &[u8]| {
         let id = &text[..text.iter().position(|byte| *byte == b'>')?];
-        let id: Vec<u8> = id.iter().copied().filter(|byte| *byte != b'"' && !byte.is_ascii_whitespace()).collect();
+        let id: Vec<u8> =
+            id.iter().copied().filter(|byte| *byte != b'"' && !byte.is_ascii_whitespace()).collect();
         let hash = blake3::hash(&id);
         hash.as_bytes().first_chunk().filter(|_| id.contains(&b'@')).map(|start| u64::from_le_bytes(*start))
     };
@@ -154,7 +155,9 @@ impl Forest {
             }
         }
         for (root, subject) in titled {
-            let Some((_, head)) = threads.get_mut(subject).filter(|thread| thread.0 != root) else { continue };
+            let Some((_, head)) = threads.get_mut(subject).filter(|thread| thread.0 != root) else {
+                continue;
+            };
             if is_missing(root) {
                 let children = std::mem::take(&mut self.children[root]);
                 self.children[*head].extend(children);
@@ -247,7 +250,8 @@ mod tests {
     #[test]
     fn ids_are_compared_without_quotes_and_in_reply_to_stands_in_for_references() {
         let parent = Links::of_header(b"Message-ID: <\"a.1\"@example.org>\r\n\r\n");
-        let reply = Links::of_header(b"References: <none>\r\nIn-Reply-To: you <a.1@example.org> <b@c>\r\n\r\n");
+        let reply =
+            Links::of_header(b"References: <none>\r\nIn-Reply-To: you <a.1@example.org> <b@c>\r\n\r\n");
         assert_eq!(reply, Links { id: None, references: vec![parent.id.unwrap()] });
     }
 

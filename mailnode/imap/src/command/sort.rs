@@ -9,6 +9,8 @@ pub struct Sort {
     pub order: Vec<SortCriterion>,
     /// Which messages, and the form of the result.
     pub search: Search,
+    /// Whether the result is kept as `$` (RFC 5182).
+    pub save: bool,
 }
 
 /// A key and its direction.

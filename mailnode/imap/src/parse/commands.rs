@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{
     fetch,
     lexer::{Lexer, ParseError, Parsed},
-    metadata, notify, qresync, quota, search,
+    metadata, notify, qresync, quota, search, sort,
 };
 use crate::{
     FlagChange, Flags, SpecialUse,
@@ -38,7 +38,7 @@ pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
         }
         "AUTHENTICATE" | "LOGIN" | "ENABLE" | "ID" | "SELECT" | "EXAMINE" | "CREATE" | "DELETE"
         | "RENAME" | "SUBSCRIBE" | "UNSUBSCRIBE" | "LIST" | "LSUB" | "STATUS" | "APPEND" | "SEARCH"
-        | "FETCH" | "STORE" | "COPY" | "MOVE" => {
+        | "FETCH" | "STORE" | "COPY" | "MOVE" | "SORT" | "THREAD" => {
             lexer.space()?;
             return with_arguments(&name, lexer);
         }
@@ -94,14 +94,17 @@ fn uid(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     lexer.space()?;
     match name.as_str() {
         "EXPUNGE" => Ok(Command::Expunge(Some(lexer.sequence_set()?))),
-        "FETCH" | "STORE" | "SEARCH" | "COPY" | "MOVE" => on_messages(&name, lexer, true),
+        "FETCH" | "STORE" | "SEARCH" | "COPY" | "MOVE" | "SORT" | "THREAD" => on_messages(&name, lexer, true),
         _ => Err(ParseError("this command cannot be used with UID")),
     }
 }
 
 fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> {
-    if name == "SEARCH" {
-        return search::search(lexer, uid);
+    match name {
+        "SEARCH" => return search::search(lexer, uid),
+        "SORT" => return sort::sort(lexer, uid),
+        "THREAD" => return sort::thread(lexer, uid),
+        _ => {}
     }
     let set = lexer.sequence_set()?;
     lexer.space()?;

@@ -11,6 +11,7 @@ mod notify;
 mod qresync;
 mod quota;
 mod search;
+mod sort;
 
 use bytes::Bytes;
 

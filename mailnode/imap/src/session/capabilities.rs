@@ -17,6 +17,7 @@ const AFTER_LOGIN: &[&str] = &[
     // Searching.
     "ESEARCH SEARCHRES WITHIN",
     // Sorting and threading.
+    "SORT SORT=DISPLAY ESORT THREAD=REFERENCES THREAD=ORDEREDSUBJECT",
 ];
 
 /// The extensions that the client has switched on with ENABLE.

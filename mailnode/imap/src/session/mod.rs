@@ -25,6 +25,7 @@ mod quota;
 mod recent;
 mod search;
 mod selecting;
+mod sort;
 mod store;
 mod streaming;
 mod upload;
@@ -375,6 +376,8 @@ impl Session {
             Command::Expunge(set) => self.expunge(mailbox, set).await,
             Command::SaveSearch(search) => self.save_search(mailbox, tag, search).await,
             Command::Search(search) => self.search(mailbox, tag, search).await,
+            Command::Sort(sort) => self.sort(mailbox, tag, sort).await,
+            Command::Thread(thread) => self.thread(mailbox, thread).await,
             Command::Fetch(fetch) => self.fetch(mailbox, fetch).await,
             Command::FetchVanished(fetch) => self.fetch_vanished(mailbox, fetch).await,
             Command::Store(store) => self.store(mailbox, store).await,

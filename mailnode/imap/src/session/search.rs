@@ -46,7 +46,7 @@ impl Session {
         done
     }
 
-    async fn run_search(
+    pub(super) async fn run_search(
         &mut self,
         mailbox: &Arc<dyn Mailbox>,
         search: &Search,
