@@ -115,6 +115,8 @@ pub mod reason {
     pub const CATCH_ALL_NOT_FOUND: &str = "CatchAllNotFound";
     /// A mailbox forwards to a local address that does not exist.
     pub const FORWARDING_NOT_FOUND: &str = "ForwardingNotFound";
+    /// A share of a mailbox names or selects no mailbox.
+    pub const GRANTEE_NOT_FOUND: &str = "GranteeNotFound";
     /// A mailing list has a member whose local address does not exist.
     pub const MEMBER_NOT_FOUND: &str = "MemberNotFound";
     /// A mailing list needs or names moderators, and none can be reached.
@@ -231,6 +233,7 @@ pub const WAITING: [&str; 21] = [
     reason::DOMAIN_NOT_FOUND,
     reason::CATCH_ALL_NOT_FOUND,
     reason::FORWARDING_NOT_FOUND,
+    reason::GRANTEE_NOT_FOUND,
     reason::MEMBER_NOT_FOUND,
     reason::CLUSTER_NOT_FOUND,
     reason::CLUSTER_NOT_READY,

@@ -25,6 +25,7 @@ pub mod mailrestore;
 pub mod reference;
 pub mod retention;
 mod schema;
+pub mod sharing;
 pub mod supportdesk;
 pub mod unit;
 pub mod verdicts;

@@ -115,6 +115,12 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<Forwarding>,
 
+    /// Gives other users rights on this mailbox or its folders, and lets them send as it. They find the folders under
+    /// `#users/<address>/`. Rights that users grant in their mail client are added to these, and cannot remove them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub shares: Vec<crate::sharing::Share>,
+
     /// Spam thresholds and sender lists of the mailbox. They take precedence over those of its MailDomain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filters: Option<crate::verdicts::RecipientFilters>,

@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/reports.proto",
+            "proto/sharing.proto",
             "proto/trace.proto",
         ],
         ["proto"],

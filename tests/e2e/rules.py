@@ -200,6 +200,12 @@ MADE = [
     ("Mailbox", {"filters": {"deny": ["*@example.net"]}}, "should match"),
     ("Mailbox", {"permissions.sendAs": ["@example.org"]}, "every address of permissions.sendAs must be local-part@domain"),
     ("Mailbox", {"permissions.sendAs": ["sales@example.org", "*@example.com"]}, None),
+    ("Mailbox", {"shares": [{"role": "Reader"}]}, "a share needs either address or selector"),
+    ("Mailbox", {"shares": [{"selector": {}, "role": "Reader", "rights": "lr"}]}, "a share cannot have both role and rights"),
+    ("Mailbox", {"shares": [{"address": "bob@example.org"}]}, "a share must grant something"),
+    ("Mailbox", {"shares": [{"address": "bob@example.org", "rights": "rs"}]}, "should match"),
+    ("Mailbox", {"shares": [{"address": "bob@example.org", "folder": "Projects/2025", "rights": "lrs"}]}, None),
+    ("Mailbox", {"shares": [{"selector": {"matchLabels": {"role": "sales"}}, "role": "Editor", "sendAs": True}]}, None),
     ("Mailbox", {"sendingLimits": {"recipientsPerHour": 0}}, "sendingLimits.recipientsPerHour"),
     ("Mailbox", {"sendingLimits": {}}, None),
     *(("MailCluster", {"filters": {"blockLists": [{"zone": "bl.example", "weight": -2.5, **fields}]}}, refusal) for fields, refusal in [

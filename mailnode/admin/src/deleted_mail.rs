@@ -118,6 +118,7 @@ pub(crate) fn as_it_was(record: &MailboxRecord) -> admin::Mailbox {
         retention: crate::retention::to_proto(record.retention),
         sieve: record.sieve.clone(),
         auto_reply: record.auto_reply.as_ref().map(crate::sieve::auto_reply_to_proto),
+        shares: record.shares.iter().map(crate::shares::to_proto).collect(),
         send_as: record.send_as.iter().map(ToString::to_string).collect(),
         filters: crate::filter_policy::to_proto(&record.filters),
         ..Default::default()

@@ -136,6 +136,7 @@ fn at_level(mut op: Op, level: u32) -> (Op, Option<&'static str>) {
     }
     if let Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } = &mut op {
         lacks = lacks.or(crate::sieve::remove_below_level(record, level));
+        lacks = lacks.or(crate::shares::remove_below_level(record, level));
         lacks = lacks.or(crate::retention::remove_below_level(record, level));
     }
     match op {
@@ -354,7 +355,7 @@ fn mailbox(put: admin::Mailbox) -> Result<MailboxRecord, String> {
         sieve: crate::sieve::checked_script(put.sieve)?,
         auto_reply: put.auto_reply.map(crate::sieve::auto_reply).transpose()?,
         send_as: put.send_as.iter().map(|sender| address(sender)).collect::<Result<_, _>>()?,
-        shares: Vec::new(),
+        shares: put.shares.into_iter().map(crate::shares::from_proto).collect::<Result<_, _>>()?,
         filters: filter_policy::from_proto(put.filters)?,
         revision: put.revision,
     })
@@ -388,6 +389,7 @@ fn listed_revision(record: &MailboxRecord) -> String {
     if (fingerprint.ends_with(Revision::SEND_AS_SUFFIX) && record.send_as.is_empty())
         || (fingerprint.contains(Revision::SENDING_LIMIT_MARK) && record.recipients_per_hour == 0)
         || crate::sieve::was_dropped(fingerprint, record)
+        || crate::shares::were_dropped(fingerprint, record)
         || crate::retention::was_dropped(fingerprint, record)
         || filter_policy::was_dropped(&record.revision, &record.filters)
     {
@@ -420,6 +422,7 @@ pub(crate) fn list(directory: &Directory) -> Vec<DirectoryEntry> {
             partition: record.partition.0,
             aliases: record.aliases.iter().map(ToString::to_string).collect(),
             lists_aliases: true,
+            lapsed_shares: directory.lapsed_shares(record).iter().map(Address::key).collect(),
         })
     });
     let lists = directory.lists();

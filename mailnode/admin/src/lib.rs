@@ -21,6 +21,8 @@ pub mod quarantine;
 mod queue;
 pub mod reports;
 mod retention;
+mod shares;
+pub mod sharing;
 mod sieve;
 mod status;
 pub mod trace;

@@ -9,9 +9,19 @@ use crate::{Rejection, addresses::owns, rejection::reject};
 /// The local part of a `sendAs` entry that stands for its whole domain.
 const WHOLE_DOMAIN: &str = "*";
 
-/// Whether the address is the account's own or one of its `permissions.sendAs`.
+/// Whether the address is the account's own, one of its `permissions.sendAs`, or that of a mailbox that shares it.
 pub(crate) fn may_send_as(directory: &Directory, account: &MailboxRecord, address: &Address) -> bool {
-    owns(directory, account, address) || is_granted(directory, account, address)
+    owns(directory, account, address)
+        || is_granted(directory, account, address)
+        || is_shared(directory, account, address)
+}
+
+/// A catch-all does not share the addresses that it catches.
+fn is_shared(directory: &Directory, account: &MailboxRecord, address: &Address) -> bool {
+    let owner = directory.owner(address).or_else(|| directory.subaddress_owner(address));
+    owner.is_some_and(|owner| {
+        owner.permissions.send && !owner.suspended && directory.grants(&owner, account).send_as()
+    })
 }
 
 fn is_granted(directory: &Directory, account: &MailboxRecord, address: &Address) -> bool {

@@ -28,7 +28,7 @@ use quorumail_access::{
 use quorumail_admin::{
     AdminService, accounts::AccountService, backup::Backups, desk::DeskService, inspect::InspectService,
     mailbox_data::MailboxDataService, quarantine::QuarantineService, reports::ReportService,
-    trace::TraceService,
+    sharing::SharingService, trace::TraceService,
 };
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
@@ -318,6 +318,7 @@ impl Node {
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
+        let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let desk_pipeline = Arc::default();
         let service =

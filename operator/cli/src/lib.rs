@@ -32,6 +32,7 @@ mod queue;
 mod report;
 mod repository;
 mod restore;
+mod shares;
 mod status;
 mod ticket;
 mod trace;

@@ -31,7 +31,7 @@ use crate::{
     deleted, export, import,
     members::{Realm, Which},
     output::{self, Format},
-    password_reset, unused,
+    password_reset, shares, unused,
 };
 
 /// Addresses asked about in one call.
@@ -66,6 +66,8 @@ pub(super) enum MailboxCommand {
     Unused(unused::UnusedArgs),
     /// Suspend a mailbox, then export it to files. Deletes nothing.
     Archive(unused::ArchiveArgs),
+    /// Show who has rights on a mailbox, and which rights it has on others.
+    Shares(shares::SharesArgs),
     /// Export a mailbox to files or a remote IMAP server, for migration or as a copy. Safe to repeat.
     Export(Box<export::ExportArgs>),
     /// Import mail from a Maildir, mbox files or a remote IMAP server. Safe to repeat: only new messages are added.
@@ -90,6 +92,7 @@ struct Usage {
 pub(super) async fn run(target: &Target, format: Format, command: &MailboxCommand) -> Result<(), Failure> {
     match command {
         MailboxCommand::Reset(args) => password_reset::run(target, format, args).await,
+        MailboxCommand::Shares(args) => shares::list(target, format, args).await,
         MailboxCommand::Unused(args) => unused::list(target, format, args).await,
         MailboxCommand::Archive(args) => unused::archive(target, format, args).await,
         MailboxCommand::Export(args) => export::run(target, format, args).await,

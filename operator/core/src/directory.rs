@@ -27,6 +27,8 @@ pub use quorumail_client::admin::Listing;
 
 /// Changes that are sent in one call.
 pub const BATCH: usize = 200;
+/// A mailbox with more shares is sent alone, so that a batch stays within the size of a request.
+const MAX_BATCHED_SHARES: usize = 20;
 /// Longest password or hash that is taken from a Secret, in bytes.
 pub const MAX_CREDENTIAL: usize = 1024;
 /// RFC 9106 4 leaves the cost to the application; this is the least that OWASP's password storage guide recommends, since
@@ -333,6 +335,8 @@ pub struct DesiredMailbox {
     pub keep_forwarded: bool,
     /// Addresses that it may send as besides its own, in lower case.
     pub send_as: Vec<String>,
+    /// What it grants to others. The plan resolves it from the resource's shares.
+    pub shares: BTreeSet<crate::accounts::shares::Grant>,
     /// Its Sieve script; may be empty.
     pub sieve: String,
     /// Its out-of-office reply.
@@ -369,6 +373,7 @@ impl DesiredMailbox {
             forward_to: spec.forwarding.as_ref().map(|forwarding| sorted(&forwarding.to)).unwrap_or_default(),
             keep_forwarded: spec.forwarding.as_ref().is_some_and(|forwarding| forwarding.keep_copy),
             send_as: sorted(&spec.permissions.send_as),
+            shares: BTreeSet::new(),
             sieve: spec.sieve.clone().unwrap_or_default(),
             auto_reply: spec.auto_reply.as_ref().map(|reply| admin::AutoReply {
                 subject: reply.subject.clone().unwrap_or_default(),
@@ -527,7 +532,8 @@ impl FingerprintKey {
             hash.list(&mailbox.forward_to);
             hash.number(u64::from(mailbox.keep_forwarded));
         }
-        let marks = limit.to_owned() + hash.sieve(mailbox) + hash.retention(mailbox.retention);
+        let marks =
+            limit.to_owned() + hash.sieve(mailbox) + hash.shares(mailbox) + hash.retention(mailbox.retention);
         let filters = hash.filters(mailbox.filters.as_ref());
         if mailbox.send_as.is_empty() {
             return mailbox.owner.mark(&(hash.finish() + &marks + filters));
@@ -558,7 +564,10 @@ impl FingerprintKey {
 
 /// Batches of steps for one call each: a list may be as large as many mailboxes, and goes alone.
 pub fn batches(steps: &[Step]) -> Vec<&[Step]> {
-    let alone = |step: &Step| matches!(step, Step::PutList(_));
+    let alone = |step: &Step| match step {
+        Step::PutMailbox(mailbox) => mailbox.shares.len() > MAX_BATCHED_SHARES,
+        step => matches!(step, Step::PutList(_)),
+    };
     let runs = steps.chunk_by(|a, b| !alone(a) && !alone(b));
     runs.flat_map(|run| run.chunks(BATCH)).collect()
 }
@@ -626,6 +635,20 @@ impl Fields {
         self.list(allow);
         self.list(deny);
         quorumail_model::Revision::FILTERS_MARK
+    }
+
+    /// Returns the mark of the fingerprint. Mailboxes without shares keep their revision.
+    fn shares(&mut self, mailbox: &DesiredMailbox) -> &'static str {
+        if mailbox.shares.is_empty() {
+            return "";
+        }
+        self.text("shares");
+        self.number(mailbox.shares.len() as u64);
+        for grant in &mailbox.shares {
+            [&grant.grantee, &grant.folder, &grant.rights].into_iter().for_each(|text| self.text(text));
+            [grant.send_as, grant.selected].into_iter().for_each(|flag| self.number(flag.into()));
+        }
+        quorumail_model::Revision::SHARES_MARK
     }
 
     fn finish(self) -> String {
@@ -761,6 +784,7 @@ impl Step {
                 forward_to: mailbox.forward_to.clone(),
                 keep_forwarded: mailbox.keep_forwarded,
                 send_as: mailbox.send_as.clone(),
+                shares: mailbox.shares.iter().map(admin::Share::from).collect(),
                 sieve: mailbox.sieve.clone(),
                 auto_reply: mailbox.auto_reply.clone(),
                 filters: mailbox.filters.clone(),

@@ -46,6 +46,7 @@ fn listing(desired: &Desired) -> Listing {
         partition: 1,
         aliases: m.aliases.clone(),
         lists_aliases: true,
+        lapsed_shares: Vec::new(),
     };
     Listing {
         domains: desired.domains.iter().map(|(n, d)| (n.clone(), entry(d))).collect(),

@@ -54,6 +54,7 @@ fn listed(applier: &Applier, steps: &[Step]) -> Listing {
                     partition: 1,
                     aliases: m.aliases.clone(),
                     lists_aliases: true,
+                    lapsed_shares: Vec::new(),
                 };
                 listing.mailboxes.insert(m.address.clone(), entry);
             }

@@ -222,6 +222,7 @@ pub fn domain(spec: &MailDomainSpec) -> Vec<String> {
 pub fn mailbox(spec: &MailboxSpec) -> Vec<String> {
     let mut problems = crate::check_verdicts::senders(spec.filters.as_ref());
     problems.extend(retention("spec.retention", spec.retention.as_ref()));
+    problems.extend(crate::check_shares::shares(&spec.shares));
     if !is_address(&spec.address) {
         let wanted = advice(&spec.address, ADDRESS);
         problems.push(format!("spec.address {:?} {wanted}", spec.address));

@@ -12,6 +12,7 @@ mod inspect;
 mod mailbox_data;
 mod quarantine;
 mod reports;
+mod sharing;
 mod trace;
 
 use std::{

@@ -172,6 +172,7 @@ impl Fields {
             send_as: addresses(&self.send_as),
             aliases: addresses(&self.aliases),
             forward_to: addresses(&self.forward_to),
+            shares: Default::default(),
         };
         Ok(Draft::Rights(address, rights))
     }

@@ -581,7 +581,13 @@ fn record(listing: &mut Listing, change: &DirectoryChange, partition: u32) {
             });
         }
         Some(Change::PutMailbox(mailbox)) => {
+            let held = listing.mailboxes.get(&mailbox.address);
+            let mut lapsed_shares = held.map(|held| held.lapsed_shares.clone()).unwrap_or_default();
+            lapsed_shares.retain(|address| {
+                mailbox.shares.iter().any(|share| !share.selected && share.grantee == *address)
+            });
             let entry = MailboxEntry {
+                lapsed_shares,
                 address: mailbox.address.clone(),
                 revision: mailbox.revision.clone(),
                 partition,

@@ -14,6 +14,7 @@ use quorumail_crds::{
 use quorumail_proto::admin::{self, AddressState, address_state::Kind, mailing_list};
 use serde::{Deserialize, Serialize};
 
+use super::shares::{Grant, already_granted};
 use crate::directory::DesiredMailbox;
 
 /// Members of a new list that a change names. Its digest covers all of them.
@@ -61,6 +62,9 @@ pub struct Rights {
     pub aliases: BTreeSet<String>,
     /// Where its mail is forwarded to.
     pub forward_to: BTreeSet<String>,
+    /// What it grants to others. Only a plan resolves shares, and a [`Change`] has only those that differ.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shares: BTreeSet<Grant>,
 }
 
 fn lower(addresses: &[String]) -> BTreeSet<String> {
@@ -77,6 +81,7 @@ impl Rights {
             send_as: lower(&spec.permissions.send_as),
             aliases: lower(&spec.aliases),
             forward_to: spec.forwarding.as_ref().map(|forwarding| lower(&forwarding.to)).unwrap_or_default(),
+            shares: BTreeSet::new(),
         }
     }
 
@@ -89,6 +94,7 @@ impl Rights {
             send_as: lower(&mailbox.send_as),
             aliases: lower(&mailbox.aliases),
             forward_to: lower(&mailbox.forward_to),
+            shares: mailbox.shares.clone(),
         }
     }
 
@@ -100,6 +106,7 @@ impl Rights {
             send_as: lower(&mailbox.send_as),
             aliases: lower(&mailbox.aliases),
             forward_to: lower(&mailbox.forward_to),
+            shares: mailbox.shares.iter().map(Grant::from).collect(),
         }
     }
 
@@ -110,15 +117,17 @@ impl Rights {
         mailbox.aliases = self.aliases.iter().cloned().collect();
         mailbox.forward_to = self.forward_to.iter().cloned().collect();
         mailbox.keep_forwarded &= !self.forward_to.is_empty();
+        mailbox.shares.clone_from(&self.shares);
     }
 
-    /// The rights that apply while `asked` awaits approval. Removing an alias or a forwarding target does not wait: it
-    /// frees the address for others, or ends a leak.
+    /// The rights that apply while `asked` awaits approval. Removing an alias, a forwarding target or a share does not
+    /// wait: it frees the address for others, or ends a leak.
     #[must_use]
     pub fn while_awaiting(&self, asked: &Self) -> Self {
         Self {
             aliases: &self.aliases & &asked.aliases,
             forward_to: &self.forward_to & &asked.forward_to,
+            shares: already_granted(&self.shares, &asked.shares),
             ..self.clone()
         }
     }
@@ -230,8 +239,9 @@ impl Change {
 
     /// The step from the rights in force to those asked for; `None` if no part of it needs an approval.
     pub fn rights(in_force: &Rights, asked: &Rights) -> Option<Self> {
-        let before = in_force.while_awaiting(asked);
-        (before != *asked).then(|| Self::Rights { before, after: asked.clone() })
+        let (mut before, mut after) = (in_force.while_awaiting(asked), asked.clone());
+        (before.shares, after.shares) = (&before.shares - &after.shares, &after.shares - &before.shares);
+        (before != after).then_some(Self::Rights { before, after })
     }
 
     /// Whose approval it needs.
@@ -257,11 +267,15 @@ impl Change {
             (Self::NewMailbox { .. }, Some(InForce::Mailbox(_)))
             | (Self::NewList { .. }, Some(InForce::List(_))) => Progress::InForce,
             (Self::NewMailbox { .. } | Self::NewList { .. }, _) => Progress::Outstanding,
-            (Self::Rights { after, .. }, Some(InForce::Mailbox(now))) if now == after => Progress::InForce,
-            (Self::Rights { before, after }, Some(InForce::Mailbox(now)))
-                if now == before || now.while_awaiting(after) == *before =>
-            {
-                Progress::Outstanding
+            (Self::Rights { before, after }, Some(InForce::Mailbox(now))) => {
+                let now = Rights { shares: already_granted(&now.shares, &after.shares), ..now.clone() };
+                if now == *after {
+                    Progress::InForce
+                } else if now == *before || now.while_awaiting(after) == *before {
+                    Progress::Outstanding
+                } else {
+                    Progress::Overtaken
+                }
             }
             (Self::Posting { after, .. }, Some(InForce::List(now))) if now == after => Progress::InForce,
             (Self::Posting { before, .. }, Some(InForce::List(now))) if now == before => {

@@ -312,14 +312,21 @@ impl Round<'_> {
             }
         };
         let asked = Rights::of_desired(desired);
-        let plain = Rights { send_as: BTreeSet::new(), forward_to: BTreeSet::new(), ..asked.clone() };
-        if covers_rights || plain == asked {
+        let mut plain = asked.clone();
+        if !covers_rights {
+            (plain.send_as, plain.forward_to) = (BTreeSet::new(), BTreeSet::new());
+        }
+        // The request for a new mailbox does not show who its selectors match.
+        if policy.governs(&realm, Topic::Permissions) {
+            plain.shares.clear();
+        }
+        if plain == asked {
             return Ok(None);
         }
         // The next round finds the mailbox, and requests the rest as a change of its rights.
         plain.impose(desired);
         self.outcome.unsettled = true;
-        let text = "the mailbox is created without its sendAs and forwarding, which await approval";
+        let text = "the mailbox is created without its sendAs, forwarding and shares, which await approval";
         Ok(Some(Observed::no(kind::READY, reason::AWAITING_APPROVAL, text)))
     }
 

@@ -16,7 +16,7 @@ use quorumail_crds::{
     mailbox::Quota,
 };
 
-use super::{lists::judge_lists, unresolved};
+use super::{lists::judge_lists, shares, unresolved};
 use crate::{
     directory::{Credential, Desired, DesiredDomain, DesiredMailbox, DkimKey, Listing},
     tenancy::{Tenancy, taken},
@@ -174,6 +174,10 @@ pub fn plan(
     judge_lists(&mut plan, &lists, &mailboxes, seen);
     let lacking = unresolved::all(&plan, &domains, &mailboxes, &lists, listing);
     plan.lacking.extend(lacking);
+    for (uid, condition) in shares::resolve(&mut plan, &mailboxes, listing) {
+        let both = unresolved::both(plan.lacking.remove(&uid), Some(condition));
+        plan.lacking.extend(both.map(|condition| (uid, condition)));
+    }
     plan
 }
 

@@ -41,7 +41,7 @@ fn lacks(reason: &'static str, message: String) -> Option<Observed> {
 }
 
 /// An object has one condition of a type: with the first reason it tells all.
-fn both(one: Option<Observed>, other: Option<Observed>) -> Option<Observed> {
+pub(super) fn both(one: Option<Observed>, other: Option<Observed>) -> Option<Observed> {
     match (one, other) {
         (Some(one), Some(other)) => {
             let message = format!("{}. In addition, {}", one.message, other.message);

@@ -51,7 +51,7 @@ pub(super) fn one_line(text: &str) -> String {
     text.chars().map(|c| if is_layout(c) { ' ' } else { c }).collect()
 }
 
-fn rights(rights: &Rights) -> [(&'static str, String); 6] {
+fn rights(rights: &Rights) -> [(&'static str, String); 7] {
     let flag = |allowed: bool| if allowed { "yes" } else { "no" }.to_owned();
     let all = |addresses: &BTreeSet<String>| match addresses.is_empty() {
         true => "none".to_owned(),
@@ -64,6 +64,7 @@ fn rights(rights: &Rights) -> [(&'static str, String); 6] {
         ("Aliases", all(&rights.aliases)),
         ("May also send as", all(&rights.send_as)),
         ("Forwards to", all(&rights.forward_to)),
+        ("Shared with", all(&rights.shares.iter().map(ToString::to_string).collect())),
     ]
 }
 

@@ -145,9 +145,11 @@ async fn propose(
             (spec.address.clone(), Change::new_list(&spec), Some(json))
         }
         Draft::Rights(address, after) => {
-            let InForce::Mailbox(before) = in_force(desk, &address).await? else {
+            let InForce::Mailbox(mut before) = in_force(desk, &address).await? else {
                 return invalid(format!("{address} is a mailing list"));
             };
+            // The form leaves the shares as they are.
+            before.shares.clear();
             if before == after {
                 return invalid(format!("{address} already has these rights"));
             }

@@ -17,7 +17,7 @@ use quorumail_proto::admin::{
 };
 use quorumail_store::{
     DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Forwarding, ListMember, ListRecord, ListRole,
-    MailboxRecord, Posting, StsMode, Subscription,
+    MailboxRecord, Posting, Share, StsMode, Subscription,
 };
 
 use super::{
@@ -337,6 +337,11 @@ fn filter_policy(policy: &FilterPolicy) -> Option<admin::FilterPolicy> {
     (!policy.is_empty()).then_some(admin::FilterPolicy { junk, quarantine, reject, allow, deny })
 }
 
+fn share(share: &Share) -> admin::Share {
+    let Share { grantee, folder, rights, send_as, selected } = share.clone();
+    admin::Share { grantee: grantee.to_string(), folder, rights: rights.to_string(), send_as, selected }
+}
+
 fn dkim_key(key: &DkimKey) -> admin::DkimKey {
     let algorithm = match key.algorithm {
         DkimAlgorithm::Rsa => admin::dkim_key::Algorithm::Rsa,
@@ -422,6 +427,7 @@ fn put_mailbox(
             start: reply.start.map(|start| start.0),
             end: reply.end.map(|end| end.0),
         }),
+        shares: record.shares.iter().filter(|_| !locked).map(share).collect(),
         send_as: record.send_as.iter().filter(|_| !locked).map(ToString::to_string).collect(),
         revision,
         filters: filter_policy(&record.filters).filter(|_| !locked),

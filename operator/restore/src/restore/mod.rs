@@ -10,6 +10,7 @@
 //! about mail that comes in meanwhile, [`damage`] about what cannot be read.
 
 mod accounts;
+mod acl;
 mod choose;
 mod cluster;
 mod damage;
@@ -492,6 +493,7 @@ pub async fn restore(
         return Ok(tally.finish(&directory, begun, request.verify));
     }
     let opened = directory.with_groups(&groups).await?;
+    let accounts = directory.store().directory();
     // Its caches are of no use any more.
     drop(directory);
     // A cluster that was not lost has all records, in their latest versions.
@@ -512,6 +514,7 @@ pub async fn restore(
         done?;
     }
     drop(mailboxes);
+    acl::restore(admin, (&accounts, opened.store()), &parts.mailboxes, request, &tally).await?;
     lists::restore(admin, opened.store(), &parts.lists, request, &tally).await?;
     if request.scope == Scope::Cluster {
         quarantine::restore(admin, opened.store(), &parts.mailboxes, &tally).await?;

@@ -1,0 +1,95 @@
+//! Restores the ACL entries that users had set.
+//!
+//! It follows the mail, which creates the folders. Ids differ in the target, so folders are sent by name and UIDVALIDITY,
+//! and grantees by address. A copy into another mailbox or under a prefix is shared with nobody.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use quorumail_client::admin::{AdminClient, AdminError};
+use quorumail_proto::admin::{RestoreAclRequest, RestoredAclEntry};
+use quorumail_store::{Directory, FolderInfo, MailboxId, Store};
+use tonic::Code;
+
+use super::{RestoreError, RestoreRequest, Scope, Tally, retry::with_retries, scope::Part, walk::joined};
+
+/// Entries of one request.
+const BATCH: usize = 1000;
+
+/// `directory` is that of the backup, and `store` has its partitions.
+pub(super) async fn restore(
+    admin: &AdminClient,
+    (directory, store): (&Directory, &Store),
+    parts: &[Part],
+    request: &RestoreRequest,
+    tally: &Tally<'_>,
+) -> Result<(), RestoreError> {
+    if request.prefix.is_some() || request.locked {
+        return Ok(());
+    }
+    let restored: HashSet<MailboxId> = parts.iter().map(|part| part.mailbox).collect();
+    let founding = directory.founding().map_or(0, |founding| founding.0);
+    for part in parts {
+        if part.is_another() || directory.acl(part.mailbox).is_empty() {
+            continue;
+        }
+        let (store, group, mailbox) = (store.clone(), part.partition.0, part.mailbox);
+        let folders = tokio::task::spawn_blocking(move || {
+            store.export(group)?.map_or(Ok(Vec::new()), |export| export.folders(mailbox))
+        });
+        let entries = entries(directory, mailbox, &joined(folders.await)?, &request.scope, &restored);
+        let mut missing = BTreeSet::new();
+        for batch in entries.chunks(BATCH) {
+            let request = RestoreAclRequest { address: part.to.clone(), founding, entries: batch.to_vec() };
+            match with_retries(&part.to, || admin.restore_acl(&request)).await {
+                Ok(response) => {
+                    missing.extend(response.missing_folders.iter().map(|name| format!("folder {name}")));
+                    missing.extend(response.missing_grantees.iter().map(|address| format!("user {address}")));
+                }
+                Err(AdminError::Refused { code: Code::Unimplemented, .. }) => {
+                    let text =
+                        "ACLs were not restored: finish the upgrade of the mailnodes and restore again";
+                    tally.problem(text.to_owned());
+                    return Ok(());
+                }
+                Err(AdminError::Refused { message, .. }) => {
+                    tally.problem(format!("{}: ACLs were not restored: {message}", part.to));
+                    break;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if let Some(first) = missing.first() {
+            let more =
+                if missing.len() > 1 { format!(" and {} more", missing.len() - 1) } else { String::new() };
+            tally.problem(format!(
+                "{}: ACL entries were not restored for {first}{more}: missing or replaced",
+                part.to
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The entries of the folders in `scope`, without those of grantees that were already deleted.
+fn entries(
+    directory: &Directory,
+    mailbox: MailboxId,
+    folders: &[FolderInfo],
+    scope: &Scope,
+    restored: &HashSet<MailboxId>,
+) -> Vec<RestoredAclEntry> {
+    let in_scope = folders.iter().filter(|folder| scope.has_folder(&folder.name));
+    let folders: HashMap<_, _> = in_scope.map(|folder| (folder.id, folder)).collect();
+    let acl = directory.acl(mailbox);
+    let entries = acl.iter().filter_map(|entry| {
+        let (folder, grantee) = (folders.get(&entry.folder)?, directory.mailbox(entry.grantee)?);
+        Some(RestoredAclEntry {
+            folder: folder.name.clone(),
+            uid_validity: folder.uid_validity.0,
+            grantee: grantee.address.to_string(),
+            grantee_id: if restored.contains(&grantee.id) { 0 } else { grantee.id.0 },
+            rights: entry.rights.to_string(),
+        })
+    });
+    entries.collect()
+}
