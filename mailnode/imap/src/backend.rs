@@ -3,6 +3,7 @@
 
 mod acl;
 mod append;
+mod flag_ranges;
 mod folder_state;
 mod metadata;
 mod notify;
@@ -13,6 +14,7 @@ use std::{
     collections::BTreeSet,
     net::IpAddr,
     ops::Range,
+    pin::Pin,
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -23,6 +25,7 @@ use quorumail_memory::Budget;
 
 pub use self::acl::{ALL_RIGHTS, Acl, USERS_NAMESPACE};
 pub use self::append::{AppendTransaction, Appending, NewMessage};
+pub use self::flag_ranges::{FlagRanges, FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges};
 pub use self::folder_state::{FolderCounts, FolderMarks, FolderState};
 pub use self::metadata::Metadata;
 pub use self::notify::{Notifications, Snapshot, Watch, WatchedFolder};
@@ -39,6 +42,9 @@ pub const SHARED_NAMESPACE: &str = "#lists/";
 
 /// A flag as it stands on the wire (`\Seen`, `$Forwarded`).
 pub type Flags = BTreeSet<String>;
+
+/// The execution of one command.
+pub type CommandFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// Why a log-in failed. The client is told no more than this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -277,6 +283,23 @@ pub trait Mailbox: Send + Sync + 'static {
             dates.extend(found.into_iter().map(|found| found.map(|found| found.message.internal_date)));
         }
         Ok(dates)
+    }
+    /// Wraps the execution of each command except IDLE. Reads within it need only see what was acknowledged before it
+    /// began, and its own changes.
+    fn scope<'a>(&self, command: CommandFuture<'a>) -> CommandFuture<'a> {
+        command
+    }
+    /// Whether [`Digest::Header`] and [`Digest::Parts`] are cheaper than reading the message.
+    fn caches_layout(&self) -> bool {
+        false
+    }
+    /// Flags by UID ranges. By default not available.
+    fn flag_ranges(&self) -> Option<&dyn FlagRanges> {
+        None
+    }
+    /// The MAILBOXID of a folder (RFC 8474 4). By default derived from its id and UIDVALIDITY.
+    fn object_id(&self, folder: &Folder) -> Result<String, Failure> {
+        Ok(format!("F{}-{}", folder.id, folder.uid_validity))
     }
     /// Opens a message for reading in ranges; `None` if it is gone. The default loads it as a whole.
     async fn body(&self, folder: u64, uid: u32) -> Result<Option<Arc<dyn Body>>, Failure> {

@@ -212,6 +212,8 @@ pub enum StatusItem {
     AppendLimit,
     /// RFC 9208 4.1.4.
     DeletedStorage,
+    /// RFC 8474 4.3.
+    MailboxId,
 }
 
 /// FETCH and UID FETCH.
@@ -241,6 +243,18 @@ pub enum FetchItem {
     Body,
     BodyStructure,
     Section(BodySection),
+    /// RFC 3516: `BINARY[1]<offset.length>`; the partial range counts decoded octets.
+    Binary(BodySection),
+    /// RFC 3516.
+    BinarySize(BodySection),
+    /// RFC 8970.
+    Preview,
+    /// RFC 8474.
+    EmailId,
+    /// RFC 8474.
+    ThreadId,
+    /// RFC 8514.
+    SaveDate,
 }
 
 /// `BODY[section]<offset.length>` and the RFC822 items that mean the same.

@@ -162,9 +162,9 @@ impl Connection {
         if self.is_compressed() {
             self.write_compressed().await.inspect_err(|_| self.broken = true)?;
         }
-        while let Some(mut piece) = self.out.next_piece() {
+        while let Some(mut piece) = self.out.next_joined(WRITE_FROM) {
             while !piece.is_empty() {
-                let part = piece.split_to(piece.len().min(WRITE_FROM));
+                let part = piece.split_to(piece.len().min(2 * WRITE_FROM));
                 self.write_all(&part).await.inspect_err(|_| self.broken = true)?;
             }
         }

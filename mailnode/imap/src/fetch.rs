@@ -5,13 +5,18 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::{
-    Message,
+    Message, Millis,
+    binary::{self, Decoding, UnknownEncoding},
     command::{BodySection, FetchItem, SectionText},
     date,
     digest::Digest,
-    mime::{self, Content, Part},
+    layout::Layout,
+    mime,
     response::{self, Out, nil, put},
 };
+
+/// For [`Need::Parts`], a message up to this size is read as a whole; a larger one by ranges.
+pub(crate) const SHORT_MESSAGE: u32 = 32 * 1024;
 
 /// How much of a message the items need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,77 +27,114 @@ pub(crate) enum Need {
     Prefix(u32),
     /// The header, however long it is.
     Header,
+    /// Some ranges, which may depend on its structure.
+    Parts,
     /// All of it.
     Whole,
 }
 
 /// What a list of items needs.
 pub(crate) fn need(items: &[FetchItem]) -> Need {
+    // Decoding in memory is not budgeted, so it is for short messages only.
+    if items.iter().any(|item| matches!(item, FetchItem::Binary(_) | FetchItem::BinarySize(_))) {
+        return Need::Parts;
+    }
     let of = |item: &FetchItem| match item {
         FetchItem::Section(section) if section.path.is_empty() => match (&section.text, section.partial) {
             (SectionText::Header | SectionText::Fields { .. }, _) => Need::Header,
-            (SectionText::Whole, Some((offset, length))) => Need::Prefix(offset.saturating_add(length)),
-            _ => Need::Whole,
+            (SectionText::Whole, Some((offset, length))) if offset < SHORT_MESSAGE => {
+                Need::Prefix(offset.saturating_add(length))
+            }
+            (_, Some(_)) => Need::Parts,
+            (_, None) => Need::Whole,
         },
-        FetchItem::Section(_) => Need::Whole,
+        FetchItem::Section(_) => Need::Parts,
         _ => Need::Nothing,
     };
     items.iter().map(of).fold(Need::Nothing, |sum, one| match (sum, one) {
-        // A header is not of a known length, so that a prefix and a header together are all of it.
-        (Need::Prefix(_), Need::Header) | (Need::Header, Need::Prefix(_)) => Need::Whole,
+        // A header is not of a known length, so neither covers the other.
+        (Need::Prefix(_), Need::Header) | (Need::Header, Need::Prefix(_)) => Need::Parts,
         (sum, one) => sum.max(one),
     })
 }
 
-/// The digests that items need, each once.
-pub(crate) fn digests(items: &[FetchItem]) -> Vec<Digest> {
-    Digest::ALL
-        .into_iter()
-        .filter(|digest| items.iter().any(|item| digest_of(item) == Some(*digest)))
-        .collect()
+/// The digests that items need, in their order.
+pub(crate) fn digests(items: &[FetchItem], rev2: bool) -> Vec<Digest> {
+    let of = |item: &FetchItem| match (item, rev2) {
+        (FetchItem::Envelope, _) => Some(Digest::Envelope),
+        (FetchItem::Body, false) => Some(Digest::Body),
+        (FetchItem::Body, true) => Some(Digest::BodyRev2),
+        (FetchItem::BodyStructure, false) => Some(Digest::BodyStructure),
+        (FetchItem::BodyStructure, true) => Some(Digest::BodyStructureRev2),
+        (FetchItem::Preview, _) => Some(Digest::Preview),
+        (FetchItem::EmailId, _) => Some(Digest::ContentHash),
+        (FetchItem::ThreadId, _) => Some(Digest::ThreadId),
+        _ => None,
+    };
+    items.iter().filter_map(of).collect()
 }
 
-fn digest_of(item: &FetchItem) -> Option<Digest> {
+/// The section of an item that has one.
+pub(crate) fn section_of(item: &FetchItem) -> Option<&BodySection> {
     match item {
-        FetchItem::Envelope => Some(Digest::Envelope),
-        FetchItem::Body => Some(Digest::Body),
-        FetchItem::BodyStructure => Some(Digest::BodyStructure),
+        FetchItem::Section(section) | FetchItem::Binary(section) | FetchItem::BinarySize(section) => {
+            Some(section)
+        }
         _ => None,
     }
 }
 
 /// Whether the items mark a message as seen.
 pub(crate) fn sets_seen(items: &[FetchItem]) -> bool {
-    items.iter().any(|item| matches!(item, FetchItem::Section(section) if !section.peek))
+    items.iter().filter_map(section_of).any(|section| !section.peek)
 }
 
 /// A message as far as it is at hand.
 pub(crate) struct Source {
     /// Octets from the start.
-    pub(crate) octets: Bytes,
-    structure: Option<Part>,
-    /// Those that were asked for.
-    digests: Vec<(Digest, Bytes)>,
+    octets: Bytes,
+    layout: Option<Layout>,
+    /// Those of [`digests`] whose items have not been written yet.
+    digests: std::vec::IntoIter<Bytes>,
+    save_date: Option<Millis>,
 }
 
 impl Source {
-    /// `digests`: those of `asked`, in its order.
-    pub(crate) fn new(octets: Bytes, asked: Vec<Digest>, digests: Vec<Bytes>) -> Self {
-        Self { octets, structure: None, digests: asked.into_iter().zip(digests).collect() }
+    pub(crate) fn new(octets: Bytes, digests: Vec<Bytes>, save_date: Option<Millis>) -> Self {
+        Self { octets, layout: None, digests: digests.into_iter(), save_date }
     }
 
-    fn digest(&self, wanted: Option<Digest>) -> Bytes {
-        let found = self.digests.iter().find(|(digest, _)| Some(*digest) == wanted);
-        found.expect("digests() tells what the items need").1.clone()
+    fn next_digest(&mut self) -> Bytes {
+        self.digests.next().expect("digests() tells what the items need")
     }
 
-    fn structure(&mut self) -> &Part {
-        self.structure.get_or_insert_with(|| mime::walk(&self.octets))
+    fn layout(&mut self) -> &Layout {
+        self.layout.get_or_insert_with(|| Layout::of(&self.octets))
     }
 
     fn header_end(&self) -> usize {
         mime::header_end(&self.octets).unwrap_or(self.octets.len())
     }
+
+    /// `None`: there is no such part. Callers have ruled out [`has_unknown_encoding`].
+    fn decoded(&mut self, section: &BodySection) -> Option<Bytes> {
+        let decoding = Decoding::new(self.layout(), section).ok()??;
+        Some(decoding.all(&self.octets))
+    }
+}
+
+/// Whether the items ask to decode a part of this whole message that cannot be decoded.
+pub(crate) fn has_unknown_encoding(items: &[FetchItem], message: &[u8]) -> bool {
+    let mut layout = None;
+    items.iter().any(|item| match item {
+        FetchItem::Binary(section) | FetchItem::BinarySize(section) => {
+            matches!(
+                Decoding::new(layout.get_or_insert_with(|| Layout::of(message)), section),
+                Err(UnknownEncoding)
+            )
+        }
+        _ => false,
+    })
 }
 
 /// The content of a section.
@@ -105,7 +147,7 @@ pub(crate) enum Section {
 
 /// Writes `* n FETCH (...)` for items that need nothing of the message's content.
 pub(crate) fn write(out: &mut Out, number: u32, message: &Message, items: &[FetchItem], force: Force) {
-    put!(out, "* {number} FETCH (");
+    begin(out, number);
     for (at, item) in force.with(items).enumerate() {
         if at > 0 {
             out.put(b" ");
@@ -113,6 +155,13 @@ pub(crate) fn write(out: &mut Out, number: u32, message: &Message, items: &[Fetc
         write_item(out, message, item, None);
     }
     out.put(b")\r\n");
+}
+
+/// Writes `* n FETCH (`.
+pub(crate) fn begin(out: &mut Out, number: u32) {
+    out.put(b"* ");
+    response::number(out, number.into());
+    out.put(b" FETCH (");
 }
 
 /// Items that are answered without having been asked for.
@@ -144,8 +193,14 @@ pub(crate) fn write_item(out: &mut Out, message: &Message, item: &FetchItem, sou
         (FetchItem::InternalDate, _) => {
             put!(out, "INTERNALDATE \"{}\"", date::internal_date(message.internal_date))
         }
-        (FetchItem::Size, _) => put!(out, "RFC822.SIZE {}", message.size),
-        (FetchItem::Uid, _) => put!(out, "UID {}", message.uid),
+        (FetchItem::Size, _) => {
+            out.put(b"RFC822.SIZE ");
+            response::number(out, message.size.into());
+        }
+        (FetchItem::Uid, _) => {
+            out.put(b"UID ");
+            response::number(out, message.uid.into());
+        }
         (FetchItem::ModSeq, _) => put!(out, "MODSEQ ({})", message.mod_seq),
         (FetchItem::Envelope | FetchItem::Body | FetchItem::BodyStructure, Some(source)) => {
             out.text(match item {
@@ -153,7 +208,35 @@ pub(crate) fn write_item(out: &mut Out, message: &Message, item: &FetchItem, sou
                 FetchItem::Body => "BODY ",
                 _ => "BODYSTRUCTURE ",
             });
-            out.slice(source.digest(digest_of(item)));
+            out.slice(source.next_digest());
+        }
+        (FetchItem::Preview, Some(source)) => {
+            out.put(b"PREVIEW ");
+            response::string(out, &source.next_digest());
+        }
+        (FetchItem::EmailId, Some(source)) => {
+            let hash = source.next_digest().first_chunk().copied().unwrap_or_default();
+            put!(out, "EMAILID ({})", quorumail_text::email_id_of(hash, message.internal_date));
+        }
+        (FetchItem::ThreadId, Some(source)) => {
+            put!(out, "THREADID ({})", String::from_utf8_lossy(&source.next_digest()));
+        }
+        (FetchItem::SaveDate, Some(source)) => {
+            let saved = source.save_date.unwrap_or(message.internal_date);
+            put!(out, "SAVEDATE \"{}\"", date::internal_date(saved));
+        }
+        (FetchItem::BinarySize(section), Some(source)) => {
+            put!(out, "{} {}", section.label, source.decoded(section).map_or(0, |octets| octets.len()));
+        }
+        (FetchItem::Binary(section), Some(source)) => {
+            put!(out, "{} ", section.label);
+            match source.decoded(section) {
+                None => nil(out),
+                Some(octets) => {
+                    binary::announce(out, octets.len(), octets.contains(&0));
+                    out.slice(octets);
+                }
+            }
         }
         (FetchItem::Section(section), Some(source)) => {
             out.text(&section.label);
@@ -191,61 +274,32 @@ pub(crate) fn locate(section: &BodySection, source: &mut Source) -> Option<Secti
             SectionText::Text => source.header_end()..source.octets.len(),
         }
     } else {
-        let part = find(source.structure(), &section.path)?;
-        let inner = match &part.content {
-            Content::Message(inner) => Some(inner.as_ref()),
-            _ => None,
-        };
-        match &section.text {
-            SectionText::Whole => part.body.clone(),
-            SectionText::Mime => part.header.clone(),
-            // RFC 9051 6.4.5.1: HEADER and TEXT are of the message that lies in the part.
-            SectionText::Header | SectionText::Fields { .. } => inner?.header.clone(),
-            SectionText::Text => inner?.body.clone(),
-        }
+        source.layout().range(section)?
     };
-    let SectionText::Fields { names, not } = &section.text else {
-        return Some(Section::Range(narrow(range, section.partial)));
-    };
-    let fields = filter(&source.octets[range], names, *not);
-    // Copied, so that a short range does not keep all fields in memory.
-    Some(Section::Fields(Bytes::copy_from_slice(&fields[narrow(0..fields.len(), section.partial)])))
-}
-
-/// RFC 9051 6.4.5.1: part numbers go through the message that lies in a message/rfc822 as if it were the part; the only
-/// part of what is no multipart is 1.
-fn find<'a>(message: &'a Part, path: &[u32]) -> Option<&'a Part> {
-    let mut part = message;
-    let mut enclosed = true;
-    for &number in path {
-        if let Content::Message(inner) = &part.content
-            && !enclosed
-        {
-            part = inner;
-            enclosed = true;
+    Some(match &section.text {
+        SectionText::Fields { names, not } => {
+            Section::Fields(select_fields(&source.octets[range], names, *not, section.partial))
         }
-        match &part.content {
-            Content::Multipart(parts) => {
-                part = parts.get(usize::try_from(number).ok()?.checked_sub(1)?)?;
-                enclosed = false;
-            }
-            _ if enclosed && number == 1 => enclosed = false,
-            _ => return None,
-        }
-    }
-    Some(part)
+        _ => Section::Range(narrow(range, section.partial)),
+    })
 }
 
 /// The fields of these names (or all others) with the empty line at the end. RFC 9051 6.4.5.1.
-fn filter(header: &[u8], names: &[String], not: bool) -> Vec<u8> {
-    let mut out = Vec::new();
+pub(crate) fn select_fields(
+    header: &[u8],
+    names: &[String],
+    not: bool,
+    partial: Option<(u32, u32)>,
+) -> Bytes {
+    let mut out = Vec::with_capacity(header.len().min(1024) + 2);
     for (name, whole) in mime::fields(header) {
         if names.iter().any(|wanted| wanted.as_bytes().eq_ignore_ascii_case(name)) != not {
             out.extend_from_slice(whole);
         }
     }
     out.extend_from_slice(b"\r\n");
-    out
+    // Copied, so that a short range does not keep all fields in memory.
+    Bytes::copy_from_slice(&out[narrow(0..out.len(), partial)])
 }
 
 #[cfg(test)]
@@ -259,7 +313,7 @@ mod tests {
     fn section(path: &[u32], text: SectionText) -> Option<String> {
         let section =
             BodySection { label: String::new(), peek: true, path: path.to_vec(), text, partial: None };
-        let found = select(&section, &mut Source::new(Bytes::from_static(MESSAGE), Vec::new(), Vec::new()));
+        let found = select(&section, &mut Source::new(Bytes::from_static(MESSAGE), Vec::new(), None));
         found.map(|octets| String::from_utf8(octets.to_vec()).unwrap())
     }
 
@@ -285,11 +339,10 @@ mod tests {
 
     #[test]
     fn the_only_part_of_a_plain_message_is_one() {
-        let mut source =
-            Source::new(Bytes::from_static(b"Subject: x\r\n\r\nbody\r\n"), Vec::new(), Vec::new());
-        let part = find(source.structure(), &[1]).cloned().unwrap();
+        let mut source = Source::new(Bytes::from_static(b"Subject: x\r\n\r\nbody\r\n"), Vec::new(), None);
+        let part = source.layout().find(&[1]).cloned().unwrap();
         assert_eq!(&source.octets[part.body], b"body\r\n");
-        assert!(find(source.structure(), &[2]).is_none() && find(source.structure(), &[1, 1]).is_none());
+        assert!(source.layout().find(&[2]).is_none() && source.layout().find(&[1, 1]).is_none());
     }
 
     #[test]
@@ -320,9 +373,10 @@ mod tests {
             })
         };
         assert_eq!(need(&[FetchItem::Flags, FetchItem::Uid]), Need::Nothing);
-        let envelope = [FetchItem::Flags, FetchItem::Envelope, FetchItem::Envelope];
-        assert_eq!((need(&envelope), digests(&envelope)), (Need::Nothing, vec![Digest::Envelope]));
+        let envelope = [FetchItem::Flags, FetchItem::Envelope];
+        assert_eq!((need(&envelope), digests(&envelope, false)), (Need::Nothing, vec![Digest::Envelope]));
         assert_eq!(need(&[body(Some((5, 10)))]), Need::Prefix(15));
+        assert_eq!(need(&[body(Some((1 << 20, 10)))]), Need::Parts);
         assert_eq!(need(&[body(None)]), Need::Whole);
     }
 }

@@ -10,6 +10,7 @@
 //! IMAP4rev1 (RFC 3501) and IMAP4rev2 (RFC 9051) are served side by side. `docs/reference/rfcs.md` lists the extensions.
 
 mod backend;
+mod binary;
 pub mod codec;
 pub mod command;
 mod compression;
@@ -19,6 +20,7 @@ mod date;
 mod digest;
 pub mod envelope;
 mod fetch;
+mod layout;
 mod observer;
 mod ordering;
 pub mod parse;
@@ -33,7 +35,10 @@ mod uid_set;
 mod url;
 mod view;
 
-pub use backend::{ALL_RIGHTS, Acl, USERS_NAMESPACE};
+pub use backend::{
+    ALL_RIGHTS, Acl, CommandFuture, FlagRanges, FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges,
+    USERS_NAMESPACE,
+};
 pub use backend::{
     AppendTransaction, Appending, Metadata, NewMessage, Notifications, QuotaRoot, Quotas, Snapshot, Watch,
     WatchedFolder,

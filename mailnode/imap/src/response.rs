@@ -86,6 +86,23 @@ impl Out {
         Some(piece)
     }
 
+    /// Like [`Out::next_piece`], but joins short pieces up to about `len` octets, which saves a write for each.
+    pub fn next_joined(&mut self, len: usize) -> Option<Bytes> {
+        let first = self.next_piece()?;
+        if first.len() >= len || self.is_empty() {
+            return Some(first);
+        }
+        let mut joined = Vec::with_capacity((first.len() + self.len).min(2 * len));
+        joined.extend_from_slice(&first);
+        while joined.len() < len
+            && self.pieces.front().map_or(self.tail.len(), Bytes::len) <= len
+            && let Some(piece) = self.next_piece()
+        {
+            joined.extend_from_slice(&piece);
+        }
+        Some(joined.into())
+    }
+
     /// All in one, for tests and short answers.
     pub fn into_bytes(mut self) -> Vec<u8> {
         let mut all = Vec::with_capacity(self.len);
@@ -110,6 +127,19 @@ macro_rules! put {
     };
 }
 pub(crate) use put;
+
+/// A decimal number; faster than formatting it.
+pub fn number(out: &mut Out, mut value: u64) {
+    let (mut digits, mut at) = ([0; 20], 20);
+    loop {
+        at -= 1;
+        digits[at] = b'0' + (value % 10) as u8;
+        value /= 10;
+        if value == 0 {
+            return out.put(&digits[at..]);
+        }
+    }
+}
 
 /// NIL.
 pub fn nil(out: &mut Out) {
@@ -150,7 +180,9 @@ fn quoted(out: &mut Out, value: &[u8]) {
 
 /// A literal, by reference when it is long.
 pub fn literal(out: &mut Out, value: Bytes) {
-    put!(out, "{{{}}}\r\n", value.len());
+    out.put(b"{");
+    number(out, value.len() as u64);
+    out.put(b"}\r\n");
     out.slice(value);
 }
 

@@ -8,11 +8,20 @@ use crate::{
 
 /// Writes the structure of a part; `extended`: with the extension data that only BODYSTRUCTURE has.
 pub fn write(out: &mut Out, message: &[u8], part: &Part, extended: bool) {
+    describe(out, message, part, extended, false);
+}
+
+/// Like [`write()`] for IMAP4rev2, which describes a message/global like a message/rfc822 (RFC 9051 9, media-message).
+pub fn write_rev2(out: &mut Out, message: &[u8], part: &Part, extended: bool) {
+    describe(out, message, part, extended, true);
+}
+
+fn describe(out: &mut Out, message: &[u8], part: &Part, extended: bool, rev2: bool) {
     out.put(b"(");
     match &part.content {
         Content::Multipart(parts) => {
             for child in parts {
-                write(out, message, child, extended);
+                describe(out, message, child, extended, rev2);
             }
             // The grammar wants at least one part (RFC 9051 9, body-type-mpart).
             if parts.is_empty() {
@@ -21,7 +30,7 @@ pub fn write(out: &mut Out, message: &[u8], part: &Part, extended: bool) {
             out.put(b" ");
             string(out, &part.content_type.subtype);
         }
-        Content::Leaf | Content::Message(_) => single(out, message, part, extended),
+        Content::Leaf | Content::Message(_) => single(out, message, part, extended, rev2),
     }
     if extended {
         extension(out, message, part);
@@ -29,11 +38,13 @@ pub fn write(out: &mut Out, message: &[u8], part: &Part, extended: bool) {
     out.put(b")");
 }
 
-fn single(out: &mut Out, message: &[u8], part: &Part, extended: bool) {
+fn single(out: &mut Out, message: &[u8], part: &Part, extended: bool, rev2: bool) {
+    let is_message =
+        part.content_type.is("message", "rfc822") || (rev2 && part.content_type.is("message", "global"));
     let header = &message[part.header.clone()];
     // A multipart that could not be taken apart is no multipart to the client: it would look for parts.
     let opaque = part.content_type.kind.eq_ignore_ascii_case(b"multipart")
-        || (part.content_type.is("message", "rfc822") && part.content == Content::Leaf);
+        || (is_message && part.content == Content::Leaf);
     if opaque {
         out.put(b"\"application\" \"octet-stream\"");
     } else {
@@ -54,11 +65,11 @@ fn single(out: &mut Out, message: &[u8], part: &Part, extended: bool) {
     string(out, &encoding);
     put!(out, " {}", part.body.len());
     let lines = || message[part.body.clone()].iter().filter(|&&b| b == b'\n').count();
-    if let Content::Message(inner) = &part.content {
+    if is_message && let Content::Message(inner) = &part.content {
         out.put(b" ");
         envelope::write(out, &message[inner.header.clone()]);
         out.put(b" ");
-        write(out, message, inner, extended);
+        describe(out, message, inner, extended, rev2);
         put!(out, " {}", lines());
     } else if !opaque && part.content_type.kind.eq_ignore_ascii_case(b"text") {
         put!(out, " {}", lines());
@@ -134,6 +145,15 @@ mod tests {
             r#"("text" "plain" NIL NIL NIL "7bit" 10 2)"#
         );
         assert_eq!(shown("\r\n", true), r#"("text" "plain" NIL NIL NIL "7bit" 0 0 NIL NIL NIL NIL)"#);
+    }
+
+    #[test]
+    fn message_global_has_a_structure_only_in_rev2() {
+        let message = "Content-Type: message/global\r\n\r\nSubject: in\r\n\r\nbody\r\n";
+        assert_eq!(shown(message, false), r#"("message" "global" NIL NIL NIL "7bit" 21)"#);
+        let mut out = Out::default();
+        write_rev2(&mut out, message.as_bytes(), &mime::walk(message.as_bytes()), false);
+        assert!(out.into_bytes().ends_with(br#" ("text" "plain" NIL NIL NIL "7bit" 6 1) 3)"#));
     }
 
     #[test]

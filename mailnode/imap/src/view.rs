@@ -139,6 +139,18 @@ impl View {
         self.own.extend(mod_seq);
     }
 
+    /// Like [`View::changed_by_us`], for a change that found the folder at `previous`. If that is what the session knows,
+    /// nothing else has happened, and the changed messages need not be read again.
+    pub(crate) fn changed_by_us_after(&mut self, previous: u64, mod_seq: u64) {
+        if previous != self.folder.highest_mod_seq {
+            return self.changed_by_us(Some(mod_seq));
+        }
+        self.folder.highest_mod_seq = mod_seq;
+        if self.reported_mod_seq == previous {
+            self.reported_mod_seq = mod_seq;
+        }
+    }
+
     /// Whether this session has made changes since it last asked for those of others.
     pub(crate) fn is_behind_own_changes(&self) -> bool {
         !self.own.is_empty()

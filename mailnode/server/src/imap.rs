@@ -1,6 +1,8 @@
 //! The IMAP adapter: converts between the types of `quorumail-imap` and the mailbox API of `quorumail-access`.
 
 mod acl;
+mod digests;
+mod flag_ranges;
 mod folder_state;
 mod search;
 
@@ -13,8 +15,8 @@ use quorumail_access::{
     mailbox::{self, FolderKey, MailboxError, Mailboxes},
 };
 use quorumail_imap::{
-    Backend, Body, Changes, DIGEST_VERSION, Digest, Failure, FlagChange, Flags, Folder, Found, LoginFailure,
-    Mailbox, Message, Millis, Octets, Selection, Since, SpecialUse, Stored, UidSet,
+    Backend, Body, Changes, CommandFuture, DIGEST_VERSION, Digest, Failure, FlagChange, Flags, Folder, Found,
+    LoginFailure, Mailbox, Message, Millis, Octets, Selection, Since, SpecialUse, Stored, UidSet,
 };
 use quorumail_memory::Budget;
 use quorumail_store::{Flag, FoundMessage, MessageMeta, ModSeq, StoreFlags, Timestamp, Uid};
@@ -34,6 +36,14 @@ impl quorumail_store::Digests for ImapDigests {
 
     fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
         Digest::of_number(kind)?.compute(octets, whole)
+    }
+
+    fn family(&self, kind: u8) -> u8 {
+        Digest::of_number(kind).map_or(0, Digest::family)
+    }
+
+    fn companion(&self, kind: u8, len: u32) -> Option<u8> {
+        Digest::of_number(kind)?.companion(len).map(Digest::number)
     }
 }
 
@@ -76,6 +86,25 @@ impl Body for OpenBody {
 /// With the token that revokes its session.
 struct OpenMailbox(mailbox::Mailbox, CancellationToken);
 
+impl OpenMailbox {
+    async fn stored_messages(
+        &self,
+        folder: u64,
+        uids: &[u32],
+        octets: Octets,
+        digests: &[Digest],
+    ) -> Result<Vec<Option<Found>>, Failure> {
+        let octets = match octets {
+            Octets::Nothing => quorumail_store::Octets::Nothing,
+            Octets::Prefix(most) => quorumail_store::Octets::Prefix(most),
+            Octets::Whole => quorumail_store::Octets::Whole,
+        };
+        let digests = digests.iter().map(|digest| digest.number()).collect();
+        let found = self.0.messages(FolderKey(folder), &uids_in(uids), octets, digests).await;
+        Ok(found.map_err(failure)?.into_iter().map(|found| found.map(found_out)).collect())
+    }
+}
+
 #[async_trait]
 impl Mailbox for OpenMailbox {
     async fn folders(&self) -> Result<Vec<Folder>, Failure> {
@@ -117,14 +146,31 @@ impl Mailbox for OpenMailbox {
         octets: Octets,
         digests: &[Digest],
     ) -> Result<Vec<Option<Found>>, Failure> {
-        let octets = match octets {
-            Octets::Nothing => quorumail_store::Octets::Nothing,
-            Octets::Prefix(most) => quorumail_store::Octets::Prefix(most),
-            Octets::Whole => quorumail_store::Octets::Whole,
-        };
-        let digests = digests.iter().map(|digest| digest.number()).collect();
-        let found = self.0.messages(FolderKey(folder), &uids_in(uids), octets, digests).await;
-        Ok(found.map_err(failure)?.into_iter().map(|found| found.map(found_out)).collect())
+        match self.0.has_data_level() {
+            true => self.stored_messages(folder, uids, octets, digests).await,
+            false => self.messages_while_upgrading(folder, uids, octets, digests).await,
+        }
+    }
+
+    async fn save_dates(&self, folder: u64, uids: &[u32]) -> Result<Vec<Option<Millis>>, Failure> {
+        let dates = self.0.save_dates(FolderKey(folder), &uids_in(uids)).await.map_err(failure)?;
+        Ok(dates.into_iter().map(|date| date.map(|date| date.0)).collect())
+    }
+
+    fn scope<'a>(&self, command: CommandFuture<'a>) -> CommandFuture<'a> {
+        Box::pin(quorumail_access::read_scope::run(command))
+    }
+
+    fn caches_layout(&self) -> bool {
+        self.0.has_data_level()
+    }
+
+    fn flag_ranges(&self) -> Option<&dyn quorumail_imap::FlagRanges> {
+        if self.0.has_data_level() { Some(self) } else { None }
+    }
+
+    fn object_id(&self, folder: &Folder) -> Result<String, Failure> {
+        self.0.object_id(&folder.name, quorumail_store::UidValidity(folder.uid_validity)).map_err(failure)
     }
 
     async fn body(&self, folder: u64, uid: u32) -> Result<Option<Arc<dyn Body>>, Failure> {
@@ -167,11 +213,7 @@ impl Mailbox for OpenMailbox {
         flags: Flags,
         unchanged_since: Option<u64>,
     ) -> Result<Stored, Failure> {
-        let mode = match change {
-            FlagChange::Replace => StoreFlags::Replace,
-            FlagChange::Add => StoreFlags::Add,
-            FlagChange::Remove => StoreFlags::Remove,
-        };
+        let mode = mode_in(change);
         let (uids, unchanged_since) = (uids_in(uids), unchanged_since.map(ModSeq));
         let stored = self.0.store(FolderKey(folder), &uids, mode, flags_in(flags), unchanged_since).await;
         let mailbox::Stored { mod_seq, messages, modified } = stored.map_err(failure)?;
@@ -284,6 +326,14 @@ fn message_out(message: MessageMeta) -> Message {
 
 fn flags_out(flags: quorumail_store::Flags) -> Flags {
     flags.into_iter().map(|flag| flag.0).collect()
+}
+
+fn mode_in(change: FlagChange) -> StoreFlags {
+    match change {
+        FlagChange::Replace => StoreFlags::Replace,
+        FlagChange::Add => StoreFlags::Add,
+        FlagChange::Remove => StoreFlags::Remove,
+    }
 }
 
 fn flags_in(flags: Flags) -> quorumail_store::Flags {

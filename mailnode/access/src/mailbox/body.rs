@@ -3,7 +3,6 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use quorumail_consensus::GroupId;
 use quorumail_store::{BodyId, BodyQuery, BodyReply, Octets, Rights, Uid};
 
@@ -46,7 +45,7 @@ impl Mailbox {
 
 impl Body {
     /// The bytes of `range`, as far as the body reaches; `None` if the body has been purged. Large bodies are stored in
-    /// chunks of [`CHUNK_BYTES`](crate::groups::CHUNK_BYTES), and each chunk that overlaps the range is read.
+    /// chunks of [`CHUNK_BYTES`](crate::groups::CHUNK_BYTES), and the first read of a chunk verifies all of it.
     pub async fn read(&self, range: Range<u32>) -> Result<Option<Bytes>, MailboxError> {
         match &self.0 {
             Source::Loaded(bytes) => {
@@ -67,11 +66,10 @@ impl Body {
 
 /// `None`: the node that replied does not support the query.
 async fn query(groups: &Groups, group: GroupId, query: BodyQuery) -> Result<Option<BodyReply>, MailboxError> {
-    let reply =
-        groups.consensus.query(group, query.encode(), READ_TIMEOUT).boxed().await.map_err(|error| {
-            tracing::warn!(group = group.0, %error, "a mailbox read could not be completed");
-            MailboxError::Unavailable
-        })?;
+    let reply = groups.query_bytes(group, query.encode(), READ_TIMEOUT).await.map_err(|error| {
+        tracing::warn!(group = group.0, %error, "a mailbox read could not be completed");
+        MailboxError::Unavailable
+    })?;
     match BodyReply::decode(&reply) {
         Some(BodyReply::Unreadable(reason)) => {
             tracing::warn!(group = group.0, reason, "a message cannot be read");

@@ -57,6 +57,12 @@ fn item(lexer: &mut Lexer<'_>, items: &mut Vec<FetchItem>, macros: bool) -> Pars
         "RFC822.TEXT" => &[rfc822("RFC822.TEXT", false, SectionText::Text)],
         "BODY" | "BODY.PEEK" if lexer.peek() == Some(b'[') => &[section(lexer, word == "BODY.PEEK")?],
         "BODY" => &[Body],
+        "BINARY" | "BINARY.PEEK" => &[binary(lexer, word == "BINARY.PEEK")?],
+        "BINARY.SIZE" => &[FetchItem::BinarySize(binary_section(lexer, "BINARY.SIZE", true)?)],
+        "PREVIEW" => &[preview(lexer)?],
+        "EMAILID" => &[FetchItem::EmailId],
+        "THREADID" => &[FetchItem::ThreadId],
+        "SAVEDATE" => &[FetchItem::SaveDate],
         "FAST" if macros => &[Flags, InternalDate, Size],
         "ALL" if macros => &[Flags, InternalDate, Size, Envelope],
         "FULL" if macros => &[Flags, InternalDate, Size, Envelope, Body],
@@ -76,23 +82,8 @@ fn rfc822(label: &str, peek: bool, text: SectionText) -> FetchItem {
 
 /// `[section]<offset.length>`.
 fn section(lexer: &mut Lexer<'_>, peek: bool) -> Parsed<FetchItem> {
-    lexer.expect(b'[', "missing section")?;
-    let mut label = "BODY[".to_owned();
-    let mut path = Vec::new();
-    while lexer.peek().is_some_and(|b| b.is_ascii_digit()) {
-        let number = lexer.number()?;
-        if number == 0 || path.len() >= mime::MAX_DEPTH {
-            return Err(ParseError("invalid part number"));
-        }
-        if !path.is_empty() {
-            label.push('.');
-        }
-        write!(label, "{number}").expect("writing to a string does not fail");
-        path.push(number);
-        if !lexer.eat(b'.') {
-            break;
-        }
-    }
+    let mut label = "BODY".to_owned();
+    let path = part_numbers(lexer, &mut label)?;
     let word = lexer.item_word();
     // A dot has been read whenever a word follows part numbers.
     if !path.is_empty() && !word.is_empty() {
@@ -118,17 +109,70 @@ fn section(lexer: &mut Lexer<'_>, peek: bool) -> Parsed<FetchItem> {
     };
     lexer.expect(b']', "unterminated section")?;
     label.push(']');
+    let partial = partial(lexer, &mut label)?;
+    Ok(FetchItem::Section(BodySection { label, peek, path, text, partial }))
+}
+
+/// RFC 3516 7.
+fn binary(lexer: &mut Lexer<'_>, peek: bool) -> Parsed<FetchItem> {
+    let mut section = binary_section(lexer, "BINARY", peek)?;
+    section.partial = partial(lexer, &mut section.label)?;
+    Ok(FetchItem::Binary(section))
+}
+
+fn binary_section(lexer: &mut Lexer<'_>, name: &str, peek: bool) -> Parsed<BodySection> {
+    let mut label = name.to_owned();
+    let path = part_numbers(lexer, &mut label)?;
+    lexer.expect(b']', "a BINARY section consists of part numbers only")?;
+    label.push(']');
+    Ok(BodySection { label, peek, path, text: SectionText::Whole, partial: None })
+}
+
+/// RFC 8970 4.1: LAZY permits NIL, which is never needed here.
+fn preview(lexer: &mut Lexer<'_>) -> Parsed<FetchItem> {
+    if lexer.eat_word(" (LAZY") {
+        lexer.expect(b')', "unknown PREVIEW modifier")?;
+    }
+    Ok(FetchItem::Preview)
+}
+
+/// `[1.2`, also appended to `label`.
+fn part_numbers(lexer: &mut Lexer<'_>, label: &mut String) -> Parsed<Vec<u32>> {
+    lexer.expect(b'[', "missing section")?;
+    label.push('[');
+    let mut path = Vec::new();
+    while lexer.peek().is_some_and(|b| b.is_ascii_digit()) {
+        let number = lexer.number()?;
+        if number == 0 || path.len() >= mime::MAX_DEPTH {
+            return Err(ParseError("invalid part number"));
+        }
+        if !path.is_empty() {
+            label.push('.');
+        }
+        write!(label, "{number}").expect("writing to a string does not fail");
+        path.push(number);
+        if !lexer.eat(b'.') {
+            break;
+        }
+    }
+    Ok(path)
+}
+
+/// An optional `<offset.length>`; the offset is appended to `label`.
+fn partial(lexer: &mut Lexer<'_>, label: &mut String) -> Parsed<Option<(u32, u32)>> {
     let mut partial = None;
     if lexer.eat(b'<') {
-        let offset = lexer.number()?;
+        let offset = lexer.number64()?;
         lexer.expect(b'.', "a partial range must have the form <offset.length>")?;
-        let length = lexer.number()?;
+        let length = lexer.number64()?;
         lexer.expect(b'>', "a partial range must have the form <offset.length>")?;
         if length == 0 {
             return Err(ParseError("a partial range must not be empty"));
         }
         write!(label, "<{offset}>").expect("writing to a string does not fail");
-        partial = Some((offset, length));
+        // RFC 9051 9 allows 63 bits. No message is that long.
+        partial =
+            Some((u32::try_from(offset).unwrap_or(u32::MAX), u32::try_from(length).unwrap_or(u32::MAX)));
     }
-    Ok(FetchItem::Section(BodySection { label, peek, path, text, partial }))
+    Ok(partial)
 }

@@ -14,6 +14,7 @@ const AFTER_LOGIN: &[&str] = &[
     // Adding and moving messages.
     "UIDPLUS MOVE CATENATE",
     // Fetching.
+    "BINARY PREVIEW OBJECTID SAVEDATE",
     // Searching.
     "ESEARCH SEARCHRES WITHIN",
     // Sorting and threading.

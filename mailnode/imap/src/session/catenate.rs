@@ -39,7 +39,7 @@ impl Session {
         };
         upload.count_part(body.size)?;
         let (message, _memory) = body.load(PARSE_COPIES).await?;
-        let found = fetch::locate(&parsed.section, &mut Source::new(message.clone(), Vec::new(), Vec::new()));
+        let found = fetch::locate(&parsed.section, &mut Source::new(message.clone(), Vec::new(), None));
         let mut part = match found.ok_or_else(|| bad_url(url))? {
             Section::Range(range) => message.slice(range),
             Section::Fields(fields) => fields,

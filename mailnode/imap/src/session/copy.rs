@@ -36,7 +36,7 @@ impl Session {
         let is_transfer = is_shared(folder) || is_shared(&self.selected().folder.name);
         let at_once = if is_transfer { TRANSFERRED_AT_ONCE } else { usize::MAX };
         while failed.is_none()
-            && let Some(uids) = steps.next(self.selected(), &mut false)
+            && let Some(uids) = steps.next(self.selected())
         {
             for uids in uids.chunks(at_once) {
                 match self.ask(mailbox.copy(from, uids, folder, remove)).await {
@@ -102,7 +102,7 @@ impl Session {
             Some(set) => {
                 let numbers = self.begin(&mailbox, &set, true).await?;
                 let mut steps = Steps::new(numbers);
-                while let Some(uids) = steps.next(self.selected(), &mut false) {
+                while let Some(uids) = steps.next(self.selected()) {
                     self.ask(mailbox.expunge(folder, Some(&uids))).await?;
                 }
             }

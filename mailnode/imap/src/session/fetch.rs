@@ -1,14 +1,16 @@
-//! FETCH. RFC 9051 6.4.5; RFC 7162 (CONDSTORE).
+//! FETCH. RFC 9051 6.4.5; RFC 3516 (BINARY), RFC 7162 (CONDSTORE), RFC 8474 (OBJECTID), RFC 8514 (SAVEDATE), RFC 8970
+//! (PREVIEW).
 
 use std::{collections::HashMap, sync::Arc};
 
 use super::{
     Done, Reply, Session, Stop,
     fetching::{Batch, Read, Reading},
+    flag_ranges,
     streaming::Streamed,
 };
 use crate::{
-    Closed, FlagChange, Flags, Found, Mailbox, Since,
+    Closed, FlagChange, Flags, Mailbox, Message, Since,
     command::{Fetch, FetchItem},
     fetch::{self, Force, Source},
     response::put,
@@ -21,6 +23,7 @@ use crate::{
 struct Lacking {
     gone: bool,
     unreadable: u32,
+    unknown_encoding: bool,
 }
 
 impl Session {
@@ -32,23 +35,22 @@ impl Session {
         if let Some(since) = fetch.changed_since {
             numbers = self.changed_since(&mailbox, numbers, since).await?;
         }
-        let shared = self.shared.clone();
-        let view = self.selected();
-        let seen = fetch::sets_seen(&fetch.items) && !view.read_only;
-        let need = fetch::need(&fetch.items);
-        let digests = fetch::digests(&fetch.items);
-        let mut reading = Reading::new(shared, mailbox.clone(), view.folder.id, need, numbers).with(digests);
         let mut lacking = Lacking::default();
-        reading.refill(view);
-        let mut batch = reading.next_to_fetch(&fetch.items).await?;
-        while !batch.messages.is_empty() {
-            reading.refill(self.selected());
-            // The next batch is read while this one goes out. A failure to read it must not cut a response short.
-            let ((), next) = tokio::try_join!(
-                self.write_batch(&mailbox, &fetch.items, seen, batch, &mut lacking),
-                async { Ok(reading.next_to_fetch(&fetch.items).await) }
-            )?;
-            batch = next?;
+        if fetch.items == [FetchItem::Uid] {
+            self.fetch_uids(&numbers).await?;
+        } else if let Some(backend) =
+            mailbox.flag_ranges().filter(|_| flag_ranges::suffices_for(&fetch.items))
+        {
+            lacking.gone = self.fetch_flags(backend, &numbers, &fetch.items).await? < numbers.len();
+        } else {
+            self.fetch_messages(&mailbox, numbers, &fetch.items, &mut lacking).await?;
+        }
+        if lacking.unknown_encoding {
+            return Err(Reply::no(
+                "[UNKNOWN-CTE]",
+                "a part has an unknown transfer encoding; fetch it with BODY",
+            )
+            .into());
         }
         if lacking.unreadable > 0 {
             // RFC 5530 3: UNAVAILABLE is temporary, and it is tried to get them back.
@@ -62,6 +64,33 @@ impl Session {
             return Err(Reply::no("[EXPUNGEISSUED]", "some of the requested messages no longer exist").into());
         }
         Ok(Reply::ok("fetched"))
+    }
+
+    async fn fetch_messages(
+        &mut self,
+        mailbox: &Arc<dyn Mailbox>,
+        numbers: Runs,
+        items: &[FetchItem],
+        lacking: &mut Lacking,
+    ) -> Result<(), Stop> {
+        let (shared, digests) = (self.shared.clone(), fetch::digests(items, self.enabled.rev2));
+        let view = self.selected();
+        let seen = fetch::sets_seen(items) && !view.read_only;
+        let mut reading =
+            Reading::new(shared, mailbox.clone(), view.folder.id, fetch::need(items), numbers).with(digests);
+        reading.refill(view);
+        let mut batch = reading.next_to_fetch(items).await?;
+        while !batch.messages.is_empty() {
+            reading.refill(self.selected());
+            // The next batch is read while this one goes out. The read comes first, because writing to a quick client
+            // never waits. Its failure must not cut a response short.
+            let (next, ()) = tokio::try_join!(
+                async { Ok(reading.next_to_fetch(items).await) },
+                self.write_batch(mailbox, items, seen, batch, lacking)
+            )?;
+            batch = next?;
+        }
+        Ok(())
     }
 
     /// Those of the numbers whose messages changed after a MODSEQ: what changed is looked at, not the folder.
@@ -103,9 +132,28 @@ impl Session {
         mut batch: Batch,
         lacking: &mut Lacking,
     ) -> Result<(), Closed> {
+        for (_, read) in &mut batch.messages {
+            let is_refused = match read {
+                Read::Found(found) => fetch::has_unknown_encoding(items, &found.octets),
+                Read::Streamed(_, streamed) => streamed.has_unknown_encoding,
+                _ => false,
+            };
+            if is_refused {
+                // It gets no response, and stays unseen.
+                (*read, lacking.unknown_encoding) = (Read::Gone, true);
+            }
+        }
         let newly_seen = if seen { self.mark_seen(mailbox, &mut batch).await } else { UidSet::default() };
-        for (wanted, read) in batch.messages.drain(..) {
-            let (found, streamed) = match read {
+        let mut changed_items = Vec::new();
+        if !newly_seen.is_empty() {
+            changed_items.extend(Force { flags: true, mod_seq: self.condstore }.with(items).cloned());
+            if self.changes_carry_uid() && !items.contains(&FetchItem::Uid) {
+                changed_items.push(FetchItem::Uid);
+            }
+        }
+        let shows_flags = items.contains(&FetchItem::Flags);
+        for (at, (wanted, read)) in batch.messages.drain(..).enumerate() {
+            let (mut found, streamed) = match read {
                 Read::Found(found) => (found, None),
                 Read::Streamed(found, streamed) => (found, Some(streamed)),
                 Read::Gone => {
@@ -117,9 +165,14 @@ impl Session {
                     continue;
                 }
             };
-            let flags = newly_seen.contains(wanted.uid);
-            let force = Force { flags, mod_seq: flags && self.condstore };
-            self.write_message(wanted.number, found, streamed, items, force).await?;
+            let changed = newly_seen.contains(wanted.uid);
+            if (shows_flags || changed) && self.selected().is_recent(wanted.uid) {
+                found.message.flags.insert("\\Recent".to_owned());
+            }
+            let source =
+                Source::new(found.octets, found.digests, batch.save_dates.get(at).copied().flatten());
+            let items = if changed { &changed_items[..] } else { items };
+            self.write_message(wanted.number, &found.message, source, streamed, items).await?;
         }
         // A long answer must not keep the thread from others: writing to a quick client never waits.
         tokio::task::yield_now().await;
@@ -130,24 +183,23 @@ impl Session {
     async fn write_message(
         &mut self,
         number: u32,
-        found: Found,
+        message: &Message,
+        mut source: Source,
         mut streamed: Option<Box<Streamed>>,
         items: &[FetchItem],
-        force: Force,
     ) -> Result<(), Closed> {
-        let mut source = Source::new(found.octets, fetch::digests(items), found.digests);
-        put!(&mut self.connection.out, "* {number} FETCH (");
-        for (at, item) in force.with(items).enumerate() {
+        fetch::begin(&mut self.connection.out, number);
+        for (at, item) in items.iter().enumerate() {
             let out = &mut self.connection.out;
             if at > 0 {
                 out.put(b" ");
             }
-            match (item, &mut streamed) {
-                (FetchItem::Section(section), Some(streamed)) => {
+            match (fetch::section_of(item), &mut streamed) {
+                (Some(section), Some(streamed)) => {
                     put!(out, "{} ", section.label);
                     self.write_section(streamed).await?;
                 }
-                _ => fetch::write_item(out, &found.message, item, Some(&mut source)),
+                _ => fetch::write_item(out, message, item, Some(&mut source)),
             }
             self.connection.flush_when_full().await?;
         }

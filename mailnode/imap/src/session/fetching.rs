@@ -8,10 +8,15 @@ use quorumail_memory::{ALLOWANCE, Reservation, SMALL_MESSAGE};
 
 use super::{
     Shared, ask,
-    streaming::{StoredBody, Streamed},
+    streaming::{Held, StoredBody, Streamed},
 };
 use crate::{
-    Digest, Failure, Found, Mailbox, Octets, command::FetchItem, fetch::Need, mime, sequence::Runs,
+    Digest, Failure, Found, Mailbox, Millis, Octets,
+    command::FetchItem,
+    fetch::{Need, SHORT_MESSAGE},
+    layout::Layout,
+    mime,
+    sequence::Runs,
     view::View,
 };
 
@@ -98,7 +103,10 @@ impl Read {
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) messages: Vec<(Wanted, Read)>,
+    /// Of the messages, in their order, if SAVEDATE is fetched.
+    pub(super) save_dates: Vec<Option<Millis>>,
     _memory: Reservation,
+    held: Held,
 }
 
 impl Reading {
@@ -122,7 +130,8 @@ impl Reading {
 
     /// Looks up what the next batch is about; to be called before [`Reading::next`].
     pub(super) fn refill(&mut self, view: &View) {
-        let most = if self.need == Need::Nothing { BATCH_LISTED } else { BATCH_READ };
+        let most =
+            if self.need == Need::Nothing || self.uses_cached_header() { BATCH_LISTED } else { BATCH_READ };
         while self.waiting.len() < most {
             let Some((first, last)) = self.numbers.pop_front() else { return };
             self.waiting.push_back(Wanted { number: first, uid: view.uid_of(first) });
@@ -141,7 +150,7 @@ impl Reading {
                     let memory = self.hold(&mut read)?;
                     self.at_once = self.at_once.saturating_mul(2);
                     let messages = self.waiting.drain(..read.len()).zip(read).collect();
-                    return Ok(Batch { messages, _memory: memory });
+                    return Ok(Batch { messages, _memory: memory, ..Batch::default() });
                 }
                 Err(Failure::Unreadable) if count > 1 => self.at_once = count / 2,
                 Err(Failure::Unreadable) if self.unreadable < MAX_UNREADABLE => {
@@ -158,12 +167,13 @@ impl Reading {
     /// The next batch of a FETCH, in which the messages that were left in the store are ready to be streamed.
     pub(super) async fn next_to_fetch(&mut self, items: &[FetchItem]) -> Result<Batch, Failure> {
         let mut batch = self.next().await?;
+        if items.contains(&FetchItem::SaveDate) && !batch.messages.is_empty() {
+            let uids: Vec<u32> = batch.messages.iter().map(|(wanted, _)| wanted.uid).collect();
+            batch.save_dates = ask(&self.shared, self.mailbox.save_dates(self.folder, &uids)).await?;
+        }
         for (_, read) in &mut batch.messages {
             let Read::InStore(found) = read else { continue };
-            let prepared = match self.open(found).await {
-                Ok(Some(body)) => body.prepare(items).await.map(Some),
-                other => other.map(|_| None),
-            };
+            let prepared = self.prepare(found, items, &mut batch.held).await;
             *read = match prepared {
                 Ok(Some(streamed)) => Read::Streamed(found.clone(), Box::new(streamed)),
                 Ok(None) => Read::Gone,
@@ -175,6 +185,27 @@ impl Reading {
             };
         }
         Ok(batch)
+    }
+
+    /// Finds and verifies the sections of a message that was left in the store; `None` if it is gone.
+    async fn prepare(
+        &self,
+        found: &Found,
+        items: &[FetchItem],
+        held: &mut Held,
+    ) -> Result<Option<Streamed>, Failure> {
+        let Some(body) = self.open(found).await? else { return Ok(None) };
+        let mut layout = None;
+        if self.mailbox.caches_layout() && Streamed::needs_layout(items) {
+            let _memory = self.shared.backend.memory().read().await?;
+            let read = self.ask(&[found.message.uid], Octets::Nothing, &[Digest::Parts]).await?;
+            layout = read.first().and_then(|found| Layout::decode(&found.as_ref()?.digests[0]));
+        }
+        body.prepare(items, layout, held).await.map(Some)
+    }
+
+    fn uses_cached_header(&self) -> bool {
+        self.need == Need::Header && self.mailbox.caches_layout()
     }
 
     /// Opens a message that was left in the store; `None` if it is gone.
@@ -213,22 +244,32 @@ impl Reading {
     async fn read(&self, count: usize) -> Result<Vec<Read>, Failure> {
         const MOST: u32 = SMALL_MESSAGE as u32;
         let uids: Vec<u32> = self.waiting.iter().take(count).map(|wanted| wanted.uid).collect();
+        let cached_header = self.uses_cached_header();
         let octets = match self.need {
             Need::Nothing => Octets::Nothing,
             Need::Prefix(octets) => Octets::Prefix(octets.clamp(1, MOST)),
+            Need::Header if cached_header => Octets::Nothing,
             Need::Header => Octets::Prefix(HEADER_PREFIX),
-            Need::Whole => Octets::Prefix(MOST),
+            Need::Parts if self.mailbox.caches_layout() => Octets::Prefix(SHORT_MESSAGE),
+            Need::Parts | Need::Whole => Octets::Prefix(MOST),
         };
-        let _memory = match octets == Octets::Nothing && self.digests.is_empty() {
+        let digests: Vec<Digest> =
+            self.digests.iter().copied().chain(cached_header.then_some(Digest::Header)).collect();
+        let _memory = match octets == Octets::Nothing && digests.is_empty() {
             true => Reservation::default(),
             false => self.shared.backend.memory().read().await?,
         };
-        let classify = |found: Option<Found>| match found {
-            None => Read::Gone,
-            Some(found) if self.is_enough(&found) => Read::Found(found),
-            Some(found) => Read::InStore(Found { octets: Bytes::new(), ..found }),
+        let classify = |found: Option<Found>| {
+            let Some(mut found) = found else { return Read::Gone };
+            if cached_header {
+                found.octets = found.digests.pop().unwrap_or_default();
+            }
+            match self.is_enough(&found) {
+                true => Read::Found(found),
+                false => Read::InStore(Found { octets: Bytes::new(), ..found }),
+            }
         };
-        Ok(self.ask(&uids, octets).await?.into_iter().map(classify).collect())
+        Ok(self.ask(&uids, octets, &digests).await?.into_iter().map(classify).collect())
     }
 
     /// Whether the octets that were read include all that are needed.
@@ -238,14 +279,18 @@ impl Reading {
                 Need::Nothing => true,
                 Need::Prefix(octets) => found.octets.len() >= octets as usize,
                 Need::Header => mime::header_end(&found.octets).is_some(),
-                Need::Whole => false,
+                Need::Parts | Need::Whole => false,
             }
     }
 
-    async fn ask(&self, uids: &[u32], octets: Octets) -> Result<Vec<Option<Found>>, Failure> {
-        let found =
-            ask(&self.shared, self.mailbox.messages(self.folder, uids, octets, &self.digests)).await?;
-        let digested = |found: &Found| found.digests.len() == self.digests.len();
+    async fn ask(
+        &self,
+        uids: &[u32],
+        octets: Octets,
+        digests: &[Digest],
+    ) -> Result<Vec<Option<Found>>, Failure> {
+        let found = ask(&self.shared, self.mailbox.messages(self.folder, uids, octets, digests)).await?;
+        let digested = |found: &Found| found.digests.len() == digests.len();
         if found.is_empty() || found.len() > uids.len() || !found.iter().flatten().all(digested) {
             // Against its contract; asking again would not end.
             return Err(Failure::Unavailable);

@@ -24,7 +24,12 @@ impl Session {
             return Err(Reply::no("[USEATTR]", "a folder can have only one special-use attribute").into());
         }
         self.ask(mailbox.create(folder, special_use.first().copied())).await?;
-        Ok(Reply::ok("created"))
+        // RFC 8474 4.1. The folder exists now, even if it cannot be read, or not by this user.
+        let id = self.ask(mailbox.folder(folder)).await.and_then(|folder| mailbox.object_id(&folder));
+        Ok(Reply {
+            code: id.map(|id| format!("[MAILBOXID ({id})]")).unwrap_or_default(),
+            ..Reply::ok("created")
+        })
     }
 
     pub(super) async fn delete(&mut self, mailbox: Arc<dyn Mailbox>, folder: &str) -> Done {
@@ -111,11 +116,14 @@ impl Session {
                 deleted_bytes = self.ask(quotas.deleted_bytes(folder.id)).await?;
             }
         }
+        let object_id =
+            if items.contains(&StatusItem::MailboxId) { mailbox.object_id(folder)? } else { String::new() };
         write_status(
             &mut self.connection.out,
             folder,
             counts,
             deleted_bytes,
+            &object_id,
             items,
             self.shared.config.max_message_size,
         );
@@ -143,6 +151,7 @@ fn write_status(
     folder: &Folder,
     counts: FolderCounts,
     deleted_bytes: u64,
+    object_id: &str,
     items: &[StatusItem],
     append_limit: usize,
 ) {
@@ -163,6 +172,7 @@ fn write_status(
             StatusItem::Unseen => put!(out, "UNSEEN {}", folder.unseen),
             StatusItem::Size => put!(out, "SIZE {}", folder.bytes),
             StatusItem::HighestModSeq => put!(out, "HIGHESTMODSEQ {}", folder.highest_mod_seq),
+            StatusItem::MailboxId => put!(out, "MAILBOXID ({object_id})"),
             StatusItem::AppendLimit => put!(out, "APPENDLIMIT {append_limit}"),
         }
     }

@@ -45,7 +45,7 @@ impl Steps {
     }
 
     /// The UIDs of the next step, without those that are known to be gone.
-    pub(super) fn next(&mut self, view: &View, missing: &mut bool) -> Option<Vec<u32>> {
+    pub(super) fn next(&mut self, view: &View) -> Option<Vec<u32>> {
         let mut uids = Vec::new();
         while uids.len() < CHANGED_AT_ONCE
             && let Some((first, last)) = self.0.pop_front()
@@ -54,9 +54,7 @@ impl Steps {
                 self.0.push_front((first + 1, last));
             }
             let uid = view.uid_of(first);
-            if view.is_gone(uid) {
-                *missing = true;
-            } else {
+            if !view.is_gone(uid) {
                 uids.push(uid);
             }
         }

@@ -11,6 +11,7 @@ mod catenate;
 mod copy;
 mod fetch;
 mod fetching;
+mod flag_ranges;
 mod folders;
 mod idle;
 mod listing;
@@ -35,7 +36,7 @@ use std::{future::Future, net::IpAddr, sync::Arc, time::Instant};
 use tokio::time::timeout;
 
 use crate::{
-    Backend, Closed, Config, Event, Failure, Limit, Mailbox, Observer, Status,
+    Backend, Closed, CommandFuture, Config, Event, Failure, Limit, Mailbox, Observer, Status,
     codec::{self, Input, Refusal},
     command::{Command, Tagged},
     connection::Connection,
@@ -261,7 +262,16 @@ impl Session {
         // none for the others.
         let mut done = match (command, self.mailbox.clone()) {
             (Command::Idle, Some(mailbox)) => Box::pin(self.idle(mailbox)).await,
-            (command, _) => Box::pin(self.execute(&tag, command)).await,
+            (command, mailbox) => {
+                let mut done = None;
+                let execution: CommandFuture<'_> =
+                    Box::pin(async { done = Some(self.execute(&tag, command).await) });
+                match mailbox {
+                    Some(mailbox) => mailbox.scope(execution).await,
+                    None => execution.await,
+                }
+                done.expect("a scope runs its command to the end")
+            }
         };
         Box::pin(self.add_highest_mod_seq(name, &mut done)).await;
         let status = self.complete(&tag, name, began, done)?;

@@ -22,6 +22,7 @@ impl Session {
         // RFC 9051 6.3.2: what cannot be changed is opened as by EXAMINE.
         let read_only = read_only || selection.folder.read_only;
         self.condstore |= condstore;
+        let object_id = mailbox.object_id(&selection.folder)?;
         let mut view = View::new(selection, read_only);
         view.qresync = self.enabled.qresync;
         view.track_recent(marks.map(|marks| marks.recent_from));
@@ -40,6 +41,7 @@ impl Session {
         put!(out, "* OK [UIDVALIDITY {}] UIDs valid\r\n", view.folder.uid_validity);
         put!(out, "* OK [UIDNEXT {}] predicted next UID\r\n", view.folder.uid_next);
         put!(out, "* OK [HIGHESTMODSEQ {}] highest\r\n", view.folder.highest_mod_seq);
+        put!(out, "* OK [MAILBOXID ({object_id})] stable id\r\n");
         let code = if read_only { "[READ-ONLY]" } else { "[READ-WRITE]" };
         Ok(Reply { code: code.to_owned(), ..Reply::ok("selected") })
     }

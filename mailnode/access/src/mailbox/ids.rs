@@ -1,0 +1,20 @@
+//! The stable ids of folders (RFC 8474).
+
+use quorumail_store::UidValidity;
+
+use super::{Mailbox, MailboxError, SHARED_NAMESPACE, place::split_user};
+
+impl Mailbox {
+    /// The id of a folder that another method has returned with this name and UIDVALIDITY. It is the same for all users
+    /// who see the folder, and survives a rename. Costs no query.
+    pub fn object_id(&self, name: &str, uid_validity: UidValidity) -> Result<String, MailboxError> {
+        let own = self.record()?.address.to_string();
+        let owner = match split_user(name) {
+            Some((address, _)) => address,
+            // The whole name, because a mailbox may later get the address of a list.
+            None if name.starts_with(SHARED_NAMESPACE) => name,
+            None => &own,
+        };
+        Ok(quorumail_text::folder_id(owner, uid_validity.0))
+    }
+}
