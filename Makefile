@@ -95,6 +95,7 @@ check: lint unit ## Lint and crate tests: the inner loop
 bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, backups beside restic, the operator with up to 10,000 mailboxes, lost nodes
 	$(MAKE) build PROFILE=release
 	$(BENCH) $(PYTHON) tests/bench/bench.py
+	$(BENCH) $(PYTHON) tests/bench/imap.py
 	$(BENCH) $(PYTHON) tests/bench/filtered.py
 	$(BENCH) $(PYTHON) tests/bench/signed.py
 	$(BENCH) $(PYTHON) tests/bench/silent_hosts.py
@@ -117,6 +118,7 @@ ON_CLUSTER = status=0; export QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin);
 .PHONY: bench-all
 bench-all: bench ## Every figure of docs/benchmarks.md: more than two hours, 20 GiB of disk, nothing else running
 	$(BENCH) $(PYTHON) tests/bench/failover.py --kills 50 --handovers 20
+	$(BENCH) $(PYTHON) tests/bench/imap.py --alone --messages 10000 100000
 	$(BENCH) $(PYTHON) tests/bench/idle.py
 	$(BENCH) $(PYTHON) tests/bench/sweep.py
 	$(BENCH) $(PYTHON) tests/bench/writes.py
@@ -150,12 +152,12 @@ endif
 # Coverage instrumentation for libFuzzer, on stable Rust. Naming the target keeps it out of build scripts.
 FUZZ_FLAGS   := --cfg fuzzing -Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
 FUZZ_HOST     = $(shell rustc --print host-tuple)
-FUZZ_TARGETS ?= smtp imap address milter report
+FUZZ_TARGETS ?= smtp imap mime address milter report
 # mail-parser has debug assertions that malformed MIME reaches; a release build handles that input.
 FUZZ_CONFIG  := --config profile.test.package.mail-parser.debug-assertions=false
 
 .PHONY: fuzz
-fuzz: ## Fuzzes the SMTP, IMAP, address, milter and report parsers, each for MINUTES=5 (FUZZ_TARGETS selects some)
+fuzz: ## Fuzzes the SMTP, IMAP, MIME, address, milter and report parsers, each for MINUTES=5 (FUZZ_TARGETS selects some)
 	tests/packages.sh g++
 	RUSTFLAGS='$(FUZZ_FLAGS)' cargo build $(FUZZ_CONFIG) --profile test --target $(FUZZ_HOST) -p quorumail-fuzz --features libfuzzer
 	for target in $(FUZZ_TARGETS); do \

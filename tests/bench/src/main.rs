@@ -2,6 +2,7 @@
 //! Prints one JSON line. `tests/bench/bench.py` starts the servers and sets the lines side by side.
 #![allow(clippy::print_stdout, reason = "the figures are this program's output")]
 
+mod commands;
 mod folder;
 mod imap;
 mod line;
@@ -25,6 +26,8 @@ enum Load {
     Imap(imap::ImapLoad),
     /// Fills a folder over several connections and opens it.
     Folder(folder::FolderLoad),
+    /// Fills a folder and times the commands that span it.
+    Commands(commands::CommandsLoad),
 }
 
 #[tokio::main]
@@ -32,6 +35,7 @@ async fn main() -> anyhow::Result<()> {
     let figures = match Arguments::parse().load {
         Load::Smtp(load) => serde_json::to_value(smtp::run(load).await?)?,
         Load::Imap(load) => serde_json::to_value(imap::run(load).await?)?,
+        Load::Commands(load) => serde_json::to_value(commands::run(load).await?)?,
         Load::Folder(load) => serde_json::to_value(folder::run(load).await?)?,
     };
     println!("{figures}");

@@ -4,6 +4,7 @@
 //! for each, from which the fuzzer starts.
 
 mod imap;
+mod mime;
 mod smtp;
 
 use quorumail_feedback::limits::MAX_REPORTS;
@@ -14,9 +15,10 @@ use quorumail_message::Address;
 pub type Target = fn(&[u8]) -> bool;
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 5] = [
+pub const TARGETS: [(&str, Target); 6] = [
     ("smtp", smtp::session),
     ("imap", imap::commands),
+    ("mime", mime::message),
     ("address", address),
     ("milter", milter),
     ("report", report),

@@ -8,6 +8,7 @@ mod bad_input;
 mod cluster;
 mod corruption;
 mod disk;
+mod fetch;
 mod forgery;
 mod imap_model;
 mod imap_protocol;

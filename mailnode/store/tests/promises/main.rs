@@ -12,6 +12,7 @@ mod desk;
 mod determinism;
 mod digests;
 mod directory;
+mod flag_ranges;
 mod formats;
 mod levels;
 mod limits;
