@@ -1,7 +1,8 @@
 //! Accepts a message: checks it, adds trace fields and signatures, and makes it durable.
 //!
 //! A message for one mailbox that does not forward is delivered directly, with one proposal to the mailbox's partition,
-//! unless it asks for a success report. Anything else is queued, also with one proposal, and delivered from there.
+//! unless it asks for a success report or its Sieve script does more than store one copy. Anything else is queued, also
+//! with one proposal, and delivered from there.
 //! Mailing lists store their posts themselves and come first: once one of them has the message, nothing is refused
 //! permanently any more.
 //!
@@ -29,7 +30,7 @@ use crate::{
     Accepted, Envelope, Origin, Pipeline, Rejection,
     filtering::Disposition,
     forgery, forwarding,
-    local::{self, LocalDelivery},
+    local::{self, Delivered, LocalDelivery},
     mail_log::{self, Arrival},
     parameters::{proves_reverse_path, wants_success_report},
     rejection::{reject, unavailable},
@@ -150,18 +151,18 @@ impl Pipeline {
                 Resolution::List(..) | Resolution::NoSuchUser | Resolution::NotLocal => all_here = false,
             }
         }
-        match mailboxes.as_slice() {
-            [mailbox]
-                if all_here
-                    && once.is_none()
-                    && !wants_success_report(&envelope, parameters)
-                    && !crate::probe::is_submitted(envelope.reverse_path.as_ref(), &mailbox.address)
-                    && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none() =>
-            {
-                self.deliver_directly(id, &envelope, parameters, mailbox, &results, &body).await
-            }
-            _ => self.enqueue(id, once, &envelope, parameters, &directory, &results, &body, None).await,
+        if let [mailbox] = mailboxes.as_slice()
+            && all_here
+            && once.is_none()
+            && !wants_success_report(&envelope, parameters)
+            && !crate::probe::is_submitted(envelope.reverse_path.as_ref(), &mailbox.address)
+            && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none()
+            && let Some(accepted) =
+                self.deliver_directly(id, &envelope, parameters, mailbox, &results, &body).await?
+        {
+            return Ok(accepted);
         }
+        self.enqueue(id, once, &envelope, parameters, &directory, &results, &body, None).await
     }
 
     /// Checks mail from another system. Returns the header fields with the results (empty without a check), and
@@ -245,7 +246,7 @@ impl Pipeline {
         signed
     }
 
-    /// Delivers the message to its only recipient, bypassing the queue.
+    /// Delivers the message to its only recipient, bypassing the queue. `None`: its Sieve script needs the queue.
     async fn deliver_directly(
         &self,
         id: QueueId,
@@ -254,7 +255,7 @@ impl Pipeline {
         mailbox: &MailboxRecord,
         results: &str,
         body: &Bytes,
-    ) -> Result<Accepted, Rejection> {
+    ) -> Result<Option<Accepted>, Rejection> {
         let at = groups::now();
         let mut top = local::delivery_fields(envelope.reverse_path.as_ref(), &envelope.recipients, mailbox);
         top.push_str(results);
@@ -265,14 +266,19 @@ impl Pipeline {
         let delivery = LocalDelivery {
             id,
             mailbox,
+            reverse_path: envelope.reverse_path.as_ref(),
+            recipient: envelope.recipients.first().unwrap_or(&mailbox.address),
             message: body,
             decision,
             received: at,
             command: groups::random_command(),
             is_shared: false,
         };
-        match local::deliver(&self.groups, &self.verdicts.metrics, delivery, ACCEPT_TIMEOUT).await {
-            Ok(uid) => Ok(Accepted::Stored { id, uid }),
+        match local::deliver(&self.groups, &self.verdicts.metrics, delivery, None, ACCEPT_TIMEOUT).await {
+            Ok(Delivered::Stored(uid)) => Ok(Some(Accepted::Stored { id, uid })),
+            Ok(Delivered::NotStored) => Ok(Some(Accepted::Discarded(id))),
+            Ok(Delivered::Rejected(reason)) => Err(reject(550, "5.7.1", &reason)),
+            Ok(Delivered::NeedsQueue) => Ok(None),
             Err(failure) => Err(refused(failure, too_large)),
         }
     }

@@ -30,6 +30,7 @@ mod rejection;
 pub mod reports;
 mod send_as;
 mod sending_limits;
+mod sieve;
 mod submit_once;
 pub mod training;
 mod unverified;

@@ -3,7 +3,9 @@
 //! [`deliver`] is the only function that does it, both for mail that is delivered while it is accepted and for mail
 //! from the queue. Whatever has to happen at each delivery belongs there.
 
-use std::time::Duration;
+mod actions;
+
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups, INBOX};
@@ -16,11 +18,11 @@ use quorumail_screening::{
     policy::{Cause, Decision},
 };
 use quorumail_store::{
-    Applied, CommandId, Flag, MailboxRecord, Op, QuarantineReason, Query, QueueId, Refusal, Reply,
-    SpecialUse, Timestamp, Uid,
+    Applied, CommandId, Flag, MAILBOX_DATA_LEVEL, MailboxRecord, Op, QuarantineReason, Query, QueueId,
+    Refusal, Reply, SpecialUse, Timestamp, Uid, mailbox_data,
 };
 
-use crate::{metrics::VerdictMetrics, probe};
+use crate::{metrics::VerdictMetrics, probe, queue::Outbox, sieve};
 
 /// Marks a message whose outside sender displays the name of a user.
 const IMPERSONATION_FIELD: &str = "X-Quorumail-Impersonation: the sender is outside your organisation but uses the name of one of its users\r\n";
@@ -32,6 +34,10 @@ pub(crate) struct LocalDelivery<'a> {
     /// The message's id in the mail log.
     pub(crate) id: QueueId,
     pub(crate) mailbox: &'a MailboxRecord,
+    /// `None` is the null reverse-path `<>`.
+    pub(crate) reverse_path: Option<&'a Address>,
+    /// The envelope recipient that led to the mailbox.
+    pub(crate) recipient: &'a Address,
     /// As it is stored, beginning with [`delivery_fields`].
     pub(crate) message: Bytes,
     /// From `Verdicts::for_mailbox`.
@@ -42,6 +48,35 @@ pub(crate) struct LocalDelivery<'a> {
     pub(crate) command: CommandId,
     /// Whether other mailboxes in the partition probably get the message too, so that it is stored once for all.
     pub(crate) is_shared: bool,
+}
+
+/// The result of a delivery.
+pub(crate) enum Delivered {
+    /// With the UID of the first copy, if it has one and the partition reports it.
+    Stored(Option<Uid>),
+    /// A script discarded or redirected the message.
+    NotStored,
+    /// A script refuses the message, with this line of text.
+    Rejected(String),
+    /// Nothing was done: the actions of a script need an [`Outbox`] and the queue's retries.
+    NeedsQueue,
+}
+
+/// How one copy is stored.
+#[derive(Clone, Copy)]
+struct Placement<'a> {
+    flags: &'a [String],
+    command: CommandId,
+    /// Whether the partition must confirm that the user has no active script.
+    unfiltered: bool,
+}
+
+/// Where one copy is.
+struct StoredCopy {
+    /// The verdict that was applied.
+    verdict: Verdict,
+    folder: String,
+    uid: Option<Uid>,
 }
 
 /// The fields that final delivery puts first: Return-Path (RFC 5321 4.4), X-Original-To for each envelope recipient
@@ -56,29 +91,61 @@ pub(crate) fn delivery_fields(
     fields + &headers::delivered_to(&mailbox.address)
 }
 
-/// Stores a message where its verdict says: in the INBOX or the Junk folder, within the mailbox's quota, or in the
-/// quarantine. Waits until a majority has it on disk, and returns its UID if it has one and the partition reports it.
+/// Stores a message where its verdict and the mailbox's Sieve scripts say: in folders, within the mailbox's quota, or in
+/// the quarantine. Waits until a majority has every effect on disk. `outbox` is `None` during the SMTP dialogue.
 pub(crate) async fn deliver(
-    groups: &Groups,
+    groups: &Arc<Groups>,
     metrics: &VerdictMetrics,
     mut delivery: LocalDelivery<'_>,
+    outbox: Option<Outbox<'_>>,
     timeout: Duration,
-) -> Result<Option<Uid>, CommandFailure> {
+) -> Result<Delivered, CommandFailure> {
     delivery.message = with_verdict_fields(&delivery.message, &delivery.decision);
-    let (verdict, folder, uid) = store(groups, &delivery, timeout).await?;
+    let mailbox = delivery.mailbox;
+    // Scripts never see quarantined mail.
+    let may_filter = matches!(delivery.decision.verdict, Verdict::Deliver | Verdict::Junk)
+        && groups.consensus.level() >= MAILBOX_DATA_LEVEL;
+    let has_script = may_filter
+        && (!mailbox.sieve.is_empty()
+            || mailbox.auto_reply.as_ref().is_some_and(|reply| reply.applies_at(delivery.received))
+            || sieve::known_active_script(groups, mailbox).is_some());
+    if !has_script {
+        let placement = Placement { flags: &[], command: delivery.command, unfiltered: may_filter };
+        match keep(groups, &delivery, placement, timeout).await {
+            // The local replica is behind, or there is none.
+            Err(CommandFailure::Refused(refusal)) if refusal == mailbox_data::has_active_script() => {}
+            kept => return Ok(record(groups, metrics, &delivery, vec![kept?])),
+        }
+    }
+    // Boxed, so that other deliveries do not carry the state of this future.
+    Box::pin(actions::deliver_filtered(groups, metrics, delivery, outbox, timeout)).await
+}
+
+/// Counts and logs a message that has at least one copy.
+fn record(
+    groups: &Groups,
+    metrics: &VerdictMetrics,
+    delivery: &LocalDelivery<'_>,
+    copies: Vec<StoredCopy>,
+) -> Delivered {
     let LocalDelivery { id, mailbox, decision, .. } = delivery;
-    metrics.count(verdict, decision.cause, 1);
+    let first = copies.first();
+    let uid = first.and_then(|copy| copy.uid);
+    metrics.count(first.map_or(decision.verdict, |copy| copy.verdict), decision.cause, 1);
     if !probe::is_mailbox(&groups.directory(), &mailbox.address) {
         metrics.count_stored();
     }
-    let mut reason = decision.reason;
+    let mut reason = decision.reason.clone();
     if decision.impersonation {
         metrics.count_impersonation();
         reason += if reason.is_empty() { "" } else { "; " };
         reason += "marked as impersonation";
     }
-    Stored { id: id.to_string(), mailbox: mailbox.address.to_string(), folder, reason }.record();
-    Ok(uid)
+    for StoredCopy { folder, .. } in copies {
+        Stored { id: id.to_string(), mailbox: mailbox.address.to_string(), folder, reason: reason.clone() }
+            .record();
+    }
+    Delivered::Stored(uid)
 }
 
 /// Adds this recipient's results below the [`delivery_fields`]. Unlike a changed subject, they break no DKIM signature.
@@ -98,27 +165,45 @@ fn with_verdict_fields(message: &Bytes, decision: &Decision) -> Bytes {
     [top, fields.as_bytes(), rest].concat().into()
 }
 
-/// Returns the verdict that was applied, the folder and the UID.
+/// Stores a copy where the verdict says.
+async fn keep(
+    groups: &Groups,
+    delivery: &LocalDelivery<'_>,
+    placement: Placement<'_>,
+    timeout: Duration,
+) -> Result<StoredCopy, CommandFailure> {
+    match store(groups, delivery, placement, timeout).await {
+        // An earlier attempt used the id for a copy that could not be filed, and the script has changed since.
+        Err(CommandFailure::Refused(Refusal::NotFound(_) | Refusal::Invalid(_))) => {
+            let command = sieve::derive(placement.command, "keep");
+            store(groups, delivery, Placement { flags: &[], command, ..placement }, timeout).await
+        }
+        stored => stored,
+    }
+}
+
 async fn store(
     groups: &Groups,
     delivery: &LocalDelivery<'_>,
+    placement: Placement<'_>,
     timeout: Duration,
-) -> Result<(Verdict, String, Option<Uid>), CommandFailure> {
+) -> Result<StoredCopy, CommandFailure> {
     let Decision { verdict, cause, .. } = delivery.decision;
     if verdict == Verdict::Deliver {
-        return Ok((verdict, INBOX.to_owned(), append(groups, delivery, INBOX, timeout).await?));
+        let uid = append(groups, delivery, INBOX, placement, timeout).await?;
+        return Ok(StoredCopy { verdict, folder: INBOX.to_owned(), uid });
     }
-    let mut command = delivery.command;
+    let mut command = placement.command;
     // Without a quarantine, during an upgrade, spam goes to Junk and dangerous mail waits.
     let has_quarantine = quarantine::is_available(groups);
     if verdict == Verdict::Junk || !(has_quarantine || cause.is_dangerous()) {
         let folder = junk_folder(groups, delivery.mailbox, timeout).await?;
-        match append(groups, delivery, &folder, timeout).await {
+        match append(groups, delivery, &folder, placement, timeout).await {
             // It would end in a DSN to a forged sender. The partition remembers the refusal under the command's id.
             Err(CommandFailure::Refused(Refusal::OverQuota)) if has_quarantine => {
                 command.0 = command.0.wrapping_add(1)
             }
-            appended => return Ok((Verdict::Junk, folder, appended?)),
+            appended => return Ok(StoredCopy { verdict: Verdict::Junk, folder, uid: appended? }),
         }
     }
     let hold = Hold {
@@ -139,28 +224,34 @@ async fn store(
         score: delivery.decision.score.map(Score::points),
     };
     quarantine::hold_copy(groups, hold, delivery.is_shared, timeout).await?;
-    Ok((Verdict::Quarantine, QUARANTINE.to_owned(), None))
+    Ok(StoredCopy { verdict: Verdict::Quarantine, folder: QUARANTINE.to_owned(), uid: None })
 }
 
 async fn append(
     groups: &Groups,
     delivery: &LocalDelivery<'_>,
     folder: &str,
+    placement: Placement<'_>,
     timeout: Duration,
 ) -> Result<Option<Uid>, CommandFailure> {
-    let LocalDelivery { mailbox, message, decision, received, command, .. } = delivery;
-    let op = Op::Append {
+    let LocalDelivery { mailbox, message, decision, received, .. } = delivery;
+    let Placement { flags, command, unfiltered } = placement;
+    let flags = flags.iter().cloned().chain(decision.impersonation.then(|| IMPERSONATION_KEYWORD.to_owned()));
+    let mut op = Op::Append {
         mailbox: mailbox.id,
         folder: folder.to_owned(),
-        flags: decision.impersonation.then(|| Flag(IMPERSONATION_KEYWORD.to_owned())).into_iter().collect(),
+        flags: flags.map(Flag).collect(),
         internal_date: *received,
         quota: mailbox.quota,
     };
+    if unfiltered {
+        op = Op::Unfiltered { mailbox: mailbox.id, op: Box::new(op) };
+    }
     let group = Groups::group(mailbox.partition);
     let applied = if delivery.is_shared {
-        groups.propose_shared(group, *command, op, message.clone(), timeout).await?
+        groups.propose_shared(group, command, op, message.clone(), timeout).await?
     } else {
-        groups.propose(group, *command, op, message.clone(), timeout).await?
+        groups.propose(group, command, op, message.clone(), timeout).await?
     };
     match applied {
         Applied::Appended { uid, .. } => Ok(Some(uid)),

@@ -1,6 +1,8 @@
 //! The queue and the mailboxes as delivery sees them.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+mod outbox;
+
+use std::{collections::HashSet, num::NonZeroU32, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,15 +19,16 @@ use quorumail_lists::{Author, Incoming, LOOP, ListFailure, Lists, token};
 use quorumail_message::{Address, Domain, headers};
 use quorumail_screening::{Assessment, Verdict, policy::Decision};
 use quorumail_store::{
-    CommandId, ListPart, ListRecord, MailboxRecord, Op, PartitionId, Query, QueueClass, QueueEntry, QueueId,
-    QueueRecipient, Refusal, Reply, Resolution, Timestamp,
+    CommandId, Forwarding, ListPart, ListRecord, MailboxRecord, Op, PartitionId, Query, QueueClass,
+    QueueEntry, QueueId, QueueRecipient, Refusal, Reply, Resolution, Timestamp,
 };
 use tokio::sync::{Notify, watch};
 
+pub(crate) use self::outbox::Outbox;
 use crate::{
     Verdicts,
     forwarding::{self, Route},
-    local::{self, LocalDelivery},
+    local::{self, Delivered, LocalDelivery},
     verdicts::Assessed,
 };
 
@@ -40,6 +43,8 @@ pub struct DeliveryQueue {
     hostname: Domain,
     watchers: Arc<Watchers>,
     verdicts: Arc<Verdicts>,
+    /// The sending limit of accounts without their own.
+    recipients_per_hour: Option<NonZeroU32>,
     led: watch::Receiver<Vec<PartitionId>>,
 }
 
@@ -66,13 +71,28 @@ impl DeliveryQueue {
                 send.send_replace(partitions(&leads.borrow_and_update()));
             }
         });
-        Self { groups, lists, signer, hostname, watchers, verdicts: Arc::default(), led }
+        Self {
+            groups,
+            lists,
+            signer,
+            hostname,
+            watchers,
+            verdicts: Arc::default(),
+            recipients_per_hour: None,
+            led,
+        }
     }
 
     /// Delivers by these settings instead of the default ones.
     #[must_use]
     pub fn with_verdicts(self, verdicts: Arc<Verdicts>) -> Self {
         Self { verdicts, ..self }
+    }
+
+    /// Sets the cluster's sending limit, which redirects of Sieve scripts count against.
+    #[must_use]
+    pub fn with_sending_limit(self, recipients_per_hour: Option<NonZeroU32>) -> Self {
+        Self { recipients_per_hour, ..self }
     }
 }
 
@@ -150,6 +170,18 @@ impl DeliveryQueue {
         else {
             return Ok(None);
         };
+        self.follow(mailbox, &forwarding, reverse_path, body).await.map(Some)
+    }
+
+    /// Follows a mailbox's forwarding or redirects through all local forwarding.
+    async fn follow(
+        &self,
+        mailbox: &MailboxRecord,
+        forwarding: &Forwarding,
+        reverse_path: Option<&Address>,
+        body: &Bytes,
+    ) -> Result<Route, LocalFailure> {
+        let directory = self.groups.directory();
         let assessed = Assessed::accepted(reverse_path, body);
         let taker = |address: &Address| {
             let (taker, forwarding) =
@@ -161,18 +193,19 @@ impl DeliveryQueue {
             let forwarding = forwarding.filter(|_| directory.owner(&taker).is_none_or(delivers));
             Some((taker, forwarding))
         };
-        let mut route = forwarding::route(&mailbox.address, &forwarding, taker);
+        let mut route = forwarding::route(&mailbox.address, forwarding, taker);
         if route.misses {
             // Whoever is missing may be new, and the replica here lag behind.
             let current = self.groups.directory_is_current().await;
             current.map_err(|error| LocalFailure::Unavailable(error.to_string()))?;
-            route = forwarding::route(&mailbox.address, &forwarding, taker);
+            route = forwarding::route(&mailbox.address, forwarding, taker);
         }
-        Ok(Some(route))
+        Ok(route)
     }
 
     /// Queues what a mailbox forwards, once for one `command`. What cannot be delivered comes back to the mailbox: its author wrote
     /// to nobody else, and other systems take mail from us only in the name of our own domains (SPF, RFC 7208 2.4).
+    /// With a reason to `hold` it, it waits for an administrator.
     async fn send_on(
         &self,
         mailbox: &MailboxRecord,
@@ -180,18 +213,23 @@ impl DeliveryQueue {
         route: &Route,
         body: &Bytes,
         command: CommandId,
+        hold: Option<String>,
     ) -> Result<(), LocalFailure> {
         let top: String = route.through.iter().map(headers::delivered_to).collect();
         let body = headers::prepend(&top, body);
         let now = groups::now();
+        let recipient = |address: &Address| {
+            let queued = self.lists.queued_from(Some(&mailbox.address), address, now);
+            match hold.clone() {
+                Some(last_error) => QueueRecipient { class: QueueClass::Held, last_error, ..queued },
+                None => queued,
+            }
+        };
+        let id = QueueId(command.0);
         let entry = QueueEntry {
-            id: QueueId(command.0),
+            id,
             reverse_path: Some(mailbox.address.clone()),
-            recipients: route
-                .to
-                .iter()
-                .map(|address| self.lists.queued_from(Some(&mailbox.address), address, now))
-                .collect(),
+            recipients: route.to.iter().map(recipient).collect(),
             arrived: now,
             size: u32::try_from(body.len()).unwrap_or(u32::MAX),
             eight_bit: !body.is_ascii(),
@@ -208,6 +246,9 @@ impl DeliveryQueue {
         let queued = self.enqueue(mailbox.partition, entry, body, command).await;
         queued.map_err(|Unavailable(error)| LocalFailure::Unavailable(error))?;
         event.record();
+        if let Some(reason) = hold {
+            crate::sending_limits::record_hold(id, reason);
+        }
         Ok(())
     }
 
@@ -250,31 +291,41 @@ impl DeliveryQueue {
         entry.recipients.iter().any(is_neighbour) || self.lists.origin(entry, recipient).is_some()
     }
 
-    /// Delivers the copy of a queued message that the mailbox itself keeps.
-    async fn keep(
+    /// Delivers the copy of a queued message that the mailbox itself keeps. A mailbox that only forwards runs no script,
+    /// but sends the automatic reply of its resource.
+    async fn deliver_own_copy(
         &self,
-        mailbox: &MailboxRecord,
-        entry: &QueueEntry,
+        outbox: Outbox<'_>,
         recipient: &Address,
-        body: &Bytes,
         decision: Decision,
-        command: CommandId,
+        keeps: bool,
     ) -> Result<(), LocalFailure> {
-        let top =
-            local::delivery_fields(entry.reverse_path.as_ref(), std::slice::from_ref(recipient), mailbox);
-        let message: Bytes = [top.as_bytes(), body].concat().into();
-        let is_shared = self.is_shared(entry, recipient, mailbox);
+        let Outbox { mailbox, entry, body, command, .. } = outbox;
+        if !keeps && mailbox.auto_reply.is_none() {
+            return Ok(());
+        }
+        let reverse_path = entry.reverse_path.as_ref();
+        let top = local::delivery_fields(reverse_path, std::slice::from_ref(recipient), mailbox);
         let delivery = LocalDelivery {
             id: entry.id,
             mailbox,
-            message,
+            reverse_path,
+            recipient,
+            message: [top.as_bytes(), body].concat().into(),
             decision,
             received: groups::now(),
             command,
-            is_shared,
+            is_shared: self.is_shared(entry, recipient, mailbox),
         };
-        match local::deliver(&self.groups, &self.verdicts.metrics, delivery, TIMEOUT).await {
-            Ok(_) => Ok(()),
+        let delivered = if keeps {
+            local::deliver(&self.groups, &self.verdicts.metrics, delivery, Some(outbox), TIMEOUT).await
+        } else {
+            outbox.reply_only(&delivery).await.map(|()| Delivered::NotStored)
+        };
+        match delivered {
+            Ok(Delivered::Stored(_) | Delivered::NotStored) => Ok(()),
+            Ok(Delivered::Rejected(reason)) => Err(LocalFailure::Refused(format!("5.7.1 {reason}"))),
+            Ok(Delivered::NeedsQueue) => unreachable!("a delivery with an outbox is complete"),
             Err(CommandFailure::Refused(Refusal::OverQuota)) => Err(LocalFailure::OverQuota),
             Err(error) => Err(LocalFailure::Unavailable(error.to_string())),
         }
@@ -442,15 +493,16 @@ impl Queue for DeliveryQueue {
             // Receivers would count forwarded spam against us.
             Verdict::Junk | Verdict::Quarantine | Verdict::Reject => None,
         };
-        if route.as_ref().is_none_or(|route| route.keeps) {
-            // First, so that one that is full sends nothing on again and again.
-            self.keep(&mailbox, entry, address, &body, decision, command).await?;
-        }
-        match route {
-            Some(route) if !route.to.is_empty() => {
-                self.send_on(&mailbox, entry, &route, &body, command).await
+        let outbox = Outbox { queue: self, mailbox: &mailbox, entry, body: &body, command };
+        let keeps = route.as_ref().is_none_or(|route| route.keeps);
+        // First, so that one that is full sends nothing on again and again.
+        let kept = self.deliver_own_copy(outbox, address, decision, keeps).await;
+        match (kept, route) {
+            // A user's `reject` does not end the forwarding that the administrator has set.
+            (Ok(()) | Err(LocalFailure::Refused(_)), Some(route)) if !route.to.is_empty() => {
+                self.send_on(&mailbox, entry, &route, &body, command, None).await
             }
-            _ => Ok(()),
+            (kept, _) => kept,
         }
     }
 

@@ -8,7 +8,7 @@ use std::{num::NonZeroU32, time::Duration};
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_events::{Action, Handled};
-use quorumail_store::{MailboxRecord, Op, QueueId, Refusal, TAGGED_LEVEL, sending_limit_reason};
+use quorumail_store::{CommandId, MailboxRecord, Op, QueueId, Refusal, TAGGED_LEVEL, sending_limit_reason};
 
 use crate::{Envelope, Pipeline, probe};
 
@@ -20,33 +20,52 @@ impl Pipeline {
     /// they do not count then. If the count is unavailable, the message is not held.
     pub(crate) async fn exceeded_sending_limit(&self, envelope: &Envelope) -> Option<String> {
         let account = self.groups.directory().login(envelope.user.as_ref()?)?;
-        let limit = match account.recipients_per_hour {
-            MailboxRecord::UNLIMITED => return None,
-            own => NonZeroU32::new(own).or(self.limits.recipients_per_hour)?.get(),
-        };
+        let limit = limit_of(&account, self.limits.recipients_per_hour)?;
         if matches!(&envelope.recipients[..], [to] if probe::is_submitted(Some(&account.address), to)) {
             return None;
         }
-        let recipients = u32::try_from(envelope.recipients.len()).unwrap_or(u32::MAX);
-        let counted = if self.groups.consensus.level() < TAGGED_LEVEL {
-            Err(CommandFailure::Unavailable(format!("sending limits need format level {TAGGED_LEVEL}")))
-        } else {
-            let op = Op::CountRecipients { mailbox: account.id, recipients, limit };
-            let group = Groups::group(account.partition);
-            self.groups.propose(group, groups::random_command(), op, Bytes::new(), COUNT_TIMEOUT).await
-        };
-        let (result, reason) = match counted {
-            Ok(_) => ("allowed", None),
-            Err(CommandFailure::Refused(Refusal::OverQuota)) => {
-                ("held", Some(sending_limit_reason(&account.address, limit)))
-            }
-            Err(error) => {
-                tracing::warn!(%error, account = %account.address, "failed to check a sending limit");
-                ("unavailable", None)
-            }
-        };
+        let recipients = envelope.recipients.len();
+        let (result, reason) =
+            match count(&self.groups, &account, recipients, limit, groups::random_command()).await {
+                Ok(None) => ("allowed", None),
+                Ok(reason) => ("held", reason),
+                Err(error) => {
+                    tracing::warn!(%error, account = %account.address, "failed to check a sending limit");
+                    ("unavailable", None)
+                }
+            };
         self.limits.metrics.submitted(result);
         reason
+    }
+}
+
+/// The recipients per hour that an account may have, given the cluster's limit; `None` if unlimited.
+pub(crate) fn limit_of(account: &MailboxRecord, cluster: Option<NonZeroU32>) -> Option<u32> {
+    match account.recipients_per_hour {
+        MailboxRecord::UNLIMITED => None,
+        own => NonZeroU32::new(own).or(cluster).map(NonZeroU32::get),
+    }
+}
+
+/// Counts recipients, once for one `command`. Returns the reason to hold their message if they exceed the limit.
+pub(crate) async fn count(
+    groups: &Groups,
+    account: &MailboxRecord,
+    recipients: usize,
+    limit: u32,
+    command: CommandId,
+) -> Result<Option<String>, CommandFailure> {
+    if groups.consensus.level() < TAGGED_LEVEL {
+        return Err(CommandFailure::Unavailable(format!("sending limits need format level {TAGGED_LEVEL}")));
+    }
+    let recipients = u32::try_from(recipients).unwrap_or(u32::MAX);
+    let op = Op::CountRecipients { mailbox: account.id, recipients, limit };
+    match groups.propose(Groups::group(account.partition), command, op, Bytes::new(), COUNT_TIMEOUT).await {
+        Ok(_) => Ok(None),
+        Err(CommandFailure::Refused(Refusal::OverQuota)) => {
+            Ok(Some(sending_limit_reason(&account.address, limit)))
+        }
+        Err(failure) => Err(failure),
     }
 }
 

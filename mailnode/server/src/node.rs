@@ -494,6 +494,7 @@ impl Mail {
             self.config.hostname.clone(),
             Arc::clone(&watchers),
         );
+        let queue = queue.with_sending_limit(self.config.smtp.sending_limits.recipients_per_hour);
         let queue = Arc::new(queue.with_verdicts(Arc::clone(&verdicts)));
         let transport = Arc::new(Outgoing::new(&self.config));
         let observer = Arc::clone(&self.metrics.delivery);

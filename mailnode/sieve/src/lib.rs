@@ -1,6 +1,6 @@
 //! The Sieve filtering language (RFC 5228): compiler and interpreter, without I/O.
 //!
-//! [`compile`] checks a script, and [`run`] evaluates it for one message. The result is an [`Outcome`], which the
+//! [`compile()`] checks a script, and [`run()`] evaluates it for one message. The result is an [`Outcome`], which the
 //! caller carries out; [`vacation`] helps with the replies. `docs/reference/sieve.md` lists the extensions with their
 //! RFCs, and the limits.
 

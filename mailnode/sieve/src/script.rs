@@ -8,7 +8,7 @@ use crate::{
     strings::{Modifier, Text, Variable},
 };
 
-/// A valid script, ready to [run](crate::run).
+/// A valid script, ready to [run](crate::run()).
 #[derive(Debug, Clone, Default)]
 pub struct Script {
     pub(crate) commands: Vec<Command>,

@@ -33,7 +33,9 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         }
     };
     let (index, id, uploads) = (log.index, command.id, command.op.uploads());
-    if let Some(outcome) = remembered(txn, id, index)? {
+    if let Some(outcome) = remembered(txn, id, index)?
+        && !skips_active_script(txn, &command.op)?
+    {
         // Proposed again with chunks of its own: they are not needed.
         discard(txn, &uploads)?;
         return Ok(outcome);
@@ -58,6 +60,20 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
     let outcome = encode_outcome(&outcome);
     remember(txn, id, index, &outcome)?;
     Ok(outcome)
+}
+
+/// Whether this is an [`Op::Unfiltered`] for a mailbox with an active script. It is refused even if its id is remembered:
+/// an earlier attempt may have run the script, and been interrupted after its first action.
+fn skips_active_script(txn: &Txn<'_>, op: &Op) -> Result<bool, StoreError> {
+    match op {
+        Op::WithUpload { op, .. } | Op::WithSharedBody { op, .. } => skips_active_script(txn, op),
+        Op::Unfiltered { mailbox, .. } => match crate::desk::require_no_script(txn, *mailbox) {
+            Ok(()) => Ok(false),
+            Err(Stop::Refused(_)) => Ok(true),
+            Err(Stop::Failed(error)) => Err(error),
+        },
+        _ => Ok(false),
+    }
 }
 
 fn discard(txn: &mut Txn<'_>, uploads: &[UploadId]) -> Result<(), StoreError> {

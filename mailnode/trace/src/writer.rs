@@ -100,7 +100,8 @@ impl Writer {
             _ => MAIL,
         };
         match event.kind.as_str() {
-            "filtered" if self.checking.len() < MAX_CHECKING => {
+            // Sieve runs at delivery, which may come after the acceptance.
+            "filtered" if event.filter != "sieve" && self.checking.len() < MAX_CHECKING => {
                 self.checking.entry(event.id.clone()).or_default().push(event);
                 return Ok(());
             }

@@ -4,10 +4,12 @@ mod authentication;
 mod delivery;
 mod limits;
 mod outbound_tls;
+mod sieve;
 mod verdicts;
 
 pub use authentication::AuthenticationMetrics;
 pub use delivery::{DeliveryMetrics, Outgoing};
 pub use limits::LimitsMetrics;
 pub use outbound_tls::OutboundTlsMetrics;
+pub(crate) use sieve::SieveMetrics;
 pub use verdicts::VerdictMetrics;

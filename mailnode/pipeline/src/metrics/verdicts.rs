@@ -16,6 +16,7 @@ pub struct VerdictMetrics {
     impersonations: IntCounter,
     training: IntCounterVec,
     stored: Arc<AtomicU64>,
+    pub(crate) sieve: super::SieveMetrics,
 }
 
 impl VerdictMetrics {
@@ -40,6 +41,7 @@ impl VerdictMetrics {
             ),
             impersonations: impersonations.with_label_values::<&str>(&[]),
             stored: Arc::default(),
+            sieve: super::SieveMetrics::new(registry),
         }
     }
 

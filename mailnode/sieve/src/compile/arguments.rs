@@ -46,12 +46,7 @@ impl Arguments {
                 continue;
             };
             if !this.positional.is_empty() {
-                let unknown =
-                    this.tags.last().map(|(last, _)| format!(", and :{last} takes no further value"));
-                return Err(format!(
-                    ":{tag} must come before the other arguments of {owner}{}",
-                    unknown.unwrap_or_default()
-                ));
+                return Err(format!(":{tag} must come before the other arguments of {owner}"));
             }
             if this.has(&tag) {
                 return Err(format!("{owner} has :{tag} twice"));

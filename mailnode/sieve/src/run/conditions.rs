@@ -102,8 +102,11 @@ impl<'a> Run<'a> {
         let Some(id) = id.filter(|_| seconds > 0) else { return Ok(false) };
         let key = TrackingKey::of(&["duplicate", &self.expand(handle)?, &id]);
         let checks = &mut self.outcome.duplicate_checks;
-        checks.retain(|check| check.key != key);
-        checks.push(DuplicateCheck { key, seconds, last });
+        let check = DuplicateCheck { key, seconds, last };
+        match checks.iter_mut().find(|earlier| earlier.key == key) {
+            Some(earlier) => *earlier = check,
+            None => checks.push(check),
+        }
         if checks.len() > MAX_DUPLICATE_TESTS {
             return Err(format!("duplicate may check at most {MAX_DUPLICATE_TESTS} ids for a message"));
         }

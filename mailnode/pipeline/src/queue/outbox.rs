@@ -1,0 +1,129 @@
+//! Queues the mail that Sieve scripts and automatic replies send, once for each delivery.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorumail_access::{
+    data::MailboxData,
+    groups::{self, CommandFailure},
+};
+use quorumail_events::Generated;
+use quorumail_message::{Address, headers};
+use quorumail_sieve::vacation::ReplyHeader;
+use quorumail_store::{CommandId, Forwarding, MailboxRecord, QueueEntry, QueueId};
+
+use super::DeliveryQueue;
+use crate::{
+    forwarding::Route,
+    local::LocalDelivery,
+    sending_limits,
+    sieve::{
+        Plan, Reply, Report, derive,
+        tracking::{Tracking, unavailable},
+    },
+};
+
+/// Sends mail because of one delivery from the queue.
+#[derive(Clone, Copy)]
+pub(crate) struct Outbox<'a> {
+    pub(super) queue: &'a DeliveryQueue,
+    pub(super) mailbox: &'a MailboxRecord,
+    pub(super) entry: &'a QueueEntry,
+    /// The message as it was queued, without the fields of final delivery.
+    pub(super) body: &'a Bytes,
+    /// Of the delivery.
+    pub(super) command: CommandId,
+}
+
+impl Outbox<'_> {
+    /// Where the plan's redirects go, by the rules of forwarding. The plan keeps a message that would not reach them all.
+    pub(crate) async fn route(&self, plan: &mut Plan) -> Result<Option<Route>, CommandFailure> {
+        if plan.redirects.is_empty() {
+            return Ok(None);
+        }
+        if headers::was_delivered_to(self.body, &self.mailbox.address) {
+            plan.report.skipped("redirect", "the message has passed through this mailbox before");
+            plan.keep();
+            return Ok(None);
+        }
+        let forwarding = Forwarding { to: plan.redirects.clone(), keep_copy: false };
+        let route = self.queue.follow(self.mailbox, &forwarding, self.entry.reverse_path.as_ref(), self.body);
+        let route = route.await.map_err(unavailable)?;
+        if route.misses {
+            plan.report.failed("redirect", "a local address does not exist or receives no mail");
+        } else if route.to.is_empty() {
+            plan.report.skipped("redirect", "it leads back to this mailbox");
+        }
+        if route.misses || route.keeps || plan.redirects.contains(&self.mailbox.address) {
+            plan.keep();
+        }
+        Ok(Some(route).filter(|route| !route.to.is_empty()))
+    }
+
+    /// Queues the redirected message; as held if it exceeds the mailbox's sending limit.
+    pub(crate) async fn redirect(&self, route: &Route, report: &mut Report) -> Result<(), CommandFailure> {
+        let Self { queue, mailbox, entry, body, command } = *self;
+        let hold = match sending_limits::limit_of(mailbox, queue.recipients_per_hour) {
+            Some(limit) => {
+                sending_limits::count(&queue.groups, mailbox, route.to.len(), limit, derive(command, "count"))
+                    .await?
+            }
+            None => None,
+        };
+        let to = route.to.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
+        report.done("redirect", &format!("to {to}{}", if hold.is_some() { " (held)" } else { "" }));
+        queue
+            .send_on(mailbox, entry, route, body, derive(command, "redirect"), hold)
+            .await
+            .map_err(unavailable)
+    }
+
+    /// Sends the automatic reply of a mailbox that keeps no copy.
+    pub(super) async fn reply_only(&self, delivery: &LocalDelivery<'_>) -> Result<(), CommandFailure> {
+        let mut report = Report::default();
+        if let Some(reply) = Reply::of_resource(&self.queue.groups.directory(), delivery, &mut report) {
+            self.reply(&reply, &mut report).await?;
+        }
+        report.record(&self.queue.verdicts.metrics.sieve, delivery.id, self.mailbox);
+        Ok(())
+    }
+
+    /// Queues the reply, unless another delivery has recently sent it to the same sender.
+    pub(crate) async fn reply(&self, reply: &Reply, report: &mut Report) -> Result<(), CommandFailure> {
+        let Self { queue, mailbox, entry: parent, body, command } = *self;
+        let Reply { vacation, name, from, to } = reply;
+        let (data, now) = (MailboxData::new(Arc::clone(&queue.groups), mailbox), groups::now());
+        let tracking = Tracking { data: &data, table: "vacation", delivery: command, now };
+        if vacation.seconds > 0
+            && !tracking.insert(vacation.tracking_key(to), vacation.seconds, false).await?
+        {
+            report.skipped("vacation", "the sender has had a reply recently");
+            return Ok(());
+        }
+        let command = derive(command, "vacation");
+        let id = QueueId(command.0);
+        let header = ReplyHeader { name, from, to, id: &id.to_string(), now_millis: now.0 };
+        let message = Bytes::from(vacation.reply(body, header));
+        let directory = queue.groups.directory();
+        let signatures =
+            queue.signer.sign_as(&directory, from.domain(), &message, now.0.div_euclid(1000)).await;
+        let message = headers::prepend(&signatures, &message);
+        let mut parameters = parent.parameters.of_report();
+        parameters.smtputf8 = !headers::header_section(&message).is_ascii();
+        let entry = QueueEntry {
+            id,
+            // RFC 5230 5.1: nothing answers it then.
+            reverse_path: None,
+            recipients: vec![queue.lists.queued_from(Some(&mailbox.address), to, now)],
+            arrived: now,
+            size: u32::try_from(message.len()).unwrap_or(u32::MAX),
+            eight_bit: !message.is_ascii(),
+            parameters,
+        };
+        queue.enqueue(mailbox.partition, entry, message, command).await.map_err(unavailable)?;
+        report.done("vacation", &format!("reply to {to}"));
+        let parent = Some(parent.id.to_string());
+        Generated { id: id.to_string(), parent, cause: "vacation", to: vec![to.to_string()] }.record();
+        Ok(())
+    }
+}

@@ -1,0 +1,35 @@
+//! Sieve at delivery: runs a mailbox's scripts, and decides which of their actions are allowed.
+//!
+//! `local::deliver` carries out the resulting [`Plan`]. ADR 29 gives the reasons for this design.
+
+mod evaluate;
+mod plan;
+mod report;
+pub(crate) mod tracking;
+
+use quorumail_access::groups::Groups;
+use quorumail_store::{CommandId, MailboxRecord, RecordQuery, mailbox_data};
+
+pub(crate) use self::{
+    plan::{Plan, Reply},
+    report::Report,
+};
+
+/// The name of the active script as this node's replica has it, which may be outdated. `None` without a replica.
+pub(crate) fn known_active_script(groups: &Groups, mailbox: &MailboxRecord) -> Option<String> {
+    let query = RecordQuery::Get(vec![mailbox_data::ACTIVE_SCRIPT_KEY.to_owned()]);
+    let page =
+        groups.store.read_records(mailbox.partition.0, &mailbox_data::space(mailbox.id), &query).ok()?;
+    page.records.first().map(|record| String::from_utf8_lossy(&record.value).into_owned())
+}
+
+/// The id of one step of a delivery, which is the same in each repetition of that delivery.
+pub(crate) fn derive(delivery: CommandId, step: &str) -> CommandId {
+    let mut id = [0; 16];
+    blake3::Hasher::new()
+        .update(&delivery.0.to_be_bytes())
+        .update(step.as_bytes())
+        .finalize_xof()
+        .fill(&mut id);
+    CommandId(u128::from_be_bytes(id))
+}
