@@ -7,12 +7,11 @@ import argparse
 import json
 import sys
 import tempfile
+import time
 import urllib.request
 from pathlib import Path
 
-from bench import BIN, PASSWORD, Dovecot, load
-from dev import Dev, people
-from mail import wait_for
+from bench import BIN, PASSWORD, Dev, Dovecot, load, people
 
 USER = "user0@example.org"
 # Multiples of Dovecot's speed; 1 for the other commands. Dovecot has no full-text index here.
@@ -33,7 +32,11 @@ def has_reached_level(address: str) -> bool:
 
 def quorumail(directory: Path, nodes: int, messages: int) -> Figures:
     with Dev(directory, {"people.yaml": people(["user0"], password=PASSWORD)}, nodes=nodes) as dev:
-        wait_for(lambda: all(has_reached_level(address) for address in dev.all("http")), what="format level 3")
+        deadline = time.monotonic() + 60
+        while not all(map(has_reached_level, dev.all("http"))):
+            if time.monotonic() > deadline:
+                sys.exit("the cluster did not reach format level 3")
+            time.sleep(0.2)
         return commands(dev.node(0)["imap"], messages)
 
 
