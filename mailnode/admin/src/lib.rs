@@ -5,6 +5,7 @@
 pub mod accounts;
 mod archive;
 pub mod backup;
+pub mod changes;
 mod deleted_mail;
 pub mod desk;
 mod directory;

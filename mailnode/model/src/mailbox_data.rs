@@ -7,12 +7,19 @@ use crate::{FolderId, MailboxId, Refusal};
 pub const STATE_PREFIX: &str = "state/";
 /// The key whose value is the name of the user's active Sieve script; absent without one.
 pub const ACTIVE_SCRIPT_KEY: &str = "sieve/active";
-/// Written with every change of annotations. Watchers of the mailbox are woken by it.
+/// Written with every change of annotations.
 pub const METADATA_REVISION: &str = "state/metadata";
 /// Prefix of the keys of Sieve scripts; the script's name follows.
 pub const SCRIPT_PREFIX: &str = "sieve/script/";
+/// Prefix of the subscriptions to names.
+pub const SUBSCRIPTION_PREFIX: &str = "subscription/";
 const SPACE_PREFIX: &str = "mailbox/";
 const FOLDER_PREFIX: &str = "folder/";
+
+/// Whether a change of this key is announced to the watchers of its mailbox.
+pub fn is_announced(key: &str) -> bool {
+    key == METADATA_REVISION || key.starts_with(SUBSCRIPTION_PREFIX)
+}
 
 /// The name of a mailbox's record space. It has no `@`, so it is never the name of a support desk's space.
 pub fn space(mailbox: MailboxId) -> String {

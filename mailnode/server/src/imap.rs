@@ -1,9 +1,13 @@
 //! The IMAP adapter: converts between the types of `quorumail-imap` and the mailbox API of `quorumail-access`.
 
 mod acl;
+mod append;
 mod digests;
 mod flag_ranges;
 mod folder_state;
+mod metadata;
+mod notify;
+mod quota;
 mod search;
 
 use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
@@ -187,6 +191,22 @@ impl Mailbox for OpenMailbox {
     ) -> Result<(u32, u32), Failure> {
         let appended = self.0.append(folder, flags_in(flags), date.map(Timestamp), body).await;
         appended.map(|(uid_validity, uid)| (uid_validity.0, uid.0)).map_err(failure)
+    }
+
+    fn appending(&self) -> Option<&dyn quorumail_imap::Appending> {
+        Some(self)
+    }
+
+    fn quotas(&self) -> Option<&dyn quorumail_imap::Quotas> {
+        Some(self)
+    }
+
+    fn metadata(&self) -> Option<&dyn quorumail_imap::Metadata> {
+        Some(self)
+    }
+
+    fn notifications(&self) -> Option<&dyn quorumail_imap::Notifications> {
+        Some(self)
     }
 
     async fn create(&self, folder: &str, special_use: Option<SpecialUse>) -> Result<(), Failure> {

@@ -11,6 +11,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{metrics::Metrics, node::FINISH};
 
+/// Bytes that APPEND accepts beyond the limit of SMTP, so that a message can be uploaded again with the header fields
+/// that delivery and filters have added.
+const DELIVERY_HEADERS: usize = 256 * 1024;
+
 /// What all listeners share.
 pub struct MailListeners<S, I> {
     /// Names and limits.
@@ -84,7 +88,7 @@ impl<S: quorumail_smtp::Backend, I: quorumail_imap::Backend> MailListeners<S, I>
         Some(quorumail_imap::Config {
             hostname: self.config.hostname.to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            max_message_size: self.config.smtp.max_message_size,
+            max_message_size: self.config.smtp.max_message_size + DELIVERY_HEADERS,
             limits,
             tls: Some(Arc::new(move || Arc::clone(&tls))),
             implicit_tls: port == Port::ImapTls,

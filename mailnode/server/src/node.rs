@@ -26,9 +26,17 @@ use quorumail_access::{
     watch::Watchers,
 };
 use quorumail_admin::{
-    AdminService, accounts::AccountService, backup::Backups, desk::DeskService, inspect::InspectService,
-    mailbox_data::MailboxDataService, quarantine::QuarantineService, reports::ReportService,
-    sharing::SharingService, trace::TraceService,
+    AdminService,
+    accounts::AccountService,
+    backup::Backups,
+    changes::{self, ChangeService},
+    desk::DeskService,
+    inspect::InspectService,
+    mailbox_data::MailboxDataService,
+    quarantine::QuarantineService,
+    reports::ReportService,
+    sharing::SharingService,
+    trace::TraceService,
 };
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
@@ -311,7 +319,8 @@ impl Node {
             Arc::clone(&groups),
             Arc::clone(&internal_tls),
         );
-        let admins = channels::incoming(admin, internal_tls, &[Role::Node, Role::Operator], rest.clone());
+        let admins =
+            channels::incoming(admin, Arc::clone(&internal_tls), &[Role::Node, Role::Operator], rest.clone());
         let service = channels::server().add_service(service.into_server()).add_service(traces);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
@@ -320,6 +329,14 @@ impl Node {
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
+        let service = service.add_service(ChangeService::server(Arc::clone(&groups), rest.clone()));
+        let watchers = Watchers::start(&groups.store, rest.clone());
+        tokio::spawn(changes::receive(
+            Arc::clone(&groups),
+            Arc::clone(&watchers),
+            internal_tls,
+            rest.clone(),
+        ));
         let desk_pipeline = Arc::default();
         let service =
             service.add_service(DeskService::server(Arc::clone(&groups), Arc::clone(&desk_pipeline)));
@@ -342,10 +359,11 @@ impl Node {
             filters,
             signer,
             lists,
+            watchers,
             desk_pipeline,
         };
         let clients = CancellationToken::new();
-        let client_tasks = parts.start(mail, Arc::clone(&mail_is_served), &clients, &rest);
+        let client_tasks = parts.start(mail, Arc::clone(&mail_is_served), &clients);
         Ok(Self { groups, ready, mail_is_served, clients, client_tasks, rest, trace, _data: data })
     }
 
@@ -466,6 +484,7 @@ struct Mail {
     filters: Arc<Filters>,
     signer: Arc<Signer>,
     lists: Arc<Lists>,
+    watchers: Arc<Watchers>,
     /// Set by [`Mail::start`].
     desk_pipeline: Arc<OnceLock<Arc<Pipeline>>>,
 }
@@ -477,7 +496,6 @@ impl Mail {
         sockets: Vec<(Port, TcpListener)>,
         served: Arc<AtomicBool>,
         stop: &CancellationToken,
-        rest: &CancellationToken,
     ) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         let (groups, metrics) = (Arc::clone(&self.groups), self.metrics.deleted_mail.clone());
@@ -485,7 +503,7 @@ impl Mail {
         let (groups, care) = (Arc::clone(&self.groups), self.metrics.mailbox_care.clone());
         tasks.spawn(retention::run(Arc::clone(&groups), care.clone(), stop.clone()));
         tasks.spawn(quota::run(groups, self.config.hostname.clone(), care, stop.clone()));
-        let watchers = Watchers::start(&self.groups.store, rest.clone());
+        let watchers = Arc::clone(&self.watchers);
         let verdicts = Arc::new(Verdicts::new(&self.config.filters, self.metrics.verdicts.clone()));
         let queue = DeliveryQueue::new(
             Arc::clone(&self.groups),

@@ -241,7 +241,7 @@ fn execute(
         Op::AddReport(report) => crate::reports::add(txn, &report, at),
         Op::DropReports => crate::reports::drop_expired(txn, at),
         Op::CommitRecords(commit) => {
-            if commit.writes.iter().any(|write| write.key == crate::mailbox_data::METADATA_REVISION)
+            if commit.writes.iter().any(|write| crate::mailbox_data::is_announced(&write.key))
                 && let Some(mailbox) = crate::mailbox_data::owner(&commit.space)
             {
                 txn.effects.changes.push(crate::Change::FolderList { group, mailbox });

@@ -12,13 +12,17 @@ mod flag_ranges;
 mod flags;
 mod ids;
 mod marks;
+mod metadata;
 mod place;
+mod quota;
 mod save_dates;
 mod search;
 mod shared_folders;
+mod staging;
 mod subscriptions;
 mod transfer;
 mod types;
+mod waiting;
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,8 +30,8 @@ use bytes::Bytes;
 use quorumail_consensus::GroupId;
 pub use quorumail_store::Rights;
 use quorumail_store::{
-    Applied, Flags, FolderId, FolderUids, FoundMessage, MailboxId, MailboxRecord, ModSeq, Octets, Op, Query,
-    Refusal, Reply, Timestamp, Uid, UidValidity,
+    Applied, Flags, FolderUids, FoundMessage, MailboxId, MailboxRecord, Octets, Op, Query, Refusal, Reply,
+    Timestamp, Uid, UidValidity,
 };
 
 use self::place::{Place, is_shared};
@@ -35,8 +39,12 @@ pub use self::{
     archives::SHARED_NAMESPACE,
     body::Body,
     copies::{Copied, CopyObserver},
+    metadata::MetadataVersions,
     place::{Located, USERS_NAMESPACE},
+    quota::QuotaRoot,
+    staging::{AppendTransaction, NewMessage},
     types::{Changes, Folder, FolderKey, MailboxError, Selection, Since, Stored},
+    waiting::AccountWatch,
 };
 use crate::{
     data::MailboxData,
@@ -55,10 +63,6 @@ const OCTETS_AT_ONCE: u32 = 1024 * 1024;
 const CHANGES_AT_ONCE: u32 = 1000;
 /// Messages that one step of a RENAME of INBOX moves.
 const MOVED_AT_ONCE: usize = 1000;
-/// How often a partition that this node does not hold is asked for changes while a client idles.
-const POLL: Duration = Duration::from_millis(500);
-/// How often a waiter looks at the folder although nothing was announced.
-const LOOK_AGAIN: Duration = Duration::from_secs(30);
 
 /// Opens mailboxes.
 #[derive(Clone)]
@@ -247,24 +251,6 @@ impl Mailbox {
         }
     }
 
-    /// Returns when the folder may have changed after `since`, through any node, or after `at_most`.
-    pub async fn wait(&self, folder: FolderKey, since: ModSeq, at_most: Duration) {
-        let revoked = self.revoked(folder);
-        let Ok((place, folder)) = self.place(folder, Rights::READ).await else { return };
-        let news = async {
-            if self.groups.consensus.holds(place.group) {
-                self.wait_here(&place, folder, since).await;
-            } else {
-                self.wait_elsewhere(&place, folder, since).await;
-            }
-        };
-        // Either way the caller looks at the folder next.
-        tokio::select! {
-            _ = tokio::time::timeout(at_most, news) => {}
-            () = revoked => {}
-        }
-    }
-
     /// Creates INBOX and the special-use folders unless they exist.
     async fn create_default_folders(&self) -> Result<(), MailboxError> {
         match self.query(self.group, Query::Folder { mailbox: self.id, name: INBOX.to_owned() }).await? {
@@ -331,42 +317,8 @@ impl Mailbox {
         }
     }
 
-    /// Whether the folder has a change after `since`, or is gone.
-    fn has_news(reply: &Reply, since: ModSeq) -> bool {
-        let Reply::Folder(folder) = reply else { return false };
-        folder.as_ref().is_none_or(|folder| folder.highest_mod_seq > since)
-    }
-
     async fn folder_in(&self, place: &Place, name: &str) -> Result<Folder, MailboxError> {
         Ok(place.shown(self.folder_info(place.group, place.mailbox, name).await?))
-    }
-
-    /// Waits with a replica on this node.
-    async fn wait_here(&self, place: &Place, folder: FolderId, since: ModSeq) {
-        let mut watcher = self.watchers.watch(place.group.0, place.mailbox);
-        loop {
-            let query = Query::FolderNumber { mailbox: place.mailbox, folder };
-            let (store, group) = (self.groups.store.clone(), place.group.0);
-            let reply = tokio::task::spawn_blocking(move || store.query(group, &query)).await;
-            if reply.is_ok_and(|reply| Self::has_news(&reply, since)) {
-                return;
-            }
-            // The pause bounds what a lost announcement could cost.
-            let _ = tokio::time::timeout(LOOK_AGAIN, watcher.changed()).await;
-        }
-    }
-
-    /// Waits without one.
-    async fn wait_elsewhere(&self, place: &Place, folder: FolderId, since: ModSeq) {
-        loop {
-            let query = Query::FolderNumber { mailbox: place.mailbox, folder };
-            if let Ok(reply) = self.query(place.group, query).await
-                && Self::has_news(&reply, since)
-            {
-                return;
-            }
-            tokio::time::sleep(POLL).await;
-        }
     }
 }
 

@@ -174,6 +174,16 @@ impl Mailbox {
         }
     }
 
+    /// The partition and the mailbox that hold a folder, without a check of rights.
+    pub(super) fn holder_of(&self, key: FolderKey) -> Option<(GroupId, MailboxId)> {
+        let place = match Key::from(key) {
+            Key::Own(_) => self.own_place(),
+            Key::User(owner, _) => Place::of_user(self.groups.directory().mailbox(owner)?, Rights::NONE),
+            Key::List(list) => Place::of_list(self.groups.directory().archived_list(list)?),
+        };
+        Some((place.group, place.mailbox))
+    }
+
     /// A folder by name, and the name that it has in its mailbox. One of the user's own may not exist.
     pub(super) async fn named<'n>(
         &self,

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::groups::INBOX;
 
-const PREFIX: &str = "subscription/";
+const PREFIX: &str = quorumail_store::mailbox_data::SUBSCRIPTION_PREFIX;
 /// As many as a mailbox may have folders.
 const MAX_SUBSCRIPTIONS: usize = 10_000;
 

@@ -101,7 +101,12 @@ impl Mailbox {
     }
 
     /// Expunges messages whatever their flags. The caller has checked the rights.
-    async fn discard(&self, place: &Place, folder: FolderId, uids: Vec<Uid>) -> Result<(), MailboxError> {
+    pub(super) async fn discard(
+        &self,
+        place: &Place,
+        folder: FolderId,
+        uids: Vec<Uid>,
+    ) -> Result<(), MailboxError> {
         if uids.is_empty() {
             return Ok(());
         }

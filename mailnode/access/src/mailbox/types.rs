@@ -30,7 +30,7 @@ pub enum MailboxError {
 }
 
 /// Identifies a folder among all that a user sees, own and shared. It survives a rename.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FolderKey(pub u64);
 
 /// A folder and its counters, as a user sees it.
