@@ -152,12 +152,12 @@ endif
 # Coverage instrumentation for libFuzzer, on stable Rust. Naming the target keeps it out of build scripts.
 FUZZ_FLAGS   := --cfg fuzzing -Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
 FUZZ_HOST     = $(shell rustc --print host-tuple)
-FUZZ_TARGETS ?= smtp imap mime address milter report
+FUZZ_TARGETS ?= smtp imap mime address milter report sieve
 # mail-parser has debug assertions that malformed MIME reaches; a release build handles that input.
 FUZZ_CONFIG  := --config profile.test.package.mail-parser.debug-assertions=false
 
 .PHONY: fuzz
-fuzz: ## Fuzzes the SMTP, IMAP, MIME, address, milter and report parsers, each for MINUTES=5 (FUZZ_TARGETS selects some)
+fuzz: ## Fuzzes the SMTP, IMAP, MIME, address, milter, report and Sieve parsers, each for MINUTES=5 (FUZZ_TARGETS selects some)
 	tests/packages.sh g++
 	RUSTFLAGS='$(FUZZ_FLAGS)' cargo build $(FUZZ_CONFIG) --profile test --target $(FUZZ_HOST) -p quorumail-fuzz --features libfuzzer
 	for target in $(FUZZ_TARGETS); do \

@@ -111,6 +111,8 @@ pub mod reason {
     pub const NOT_VERIFIED: &str = "NotVerified";
     /// The domain of the address is not served by the cluster.
     pub const DOMAIN_NOT_FOUND: &str = "DomainNotFound";
+    /// A mailbox is applied without its `spec.sieve`, which does not compile or is not allowed.
+    pub const INVALID_SIEVE: &str = "InvalidSieve";
     /// The domain's catch-all address is not a mailbox.
     pub const CATCH_ALL_NOT_FOUND: &str = "CatchAllNotFound";
     /// A mailbox forwards to a local address that does not exist.

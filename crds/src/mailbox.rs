@@ -125,8 +125,8 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filters: Option<crate::verdicts::RecipientFilters>,
 
-    /// A Sieve script (RFC 5228) that filters incoming mail while the user has no active script of their own. A script
-    /// that does not compile is left out and reported in condition Ready.
+    /// A Sieve script (RFC 5228) for incoming mail. The user's own active script runs first; this one gets the mail that
+    /// it leaves undecided. If it does not compile, it is left out and condition Ready has reason InvalidSieve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub sieve: Option<String>,

@@ -14,6 +14,7 @@ pub struct Script {
     pub(crate) commands: Vec<Command>,
     pub(crate) includes: BTreeSet<String>,
     pub(crate) tests_folders: bool,
+    pub(crate) redirects: bool,
     pub(crate) has_variables: bool,
 }
 
@@ -26,6 +27,11 @@ impl Script {
     /// Whether it needs [`Input::folders`](crate::Input::folders).
     pub fn tests_folders(&self) -> bool {
         self.tests_folders
+    }
+
+    /// Whether it has a `redirect` command.
+    pub fn redirects(&self) -> bool {
+        self.redirects
     }
 }
 

@@ -29,6 +29,8 @@ pub use quorumail_client::admin::Listing;
 pub const BATCH: usize = 200;
 /// A mailbox with more shares is sent alone, so that a batch stays within the size of a request.
 const MAX_BATCHED_SHARES: usize = 20;
+/// So does a mailbox whose Sieve script and automatic reply are longer.
+const MAX_BATCHED_TEXT_BYTES: usize = 16 << 10;
 /// Longest password or hash that is taken from a Secret, in bytes.
 pub const MAX_CREDENTIAL: usize = 1024;
 /// RFC 9106 4 leaves the cost to the application; this is the least that OWASP's password storage guide recommends, since
@@ -565,7 +567,10 @@ impl FingerprintKey {
 /// Batches of steps for one call each: a list may be as large as many mailboxes, and goes alone.
 pub fn batches(steps: &[Step]) -> Vec<&[Step]> {
     let alone = |step: &Step| match step {
-        Step::PutMailbox(mailbox) => mailbox.shares.len() > MAX_BATCHED_SHARES,
+        Step::PutMailbox(mailbox) => {
+            let texts = mailbox.sieve.len() + mailbox.auto_reply.as_ref().map_or(0, |reply| reply.text.len());
+            mailbox.shares.len() > MAX_BATCHED_SHARES || texts > MAX_BATCHED_TEXT_BYTES
+        }
         step => matches!(step, Step::PutList(_)),
     };
     let runs = steps.chunk_by(|a, b| !alone(a) && !alone(b));

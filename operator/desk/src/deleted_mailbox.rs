@@ -1,5 +1,6 @@
 //! Rebuilds the Mailbox resource of a deleted mailbox. Applying it within the grace period recovers all its mail.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use quorumail_crds::{Size, mailbox::Quota};
 use quorumail_proto::admin;
 use serde_json::{Map, Value, json};
@@ -39,6 +40,8 @@ pub fn resource(was: &admin::Mailbox, name: &str, cluster: Option<Value>, defaul
     say("filters", json!(filters), filters.is_some());
     let retention = was.retention.as_ref().map(quorumail_core::retention::from_proto);
     say("retention", json!(retention), retention.is_some());
+    say("sieve", json!(was.sieve), !was.sieve.is_empty());
+    say("autoReply", json!(was.auto_reply.as_ref().map(auto_reply)), was.auto_reply.is_some());
     say("suspended", true.into(), was.suspended);
     let limits = match was.recipients_per_hour {
         u32::MAX => json!({}),
@@ -51,6 +54,16 @@ pub fn resource(was: &admin::Mailbox, name: &str, cluster: Option<Value>, defaul
     }
     say("permissions", may, !(was.may_send && was.may_receive && was.may_login && was.send_as.is_empty()));
     json!({ "apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "metadata": { "name": name }, "spec": spec })
+}
+
+fn auto_reply(was: &admin::AutoReply) -> quorumail_crds::mailbox::AutoReply {
+    let time = |millis: Option<i64>| jiff::Timestamp::from_millisecond(millis?).ok().map(Time);
+    quorumail_crds::mailbox::AutoReply {
+        subject: Some(was.subject.clone()).filter(|subject| !subject.is_empty()),
+        text: was.text.clone(),
+        start: time(was.start),
+        end: time(was.end),
+    }
 }
 
 /// A name for the Mailbox of this address, and an alternative in case it is taken.

@@ -223,6 +223,11 @@ pub fn mailbox(spec: &MailboxSpec) -> Vec<String> {
     let mut problems = crate::check_verdicts::senders(spec.filters.as_ref());
     problems.extend(retention("spec.retention", spec.retention.as_ref()));
     problems.extend(crate::check_shares::shares(&spec.shares));
+    if let Some(reply) = &spec.auto_reply
+        && reply.start.as_ref().zip(reply.end.as_ref()).is_some_and(|(start, end)| start.0 >= end.0)
+    {
+        problems.push("autoReply.end must be later than autoReply.start".to_owned());
+    }
     if !is_address(&spec.address) {
         let wanted = advice(&spec.address, ADDRESS);
         problems.push(format!("spec.address {:?} {wanted}", spec.address));

@@ -5,6 +5,7 @@
 
 mod imap;
 mod mime;
+mod sieve;
 mod smtp;
 
 use quorumail_feedback::limits::MAX_REPORTS;
@@ -15,13 +16,14 @@ use quorumail_message::Address;
 pub type Target = fn(&[u8]) -> bool;
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 6] = [
+pub const TARGETS: [(&str, Target); 7] = [
     ("smtp", smtp::session),
     ("imap", imap::commands),
     ("mime", mime::message),
     ("address", address),
     ("milter", milter),
     ("report", report),
+    ("sieve", sieve::script),
 ];
 
 /// An address is stored and sent as its text, so that text must parse to the same address and stay on one line.

@@ -14,7 +14,7 @@ use quorumail_store::{CommandId, Forwarding, MailboxRecord, QueueEntry, QueueId}
 
 use super::DeliveryQueue;
 use crate::{
-    forwarding::Route,
+    forwarding::{self, Route},
     local::LocalDelivery,
     sending_limits,
     sieve::{
@@ -93,6 +93,12 @@ impl Outbox<'_> {
         let Self { queue, mailbox, entry: parent, body, command } = *self;
         let Reply { vacation, name, from, to } = reply;
         let (data, now) = (MailboxData::new(Arc::clone(&queue.groups), mailbox), groups::now());
+        let directory = queue.groups.directory();
+        // The reply would end up in the bad queue, which alerts the administrator.
+        if forwarding::taker_from(&directory, &mailbox.address, body, to, now).is_none() {
+            report.skipped("vacation", "the sender is a local address that receives no mail");
+            return Ok(());
+        }
         let tracking = Tracking { data: &data, table: "vacation", delivery: command, now };
         if vacation.seconds > 0
             && !tracking.insert(vacation.tracking_key(to), vacation.seconds, false).await?
@@ -104,7 +110,6 @@ impl Outbox<'_> {
         let id = QueueId(command.0);
         let header = ReplyHeader { name, from, to, id: &id.to_string(), now_millis: now.0 };
         let message = Bytes::from(vacation.reply(body, header));
-        let directory = queue.groups.directory();
         let signatures =
             queue.signer.sign_as(&directory, from.domain(), &message, now.0.div_euclid(1000)).await;
         let message = headers::prepend(&signatures, &message);

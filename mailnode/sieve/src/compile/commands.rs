@@ -61,6 +61,7 @@ impl Compiler {
         if node.block.is_some() {
             return Err(format!("{name} takes no block; end it with ';'"));
         }
+        self.script.redirects |= matches!(kind, CommandKind::Redirect { .. });
         arguments.finish().map(|()| Some(kind))
     }
 

@@ -238,6 +238,7 @@ impl Round<'_> {
     /// Returns the verdict of a mailbox that does not get all that it asks for.
     fn mailbox(&mut self, plan: &mut Plan, mailbox: &Mailbox, address: &str) -> Option<Verdict> {
         let desired = plan.desired.mailboxes.get_mut(address)?;
+        let redirects = self.remove_redirecting_script(desired);
         let in_force = self.evidence.in_force.as_ref().map(|all| all.get(address));
         let result = match in_force {
             _ if self.evidence.recovering && !was_unapproved(mailbox) => Ok(None),
@@ -249,12 +250,24 @@ impl Round<'_> {
             _ => self.create(desired, mailbox),
         };
         match result {
-            Ok(held) => held.map(Verdict::Partly),
+            Ok(held) => held.or(redirects).map(Verdict::Partly),
             Err(why) => {
                 plan.desired.mailboxes.remove(address);
                 Some(Verdict::Blocked(why))
             }
         }
+    }
+
+    /// Where forwarding needs approval, a `redirect` in `spec.sieve` would bypass it.
+    fn remove_redirecting_script(&self, desired: &mut DesiredMailbox) -> Option<Observed> {
+        let is_governed = self.gate.policy.governs(&realm_of(&desired.owner), Topic::Permissions);
+        if !is_governed || !quorumail_sieve::compile(&desired.sieve).is_ok_and(|script| script.redirects()) {
+            return None;
+        }
+        desired.sieve.clear();
+        let text =
+            "spec.sieve is not applied: it uses redirect, and forwarding needs approval; use spec.forwarding";
+        Some(Observed::no(kind::READY, reason::INVALID_SIEVE, text))
     }
 
     /// Without the rights in force, only the revision can show that a change leaves them alone.

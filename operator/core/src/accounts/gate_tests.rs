@@ -145,6 +145,25 @@ fn only_changes_of_rights_wait_and_the_old_rights_stay() {
 }
 
 #[test]
+fn a_script_that_is_invalid_or_would_bypass_approval_is_left_out_and_blocks_nothing() {
+    let governed = [desk("help@x.org", ALL)];
+    for (script, desks, is_applied) in [
+        ("discard;", &governed[..], true),
+        ("discard", &[][..], false),
+        (r#"redirect "f@out.net";"#, &[][..], true),
+        (r#"redirect "f@out.net";"#, &governed[..], false),
+    ] {
+        let mut cluster = Cluster::new(&[mailbox("a@x.org", "displayName: A")], &[], desks);
+        let (plan, _) =
+            cluster.apply(&[mailbox("a@x.org", &format!("displayName: B, sieve: '{script}'"))], &[]);
+        let put = &plan.desired.mailboxes["a@x.org"];
+        let expected = if is_applied { (script, reason::SYNCED) } else { ("", reason::INVALID_SIEVE) };
+        assert_eq!((put.sieve.as_str(), reason_of(&plan, "a@x.org")), expected);
+        assert_eq!(put.display_name, "B");
+    }
+}
+
+#[test]
 fn other_changes_pass_beside_one_that_waits_and_do_not_renew_its_request() {
     let mut cluster =
         Cluster::new(&[mailbox("a@x.org", "aliases: [b@x.org]")], &[], &[desk("help@x.org", ALL)]);

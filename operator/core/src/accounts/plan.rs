@@ -579,11 +579,19 @@ fn judge_mailbox(
         None => {}
     }
     let denied = restrict_send_as(plan, &mut wanted, listing);
-    if let (Verdict::Wanted, Some(why)) = (&verdict, denied) {
+    let invalid = remove_invalid_script(&mut wanted);
+    if let (Verdict::Wanted, Some(why)) = (&verdict, denied.or(invalid)) {
         verdict = Verdict::Partly(why);
     }
     plan.desired.mailboxes.insert(address, wanted);
     verdict
+}
+
+/// Removes a Sieve script that does not compile, so that the mailbox's other changes are applied, and returns the condition.
+fn remove_invalid_script(mailbox: &mut DesiredMailbox) -> Option<Observed> {
+    let error = quorumail_sieve::compile(&mailbox.sieve).err()?;
+    mailbox.sieve.clear();
+    Some(Observed::no(kind::READY, reason::INVALID_SIEVE, format!("spec.sieve is not applied: {error}")))
 }
 
 /// Removes the `sendAs` addresses that the mailbox's namespace may not grant, and returns the condition for the first.

@@ -9,7 +9,7 @@ use quorumail_fuzz::{TARGETS, Target};
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
     let wanted = std::env::var("FUZZ_TARGET").unwrap_or_default();
     let found = TARGETS.iter().find(|(name, _)| *name == wanted);
-    found.expect("FUZZ_TARGET must be smtp, imap, address, milter or report").1
+    found.expect("FUZZ_TARGET must be smtp, imap, mime, address, milter, report or sieve").1
 });
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
