@@ -20,4 +20,5 @@ mod passwords;
 mod public_paths;
 mod reports;
 mod search;
+mod sharing;
 mod verdicts;

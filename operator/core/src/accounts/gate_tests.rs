@@ -331,3 +331,70 @@ fn a_restored_mailbox_needs_no_approval_for_the_rights_that_it_had() {
     assert_eq!(reason_of(&plan, "a@x.org"), reason::SYNCED);
     assert!(outcome.proposals.is_empty() && outcome.held.is_empty());
 }
+
+fn labelled(address: &str, team: &str) -> Arc<Mailbox> {
+    let mut mailbox = (*mailbox(address, "")).clone();
+    mailbox.labels_mut().insert("team".to_owned(), team.to_owned());
+    Arc::new(mailbox)
+}
+
+fn grants(plan: &Plan, address: &str) -> Vec<String> {
+    plan.desired.mailboxes[address].shares.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn shares_resolve_within_the_namespace_and_report_the_rest() {
+    let shares = "shares: [{selector: {matchLabels: {team: sales}}, role: Editor, sendAs: true}, \
+                  {address: b@x.org, folder: inbox/Leads, rights: rl}, {address: c@t.org, role: Reader}, \
+                  {selector: {matchLabels: {team: none}}, role: Reader}]";
+    let users = [labelled("a@x.org", "sales"), labelled("b@x.org", "legal"), labelled("c@t.org", "sales")];
+    let all = [&users[..], &[mailbox("team@x.org", shares)]].concat();
+    let (plan, _) = Cluster::new(&[], &[], &[]).apply(&all, &[]);
+    assert_eq!(
+        grants(&plan, "team@x.org"),
+        ["a@x.org (Editor of the whole mailbox, may send as it)", "b@x.org (Reader of INBOX/Leads)"]
+    );
+    let Observed { reason: why, message, .. } = &plan.lacking["team@x.org"];
+    assert_eq!(*why, reason::GRANTEE_NOT_FOUND);
+    assert!(
+        message.starts_with("shares[2] grants nothing: c@t.org") && message.contains("shares[3]"),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_label_grants_only_after_approval_but_revokes_at_once() {
+    let team = |role: &str| {
+        mailbox(
+            "team@x.org",
+            &format!("shares: [{{selector: {{matchLabels: {{team: sales}}}}, role: {role}}}]"),
+        )
+    };
+    let all = |a, b, role| [labelled("a@x.org", a), labelled("b@x.org", b), team(role)];
+    let mut cluster = Cluster::new(&all("sales", "legal", "Editor"), &[], &[desk("help@x.org", ALL)]);
+
+    let (plan, outcome) = cluster.apply(&all("legal", "sales", "Editor"), &[]);
+    assert!(grants(&plan, "team@x.org").is_empty());
+    assert_eq!(topics(&outcome), [(None, Topic::Permissions)]);
+    cluster.decide(&outcome, &Decision::Approved);
+    let (plan, _) = cluster.apply(&all("legal", "sales", "Editor"), &[]);
+    assert_eq!(grants(&plan, "team@x.org"), ["b@x.org (Editor of the whole mailbox)"]);
+
+    for (role, reason) in [("Reader", reason::SYNCED), ("Manager", reason::AWAITING_APPROVAL)] {
+        let (plan, _) = cluster.apply(&all("legal", "sales", role), &[]);
+        assert_eq!(grants(&plan, "team@x.org"), ["b@x.org (Reader of the whole mailbox)"]);
+        assert_eq!(reason_of(&plan, "team@x.org"), reason);
+    }
+}
+
+#[test]
+fn a_new_mailbox_is_created_without_its_shares_until_they_are_approved() {
+    let bob = mailbox("b@x.org", "");
+    let desks = [desk("help@x.org", "{permissions: [it@out.net]}")];
+    let mut cluster = Cluster::new(std::slice::from_ref(&bob), &[], &desks);
+    let all = [bob, mailbox("team@x.org", "shares: [{address: b@x.org, sendAs: true}]")];
+    assert!(grants(&cluster.apply(&all, &[]).0, "team@x.org").is_empty());
+    let (_, outcome) = cluster.apply(&all, &[]);
+    cluster.decide(&outcome, &Decision::Approved);
+    assert_eq!(grants(&cluster.apply(&all, &[]).0, "team@x.org"), ["b@x.org (may send as it)"]);
+}
