@@ -26,8 +26,10 @@ from test_verdicts import STRANGER, mailbox, scored
 # More than the replicas of a partition, so each mailbox has a node without one.
 NODES = 4
 FRIEND = "friend@remote.example"
-REQUIRE = ('require ["fileinto", "mailbox", "special-use", "copy", "imap4flags", "reject", "vacation", "duplicate",'
-           ' "include", "envelope", "subaddress", "variables"];\n')
+REQUIRE = (
+    'require ["fileinto", "mailbox", "special-use", "copy", "imap4flags", "reject", "vacation", "duplicate",'
+    ' "include", "envelope", "subaddress", "variables"];\n'
+)
 AWAY = {"subject": "Außer Haus", "text": "Back in July."}
 
 
@@ -38,12 +40,20 @@ def world(tmp_path_factory):
     with contextlib.ExitStack() as stack:
         stack.callback(controller.stop)
         cluster = json.loads(with_relay(controller.port))
-        cluster["spec"] |= {"nodes": NODES, "filters": {"rspamd": stack.enter_context(Rspamd(directory / "rspamd")).spec(timeout="60s")}}
+        cluster["spec"] |= {
+            "nodes": NODES,
+            "filters": {"rspamd": stack.enter_context(Rspamd(directory / "rspamd")).spec(timeout="60s")},
+        }
         resources = [
             json.dumps(cluster),
             people(["alice", "bob", "carol"]),
             mailbox("managed", sieve=REQUIRE + 'fileinto :create "Managed";'),
-            mailbox("away", displayName="Away", aliases=["gone@example.org"], autoReply=AWAY | {"start": "2020-01-01T00:00:00+02:00"}),
+            mailbox(
+                "away",
+                displayName="Away",
+                aliases=["gone@example.org"],
+                autoReply=AWAY | {"start": "2020-01-01T00:00:00+02:00"},
+            ),
             mailbox("back", autoReply=AWAY | {"end": "2020-01-01T00:00:00Z"}),
             mailbox("left", autoReply=AWAY, forwarding={"to": ["carol@example.org"], "keepCopy": False}),
             mailbox("mute", permissions={"send": False}),
@@ -79,14 +89,19 @@ def settle(world):
 def places(world, name, message):
     """The folder and the flags of each copy, sorted."""
     folders = mail.contents(mail.login(world.dev.node(1)["imaps"], f"{name}@example.org", PASSWORD))
-    return sorted(" ".join([folder, *sorted(flag.decode() for flag in flags)])
-                  for folder, (_, messages) in folders.items() for flags, _, octets in messages.values()
-                  if message["X-Token"].encode() in octets)
+    return sorted(
+        " ".join([folder, *sorted(flag.decode() for flag in flags)])
+        for folder, (_, messages) in folders.items()
+        for flags, _, octets in messages.values()
+        if message["X-Token"].encode() in octets
+    )
 
 
 def sent(world, message):
     """Reverse-path and recipients of all outgoing mail that is, answers or returns the message."""
-    return sorted((got.mail_from, *got.rcpt_tos) for got in world.relay.messages if message["Message-ID"].encode() in got.content)
+    return sorted(
+        (got.mail_from, *got.rcpt_tos) for got in world.relay.messages if message["Message-ID"].encode() in got.content
+    )
 
 
 def test_a_script_applies_on_every_node_as_soon_as_it_is_activated(world):
@@ -95,24 +110,34 @@ def test_a_script_applies_on_every_node_as_soon_as_it_is_activated(world):
         before = send(world, "alice", node=node)
         use(world, "alice", f'fileinto :create :flags "\\\\Seen work" "Node/{node}";', (node + 1) % NODES)
         after = send(world, "alice", node=node)
-        assert (places(world, "alice", before), places(world, "alice", after)) == (["INBOX"], [f"Node/{node} \\Seen work"])
+        assert (places(world, "alice", before), places(world, "alice", after)) == (
+            ["INBOX"],
+            [f"Node/{node} \\Seen work"],
+        )
 
 
 def test_copies_go_to_each_folder_once_whether_or_not_the_message_was_queued(world):
-    use(world, "alice", 'include "tags"; fileinto :specialuse "\\\\Archive" "none"; fileinto "Archive"; keep; fileinto "inbox";',
-        tags='if envelope :detail :matches "to" "*" { fileinto :create "Tags/${1}"; }')
+    use(
+        world,
+        "alice",
+        'include "tags"; fileinto :specialuse "\\\\Archive" "none"; fileinto "Archive"; keep; fileinto "inbox";',
+        tags='if envelope :detail :matches "to" "*" { fileinto :create "Tags/${1}"; }',
+    )
     messages = [send(world, "alice+shop"), send(world, "alice+shop", "carol")]
     settle(world)
     for message in messages:
         assert places(world, "alice", message) == ["Archive", "INBOX", "Tags/shop"]
 
 
-@pytest.mark.parametrize("script, cause", [
-    ('fileinto "Missing";', "folder Missing does not exist"),
-    ('fileinto :create "#users/bob@example.org/INBOX";', "own folders"),
-    ('discard;\ninclude "main";', 'line 3: the script "main" includes itself'),
-    ('redirect "nobody@example.org";', "does not exist"),
-])
+@pytest.mark.parametrize(
+    "script, cause",
+    [
+        ('fileinto "Missing";', "folder Missing does not exist"),
+        ('fileinto :create "#users/bob@example.org/INBOX";', "own folders"),
+        ('discard;\ninclude "main";', 'line 3: the script "main" includes itself'),
+        ('redirect "nobody@example.org";', "does not exist"),
+    ],
+)
 def test_a_failure_keeps_the_message_and_the_trace_names_the_cause(world, script, cause):
     use(world, "alice", script)
     message = send(world, "alice")
@@ -185,7 +210,11 @@ def test_the_automatic_reply_is_signed_and_sent_once_to_each_person(world):
     reply = email.message_from_bytes(world.relay.messages[-1].content, policy=email.policy.default)
     assert (reply["From"], reply["Subject"], reply.get_content().strip()) == ("Away <gone@example.org>", *AWAY.values())
     assert reply["Auto-Submitted"] == "auto-replied" and " d=example.org;" in reply["DKIM-Signature"]
-    unanswered = [send(world, "away", node=2), send(world, "away", sender=FRIEND, List_Id="<a.example>"), send(world, "back")]
+    unanswered = [
+        send(world, "away", node=2),
+        send(world, "away", sender=FRIEND, List_Id="<a.example>"),
+        send(world, "back"),
+    ]
     forwarded = send(world, "left")
     settle(world)
     assert [sent(world, message) for message in unanswered] == [[], [], []]
@@ -216,11 +245,17 @@ def metrics(world, node):
 
 
 def test_each_action_takes_effect_once_although_the_leader_is_killed(world):
-    use(world, "bob", 'require "vacation-seconds"; if duplicate { discard; stop; }\n'
-                      'fileinto :create :copy "Copies"; redirect :copy "carol@example.org"; vacation :seconds 0 "away";')
+    use(
+        world,
+        "bob",
+        'require "vacation-seconds"; if duplicate { discard; stop; }\n'
+        'fileinto :create :copy "Copies"; redirect :copy "carol@example.org"; vacation :seconds 0 "away";',
+    )
     [usage] = json.loads(run(world.dev, "mailbox", "usage", "bob@example.org", "-o", "json"))
     leads = f'quorumail_group_leads{{group="{usage["partition"]}"}} 1'
-    [leader, *_] = mail.wait_for(lambda: [node for node in range(NODES) if leads in metrics(world, node)], what="a leader")
+    [leader, *_] = mail.wait_for(
+        lambda: [node for node in range(NODES) if leads in metrics(world, node)], what="a leader"
+    )
     tokens = [uuid.uuid4().hex for _ in range(40)]
 
     def submit(number):
@@ -259,4 +294,7 @@ def test_a_redirect_beyond_the_sending_limit_is_held(world):
     second = send(world, "limited")
     timeline(world.dev, second, {"kind": "held"})
     assert (sent(world, first), sent(world, second)) == ([("limited@example.org", FRIEND)], [])
-    assert any('quorumail_sieve_actions_total{action="redirect",result="done"}' in metrics(world, node) for node in range(NODES))
+    assert any(
+        'quorumail_sieve_actions_total{action="redirect",result="done"}' in metrics(world, node)
+        for node in range(NODES)
+    )

@@ -18,8 +18,10 @@ from test_backup import queue
 
 USER, PASSWORD = "alice@example.org", "a password"
 SENDER, RECIPIENT = "bounce-7@lists.example.net", "alice+news@example.org"
-REQUIRE = ('require ["fileinto", "mailbox", "copy", "envelope", "body", "variables", "relational", "regex", "subaddress",'
-           ' "date", "index", "imap4flags", "reject", "encoded-character", "comparator-i;ascii-numeric"];\n')
+REQUIRE = (
+    'require ["fileinto", "mailbox", "copy", "envelope", "body", "variables", "relational", "regex", "subaddress",'
+    ' "date", "index", "imap4flags", "reject", "encoded-character", "comparator-i;ascii-numeric"];\n'
+)
 MESSAGES = [
     'From: "Smith, Bob" (sales) <Bob@Example.NET>\nTo: alice+news@example.org, team: carol@example.org;\n'
     "Subject: [news] Offer 42\n of the week\nDate: Tue, 14 Nov 2023 23:13:20 -0130\nX-Score: 07\nX-Score: 12 points\n\n"
@@ -33,27 +35,83 @@ MESSAGES = [
 ]
 NUMERIC = ':comparator "i;ascii-numeric"'
 TESTS = [
-    *(f'header {comparator} {match} "subject" "{key}"'
-      for comparator, (match, key) in itertools.product(["", ':comparator "i;octet"'], [
-          (":is", ""), (":is", "[news] offer 42 of the week"), (":contains", ""), (":contains", "OFFER"), (":contains", "Grüße"),
-          (":matches", "*"), (":matches", "[N???]*?2*k"), (":matches", r"*\\*"), (":matches", "Gr??e *"), (":matches", "?*"),
-          (":regex", "^[[]NEWS] .+ [0-9]{2}"), (":regex", "(ü|x)ß"), (':value "gt"', "H")])),
-    *(f'header :{kind} "{operator}" {NUMERIC} "x-score" "{number}"'
-      for (kind, number), operator in itertools.product([("value", 7), ("count", 1)], ["gt", "ge", "lt", "le", "eq", "ne"])),
-    *(f'{test} {part} :matches {names} "{key}"'
-      for (test, names), (part, key) in itertools.product([("address", '["from", "to", "cc"]'), ("envelope", '["from", "to"]')], [
-          (":all", "bob@*.net"), (":all", "*Smith*"), (":localpart", "carol"), (":localpart", "alice"), (":domain", "*.example*"),
-          (":user", "a"), (":user", "alice"), (":detail", "*"), (":detail", "b+c")])),
-    *(f'date {zone} "date" "{part}" {values}' for zone, (part, values) in itertools.product([":originalzone", ':zone "+0900"'], [
-        ("date", '["2023-11-14", "2024-02-29"]'), ("hour", '["23", "09"]'), ("weekday", '"3"'), ("julian", '["60262", "60369"]'),
-        ("zone", '["-0130", "+0000"]'), ("iso8601", '["2023-11-15T09:43:20+09:00", "2024-02-29T00:00:00Z"]'), ("time", '"09:43:20"')])),
-    *(f'body {transform} :contains "{key}"' for transform, key in itertools.product(
-        [":raw", ":text", ':content "text/html"', ':content "message"', ':content "multipart"'],
-        ["invoice", "für", "<b>", "inner", "prologue"])),
-    'header :index 2 :contains "x-score" "points"', 'header :index 1 :last "x-score" "high"', 'exists ["to", "date"]',
-    f'address :count "eq" {NUMERIC} ["from", "to"] "3"', "size :over 100", "size :under 100", 'mailboxexists "INBOX"',
-    'not anyof (false, allof (true, exists "cc"))', 'string "${hex:41}${unicode:df}${none}" "aß"',
-    f'string :count "eq" {NUMERIC} ["a", ""] "1"', 'currentdate :value "ge" "year" "2024"',
+    *(
+        f'header {comparator} {match} "subject" "{key}"'
+        for comparator, (match, key) in itertools.product(
+            ["", ':comparator "i;octet"'],
+            [
+                (":is", ""),
+                (":is", "[news] offer 42 of the week"),
+                (":contains", ""),
+                (":contains", "OFFER"),
+                (":contains", "Grüße"),
+                (":matches", "*"),
+                (":matches", "[N???]*?2*k"),
+                (":matches", r"*\\*"),
+                (":matches", "Gr??e *"),
+                (":matches", "?*"),
+                (":regex", "^[[]NEWS] .+ [0-9]{2}"),
+                (":regex", "(ü|x)ß"),
+                (':value "gt"', "H"),
+            ],
+        )
+    ),
+    *(
+        f'header :{kind} "{operator}" {NUMERIC} "x-score" "{number}"'
+        for (kind, number), operator in itertools.product(
+            [("value", 7), ("count", 1)], ["gt", "ge", "lt", "le", "eq", "ne"]
+        )
+    ),
+    *(
+        f'{test} {part} :matches {names} "{key}"'
+        for (test, names), (part, key) in itertools.product(
+            [("address", '["from", "to", "cc"]'), ("envelope", '["from", "to"]')],
+            [
+                (":all", "bob@*.net"),
+                (":all", "*Smith*"),
+                (":localpart", "carol"),
+                (":localpart", "alice"),
+                (":domain", "*.example*"),
+                (":user", "a"),
+                (":user", "alice"),
+                (":detail", "*"),
+                (":detail", "b+c"),
+            ],
+        )
+    ),
+    *(
+        f'date {zone} "date" "{part}" {values}'
+        for zone, (part, values) in itertools.product(
+            [":originalzone", ':zone "+0900"'],
+            [
+                ("date", '["2023-11-14", "2024-02-29"]'),
+                ("hour", '["23", "09"]'),
+                ("weekday", '"3"'),
+                ("julian", '["60262", "60369"]'),
+                ("zone", '["-0130", "+0000"]'),
+                ("iso8601", '["2023-11-15T09:43:20+09:00", "2024-02-29T00:00:00Z"]'),
+                ("time", '"09:43:20"'),
+            ],
+        )
+    ),
+    *(
+        f'body {transform} :contains "{key}"'
+        for transform, key in itertools.product(
+            [":raw", ":text", ':content "text/html"', ':content "message"', ':content "multipart"'],
+            ["invoice", "für", "<b>", "inner", "prologue"],
+        )
+    ),
+    'header :index 2 :contains "x-score" "points"',
+    'header :index 1 :last "x-score" "high"',
+    'exists ["to", "date"]',
+    f'address :count "eq" {NUMERIC} ["from", "to"] "3"',
+    "size :over 100",
+    "size :under 100",
+    'mailboxexists "INBOX"',
+    'not anyof (false, allof (true, exists "cc"))',
+    'string "${hex:41}${unicode:df}${none}" "aß"',
+    f'string :count "eq" {NUMERIC} ["a", ""] "1"',
+    'currentdate :value "ge" "year" "2024"',
 ]
 # Tests in one script, which may set at most 64 flags.
 BATCH = 60
@@ -68,11 +126,29 @@ SCRIPTS = [
     'keep; reject "no";',
 ]
 SYNTAX = [
-    "keep", "Keep; # end", "if true {} else {} else {}", 'if header "a" ["b",] {}', 'if header :is :is "a" "b" {}',
-    "if anyof () {}", "if not not true { /* ** */ }", "if size 1 {}", 'redirect "Bob <b@example.net>";', 'redirect "b";',
-    'if header :regex "a" "(" {}', f'if header :contains {NUMERIC} "a" "1" {{}}', 'set "1a" "";', 'set :lower :upper "a" "";',
-    'fileinto ["a"];', 'keep; require "copy";', 'vacation "a";', "reject text: # c\n..\n.\n;", 'if envelope "x" "" {}',
-    'if header :last "a" "" {}', 'set "a" "${x.y}";', 'set "a" "${unicode:d800}";', "stop {}",
+    "keep",
+    "Keep; # end",
+    "if true {} else {} else {}",
+    'if header "a" ["b",] {}',
+    'if header :is :is "a" "b" {}',
+    "if anyof () {}",
+    "if not not true { /* ** */ }",
+    "if size 1 {}",
+    'redirect "Bob <b@example.net>";',
+    'redirect "b";',
+    'if header :regex "a" "(" {}',
+    f'if header :contains {NUMERIC} "a" "1" {{}}',
+    'set "1a" "";',
+    'set :lower :upper "a" "";',
+    'fileinto ["a"];',
+    'keep; require "copy";',
+    'vacation "a";',
+    "reject text: # c\n..\n.\n;",
+    'if envelope "x" "" {}',
+    'if header :last "a" "" {}',
+    'set "a" "${x.y}";',
+    'set "a" "${unicode:d800}";',
+    "stop {}",
 ]
 
 
@@ -92,13 +168,26 @@ def dovecot(script, message):
     """The flags of each copy by folder, or "reject"; None if the script does not compile."""
     with tempfile.TemporaryDirectory() as home:
         shutil.chown(home, "nobody")
-        files = {"script.sieve": script, "message": message, "conf": f"ssl = no\nmail_location = maildir:{home}/Maildir\n"}
+        files = {
+            "script.sieve": script,
+            "message": message,
+            "conf": f"ssl = no\nmail_location = maildir:{home}/Maildir\n",
+        }
         for name, text in files.items():
             Path(home, name).write_text(text)
             Path(home, name).chmod(0o644)
         command = ["sieve-test", "-c", "conf", "-f", SENDER, "-a", RECIPIENT, "script.sieve", "message"]
-        done = subprocess.run(command, cwd=home, user="nobody", group="nogroup", extra_groups=[], capture_output=True, text=True,
-                              env={"HOME": home, "USER": "nobody", "PATH": "/usr/bin", "TZ": "UTC"}, timeout=60)
+        done = subprocess.run(
+            command,
+            cwd=home,
+            user="nobody",
+            group="nogroup",
+            extra_groups=[],
+            capture_output=True,
+            text=True,
+            env={"HOME": home, "USER": "nobody", "PATH": "/usr/bin", "TZ": "UTC"},
+            timeout=60,
+        )
     if "failed to compile" in done.stderr:
         return None
     if "resolved with successful implicit keep" in done.stderr:
@@ -107,7 +196,10 @@ def dovecot(script, message):
     if "* reject message" in done.stdout:
         return "reject"
     copies = re.findall(r"\* store message in folder: (.*)\n((?:\s+\+ .*\n)*)", done.stdout)
-    return {folder: set(" ".join(re.findall(r"add IMAP flags: (.*)", effects)).lower().split()) for folder, effects in copies}
+    return {
+        folder: set(" ".join(re.findall(r"add IMAP flags: (.*)", effects)).lower().split())
+        for folder, effects in copies
+    }
 
 
 def assert_same_results(dev, scripts, script):
@@ -125,8 +217,12 @@ def assert_same_results(dev, scripts, script):
     mail.wait_for(lambda: queue(dev) == [], what="an empty queue")
     folders = mail.contents(mail.login(dev.node(0)["imaps"], USER, PASSWORD))
     for message in messages:
-        copies = {folder: {flag.decode().lower() for flag in flags} for folder, (_, stored) in folders.items()
-                  for flags, _, octets in stored.values() if message.split("\n")[0].encode() in octets}
+        copies = {
+            folder: {flag.decode().lower() for flag in flags}
+            for folder, (_, stored) in folders.items()
+            for flags, _, octets in stored.values()
+            if message.split("\n")[0].encode() in octets
+        }
         assert ("reject" if message in rejected else copies) == dovecot(script, message), message
 
 
@@ -134,7 +230,7 @@ def assert_same_results(dev, scripts, script):
 def test_the_same_tests_are_true(dev, scripts, first):
     """The flag tN stands for TESTS[N]."""
     rules = [f'if {test} {{ addflag "t{number}"; }}\n' for number, test in enumerate(TESTS)]
-    assert_same_results(dev, scripts, REQUIRE + "".join(rules[first:first + BATCH]))
+    assert_same_results(dev, scripts, REQUIRE + "".join(rules[first : first + BATCH]))
 
 
 @pytest.mark.parametrize("script", SCRIPTS)

@@ -66,3 +66,24 @@ fn only_the_spaces_of_desks_are_listed_for_a_restore() {
     let spaces = node.store.record_spaces(GROUP).unwrap();
     assert_eq!(spaces.into_iter().map(|(name, _)| name).collect::<Vec<_>>(), [desk]);
 }
+
+#[test]
+fn an_unfiltered_delivery_is_refused_while_a_script_is_active_and_its_id_stays_usable() {
+    let mut node = in_memory();
+    let plain = append("INBOX", &[], Quota::default());
+    let unfiltered = Op::Unfiltered { mailbox: MAILBOX, op: Box::new(plain.clone()) };
+    let deliver = |node: &mut Node, id: u128, op: &Op| {
+        let (id, body) = (CommandId(id << 64), Bytes::from_static(b"mail"));
+        node.propose(GROUP, Command { id, at: Timestamp(1), op: op.clone(), body })
+    };
+    let first = deliver(&mut node, 1, &unfiltered).unwrap();
+    put(&mut node, &keys::space(MAILBOX), [keys::ACTIVE_SCRIPT_KEY.to_owned()]).unwrap();
+
+    // A repeated delivery must run the script too, and then finds its copy stored.
+    for id in [1, 2] {
+        assert_eq!(deliver(&mut node, id, &unfiltered), Err(keys::has_active_script()));
+    }
+    assert_eq!(deliver(&mut node, 1, &plain), Ok(first));
+    assert!(deliver(&mut node, 2, &plain).is_ok());
+    assert_eq!(node.usage().messages, 2);
+}
