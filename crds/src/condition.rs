@@ -225,7 +225,7 @@ pub mod reason {
 /// Reasons that resolve on their own or when another object appears, as does [`reason::MAILBOX_NOT_FOUND`]; all others
 /// need manual intervention.
 /// `manifests/samples/argocd/health.lua` has the same list for Argo CD.
-pub const WAITING: [&str; 21] = [
+pub const WAITING: [&str; 22] = [
     reason::PENDING,
     reason::ROLLING_OUT,
     reason::NO_QUORUM,
