@@ -230,10 +230,12 @@ pub struct AutoReply {
 
     /// Mail that arrives earlier gets no reply. A time with its zone, as in `2027-07-01T00:00:00+02:00`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schema::time")]
     pub start: Option<Time>,
 
     /// Mail that arrives at this time or later gets no reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schema::time")]
     pub end: Option<Time>,
 }
 

@@ -28,7 +28,8 @@ MESSAGES = [
     "An invoice is due.\n",
     "From: =?utf-8?Q?B=C3=BCro?= <office@example.net>\nTo: undisclosed-recipients:;\nCc: a+b+c@x.example\n"
     "Subject: =?iso-8859-1?Q?Gr=FC=DFe?= *\nDate: 29 Feb 2024 00:00 GMT\nX-Score:\n"
-    "MIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\nprologue\n--b\nContent-Type: text/plain; charset=utf-8\n"
+    "MIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\n"
+    "prologue\n--b\nContent-Type: text/plain; charset=utf-8\n"
     "Content-Transfer-Encoding: base64\n\naW52b2ljZSBmw7xyIE1haQ==\n--b\nContent-Type: text/html\n\n<b>bold</b>\n"
     "--b\nContent-Type: message/rfc822\n\nSubject: inner\n\nattached\n--b--\n",
     "From: carol@example.net\nSubject:\nDate: never\nX-Score: high\n\n\n",
