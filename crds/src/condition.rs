@@ -117,13 +117,11 @@ pub mod reason {
     pub const CATCH_ALL_NOT_FOUND: &str = "CatchAllNotFound";
     /// A mailbox forwards to a local address that does not exist.
     pub const FORWARDING_NOT_FOUND: &str = "ForwardingNotFound";
-    /// A share of a mailbox names or selects no mailbox.
-    pub const GRANTEE_NOT_FOUND: &str = "GranteeNotFound";
     /// A mailing list has a member whose local address does not exist.
     pub const MEMBER_NOT_FOUND: &str = "MemberNotFound";
     /// A mailing list needs or names moderators, and none can be reached.
     pub const MODERATOR_NOT_FOUND: &str = "ModeratorNotFound";
-    /// The Mailbox of a SupportDesk does not exist.
+    /// The Mailbox of a SupportDesk does not exist, or a share of a Mailbox names or selects none.
     pub const MAILBOX_NOT_FOUND: &str = "MailboxNotFound";
     /// The operator serves no console, or its URL is unknown.
     pub const NO_CONSOLE: &str = "ConsoleNotReachable";
@@ -225,7 +223,7 @@ pub mod reason {
 /// Reasons that resolve on their own or when another object appears, as does [`reason::MAILBOX_NOT_FOUND`]; all others
 /// need manual intervention.
 /// `manifests/samples/argocd/health.lua` has the same list for Argo CD.
-pub const WAITING: [&str; 22] = [
+pub const WAITING: [&str; 21] = [
     reason::PENDING,
     reason::ROLLING_OUT,
     reason::NO_QUORUM,
@@ -235,7 +233,6 @@ pub const WAITING: [&str; 22] = [
     reason::DOMAIN_NOT_FOUND,
     reason::CATCH_ALL_NOT_FOUND,
     reason::FORWARDING_NOT_FOUND,
-    reason::GRANTEE_NOT_FOUND,
     reason::MEMBER_NOT_FOUND,
     reason::CLUSTER_NOT_FOUND,
     reason::CLUSTER_NOT_READY,

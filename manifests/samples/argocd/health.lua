@@ -8,7 +8,6 @@ local waits = {
   Waiting = true, Running = true, Deleting = true, NotAllowed = true, Annotation = true,
 }
 waits.MailboxNotFound = true
-waits.GranteeNotFound = true
 -- Mail is served while a mailnode is replaced or catches up.
 local heals = { NodesNotReady = true, UnderReplicated = true }
 -- The status that indicates a problem, per condition type. DNS and block list conditions are excluded: a sync must not

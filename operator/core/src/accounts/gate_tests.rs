@@ -355,7 +355,7 @@ fn shares_resolve_within_the_namespace_and_report_the_rest() {
         ["a@x.org (Editor of the whole mailbox, may send as it)", "b@x.org (Reader of INBOX/Leads)"]
     );
     let Observed { reason: why, message, .. } = &plan.lacking["team@x.org"];
-    assert_eq!(*why, reason::GRANTEE_NOT_FOUND);
+    assert_eq!(*why, reason::MAILBOX_NOT_FOUND);
     assert!(
         message.starts_with("shares[2] grants nothing: c@t.org") && message.contains("shares[3]"),
         "{message}"

@@ -172,7 +172,7 @@ impl Resolver<'_> {
         );
         let owner = self.plan.desired.mailboxes.get(&own).map(|desired| &desired.owner);
         if !owner.is_some_and(|owner| self.plan.is_domain_of(owner, domain_of(&address), self.listing)) {
-            return (Vec::new(), Some((reason::GRANTEE_NOT_FOUND, missing)));
+            return (Vec::new(), Some((reason::MAILBOX_NOT_FOUND, missing)));
         }
         let exists = self.plan.desired.mailboxes.contains_key(&address)
             || self.listing.mailboxes.contains_key(&address);
@@ -186,7 +186,7 @@ impl Resolver<'_> {
             )),
             (true, false) => None,
         };
-        (vec![address], problem.map(|text| (reason::GRANTEE_NOT_FOUND, text)))
+        (vec![address], problem.map(|text| (reason::MAILBOX_NOT_FOUND, text)))
     }
 
     fn selected(&self, share: &Share) -> (Vec<String>, Option<Problem>) {
@@ -208,7 +208,7 @@ impl Resolver<'_> {
         });
         let grantees: Vec<String> = holders.collect();
         let nobody = || {
-            (reason::GRANTEE_NOT_FOUND, "its selector matches no other Mailbox in this namespace".to_owned())
+            (reason::MAILBOX_NOT_FOUND, "its selector matches no other Mailbox in this namespace".to_owned())
         };
         let problem = grantees.is_empty().then(nobody);
         (grantees, problem)
