@@ -12,7 +12,8 @@ from imap_wire import Wire, literal, metric
 
 MAX_SIZE = 3 << 20
 # Each test has its own users.
-USERS = "multi limits catenate source guest binary largest replace full quota reader meta owner peer watcher secret".split()
+USERS = """multi limits catenate source guest binary largest replace full quota reader meta owner peer watcher
+           secret""".split()
 QUOTAS = {"full": {"messages": 3, "storage": "4Ki"}, "quota": {"messages": 100, "storage": "1Mi"}}
 
 
@@ -130,7 +131,8 @@ def test_catenate_and_replace_need_rights_on_a_shared_folder(login):
 
 def test_binary_and_utf8_messages_are_appended(login):
     client, data = login("binary"), bytes(range(256)) * 200
-    client.ok("APPEND INBOX ", literal(b"Content-Type: image/png\r\nContent-Transfer-Encoding: binary\r\n\r\n" + data, b"~"))
+    header = b"Content-Type: image/png\r\nContent-Transfer-Encoding: binary\r\n\r\n"
+    client.ok("APPEND INBOX ", literal(header + data, b"~"))
     assert client.bodies("INBOX", "BINARY.PEEK[1]") == [data]
     assert b"\0" not in client.bodies("INBOX")[0]
     assert client.status("APPEND INBOX ", literal(b"Subject: \0\r\n\r\n", b"~")).startswith("NO [UNKNOWN-CTE]")
@@ -164,7 +166,8 @@ def test_replace_swaps_a_message_or_leaves_it(login):
     client.ok("SELECT Drafts")
     assert client.status("REPLACE 1 Missing ", literal(text("lost"))).startswith("NO [TRYCREATE]")
     assert client.status("REPLACE 3 Drafts ", literal(text("lost"))).startswith("BAD")
-    untagged = [line for line in client.ok(r"REPLACE 1 Drafts (\Draft) ", literal(text("second"))) if "RECENT" not in line]
+    untagged = client.ok(r"REPLACE 1 Drafts (\Draft) ", literal(text("second")))
+    untagged = [line for line in untagged if "RECENT" not in line]
     assert re.match(r"\* OK \[APPENDUID \d+ 3\]", untagged[0]) and untagged[1:] == ["* 3 EXISTS", "* 1 EXPUNGE"]
     assert other.bodies("Drafts") == [text("bystander"), text("second")]
     other.ok("UID REPLACE 3 Sent CATENATE (URL ;UID=3 TEXT ", literal(b"more\r\n"), ")")
@@ -254,7 +257,8 @@ def test_notify_reports_messages_folders_and_metadata_between_commands_and_in_id
     client.ok("SELECT INBOX")
     messages = "MessageNew MessageExpunge FlagChange"
     initial = client.ok(
-        "NOTIFY SET STATUS (selected-delayed (MessageNew (BODY.PEEK[HEADER.FIELDS (Subject)]) MessageExpunge FlagChange)) "
+        "NOTIFY SET STATUS "
+        "(selected-delayed (MessageNew (BODY.PEEK[HEADER.FIELDS (Subject)]) MessageExpunge FlagChange)) "
         f"(mailboxes (INBOX Sent) ({messages})) (subtree Work ({messages})) "
         "(personal (MailboxName SubscriptionChange MailboxMetadataChange ServerMetadataChange))")
     assert len(initial) == 1 and initial[0].startswith("* STATUS Sent (MESSAGES 0 UIDNEXT 1 UIDVALIDITY")
@@ -292,8 +296,9 @@ def test_notify_reports_messages_folders_and_metadata_between_commands_and_in_id
 def test_notify_reports_only_folders_that_the_user_has_rights_on(login):
     owner, client, folder = login("secret"), login("reader", 2), re.escape(shared("secret", "Sent"))
     owner.ok("SETACL Drafts reader@example.org l")
-    named = f'(subtree "#users/secret@example.org" (MessageNew MessageExpunge MailboxName)) (mailboxes {shared("secret", "INBOX")}'
-    lines = client.ok(f"NOTIFY SET STATUS {named} (MessageNew MessageExpunge))")
+    named = f'(subtree "#users/secret@example.org" (MessageNew MessageExpunge MailboxName))'
+    named += f' (mailboxes {shared("secret", "INBOX")} (MessageNew MessageExpunge))'
+    lines = client.ok(f"NOTIFY SET STATUS {named}")
     assert lines == [rf'* LIST (\NoAccess) "/" {shared("secret", "Drafts")}']
     owner.ok("CREATE Hidden")
     for name in ["INBOX", "Drafts", "Hidden"]:

@@ -22,9 +22,9 @@ def node_without_replica(dev):
     return next(node for node in NODES if metric(dev.node(node), LEADS) is None)
 
 
-def leader(dev, among=NODES):
+def leader(dev):
     """Its process id."""
-    return mail.wait_for(lambda: next((dev.node(n)["pid"] for n in among if metric(dev.node(n), LEADS)), None), within=60)
+    return mail.wait_for(lambda: [dev.node(n)["pid"] for n in NODES if metric(dev.node(n), LEADS)], within=60)[0]
 
 
 def idling(node):
@@ -76,7 +76,8 @@ def test_a_node_polls_while_the_leader_runs_the_release(tmp_path):
     rollout = Rollout(tmp_path / "programs", old)
     for number in NODES:
         rollout.select(number, old)
-    with Dev(tmp_path / "dev", RESOURCES, nodes=5, by=release.launcher(), extra=["--mailnode", str(rollout.selector)]) as dev:
+    with Dev(tmp_path / "dev", RESOURCES, nodes=5, by=release.launcher(),
+             extra=["--mailnode", str(rollout.selector)]) as dev:
         number = node_without_replica(dev)
         rollout.replace(dev, number, BIN)
         client, writer = idling(dev.node(number)), Wire(dev.node(number), "alice")
