@@ -296,7 +296,7 @@ def test_notify_reports_messages_folders_and_metadata_between_commands_and_in_id
 def test_notify_reports_only_folders_that_the_user_has_rights_on(login):
     owner, client, folder = login("secret"), login("reader", 2), re.escape(shared("secret", "Sent"))
     owner.ok("SETACL Drafts reader@example.org l")
-    named = f'(subtree "#users/secret@example.org" (MessageNew MessageExpunge MailboxName))'
+    named = '(subtree "#users/secret@example.org" (MessageNew MessageExpunge MailboxName))'
     named += f' (mailboxes {shared("secret", "INBOX")} (MessageNew MessageExpunge))'
     lines = client.ok(f"NOTIFY SET STATUS {named}")
     assert lines == [rf'* LIST (\NoAccess) "/" {shared("secret", "Drafts")}']

@@ -20,6 +20,7 @@ mod lists;
 mod mailbox_data;
 mod mailboxes;
 mod model;
+mod multiappend;
 mod quarantine;
 mod queue;
 mod queue_parameters;
