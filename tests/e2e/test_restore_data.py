@@ -3,13 +3,12 @@
 import imaplib
 import json
 import re
-import socket
 import time
-from base64 import b64encode
 
 import pytest
 
 import mail
+import managesieve
 import repository
 from console import manifest
 from dev import Dev, people
@@ -22,33 +21,17 @@ REDIRECT = 'require "copy";\r\nredirect :copy "carol@example.org";\r\n'
 imaplib.Commands.update(dict.fromkeys(("GETMETADATA", "SETMETADATA"), ("AUTH", "SELECTED")))
 
 
-def sieve(dev, user, command):
-    """Runs one ManageSieve command, which must succeed, and returns the lines before the OK."""
-    def run(connection, line):
-        connection.sendall(line.encode())
-        lines = []
-        with connection.makefile("rb", buffering=0) as reader:
-            while not (text := reader.readline().decode()).startswith("OK"):
-                assert text and not text.startswith(("NO", "BYE")), (line, text)
-                lines.append(text)
-        return lines
-
-    with socket.create_connection(mail.split(dev.node(0)["managesieve"]), timeout=30) as plain:
-        run(plain, "")
-        run(plain, "STARTTLS\r\n")
-        with mail.no_verification().wrap_socket(plain) as secure:
-            run(secure, "")
-            login = b64encode(f"\0{user}\0{PASSWORD}".encode()).decode()
-            run(secure, f'AUTHENTICATE "PLAIN" "{login}"\r\n')
-            return run(secure, command + "\r\n")
+def sieve(dev, user, command, literal=None):
+    with managesieve.login(dev.node(0)["managesieve"], user, PASSWORD) as client:
+        return client.ok(command, literal)
 
 
 def put_script(dev, user, name, text):
-    sieve(dev, user, f'PUTSCRIPT "{name}" {{{len(text)}+}}\r\n{text}')
+    sieve(dev, user, f'PUTSCRIPT "{name}"', text)
 
 
 def scripts(dev, user):
-    return sorted(line.strip() for line in sieve(dev, user, "LISTSCRIPTS"))
+    return sorted(sieve(dev, user, "LISTSCRIPTS"))
 
 
 def ok(answer):
@@ -67,7 +50,7 @@ def annotate(client, folder, entry, value):
 def annotations(client, folder):
     ok(client._simple_command("GETMETADATA", "(DEPTH infinity)", f'"{folder}"', "(/private /shared)"))
     text = b" ".join(line for line in client.response("METADATA")[1] if line).decode()
-    return dict(re.findall(r'"?(/[^\s"]+/comment|/\w+/comment)"? "([^"]*)"', text))
+    return dict(re.findall(r'(/\w+/comment)"? "([^"]*)"', text))
 
 
 def settings(dev):

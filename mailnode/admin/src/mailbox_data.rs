@@ -150,8 +150,9 @@ async fn add_absent(
         added += 1;
     }
     let absent = writes.iter().map(|write| RecordCondition { key: write.key.clone(), version: 0 }).collect();
-    if writes.iter().any(|write| write.key.starts_with(SCRIPT_PREFIX)) {
-        writes.push(put(scripts::VERSION_KEY.to_owned(), ""));
+    if added > 0 {
+        // Concurrent changes by the user start over, and IMAP sessions are notified.
+        writes.extend([scripts::VERSION_KEY, keys::METADATA_REVISION].map(|key| put(key.to_owned(), "")));
     }
     writes.extend(completion);
     if writes.is_empty() || data.commit(absent, writes).await.map_err(status)? {

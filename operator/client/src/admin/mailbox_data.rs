@@ -18,5 +18,6 @@ impl AdminClient {
             async move { node.restore_mailbox_data(request).await }
         })
         .await
+        .map(|(_, response)| response)
     }
 }

@@ -20,8 +20,8 @@ use super::{
     Opened, RestoreError, RestoreRequest, Scope, Tally, retry::with_retries, scope::Part, walk::joined,
 };
 
-/// Annotations of a folder that only the mailbox's user may read (RFC 5464 3.2).
-const PRIVATE_ANNOTATIONS: &str = "metadata/private/";
+/// The only records of a folder that go into another mailbox; all others are some user's own (RFC 5464 3.2).
+const SHARED_ANNOTATIONS: &str = "metadata/shared/";
 const WHAT: &str = "Sieve scripts, annotations and subscriptions";
 
 /// Restores the data of the mailboxes of one run.
@@ -161,7 +161,7 @@ impl Source {
     /// `None` for a record that is not restored.
     fn map(&self, StoredRecord { key, value, version }: StoredRecord) -> Option<RestoredRecord> {
         let (folder, rest) = match keys::split_folder_key(&key) {
-            Some((_, rest)) if self.is_another && rest.starts_with(PRIVATE_ANNOTATIONS) => return None,
+            Some((_, rest)) if self.is_another && !rest.starts_with(SHARED_ANNOTATIONS) => return None,
             Some((folder, rest)) => (self.folders.get(&folder)?.clone(), rest),
             None if !self.is_whole || key.starts_with(STATE_PREFIX) || key == ACTIVE_SCRIPT_KEY => {
                 return None;
