@@ -11,7 +11,7 @@ use super::{
     fetching::{Read, Reading, Wanted},
 };
 use crate::{
-    Failure, Found, Mailbox, Millis,
+    Digest, Failure, Found, Mailbox, Millis,
     command::SearchKey,
     fetch::Need,
     mime,
@@ -120,7 +120,7 @@ impl Matcher<'_> {
             open = self.decide(open).await;
         }
         let mut open: Runs = open.iter().map(|wanted| wanted.number).collect();
-        if self.plan.needs_list {
+        if self.plan.needs_list || self.plan.needs_hash {
             open = self.read(Stage::List, open).await?;
         }
         if self.plan.needs_header {
@@ -199,7 +199,8 @@ impl Matcher<'_> {
             Stage::Whole => Need::Whole,
         };
         let (shared, mailbox) = (self.shared.clone(), self.mailbox.clone());
-        let mut reading = Reading::new(shared, mailbox, self.view.folder.id, need, numbers);
+        let digests = self.plan.needs_hash.then_some(Digest::ContentHash).into_iter().collect();
+        let mut reading = Reading::new(shared, mailbox, self.view.folder.id, need, numbers).with(digests);
         let mut open = Runs::default();
         loop {
             reading.refill(self.view);
@@ -260,12 +261,11 @@ impl Matcher<'_> {
 fn evaluate(plan: &Plan, stage: Stage, known: Subject<'_>, found: &Found) -> Option<bool> {
     let octets = &found.octets[..];
     let header = || &octets[..mime::header_end(octets).unwrap_or(octets.len())];
-    let is_whole = stage == Stage::Whole;
-    let text = (is_whole && plan.needs_body).then(|| Searchable::of(octets));
+    let text = (stage == Stage::Whole && plan.needs_body).then(|| Searchable::of(octets));
     plan.matches(&Subject {
         message: Some(&found.message),
         header: (stage != Stage::List).then(header),
-        content_hash: (is_whole && plan.needs_hash).then(|| quorumail_text::content_hash(octets)),
+        content_hash: found.digests.first().and_then(|hash| hash.first_chunk().copied()),
         text: text.as_ref(),
         ..known
     })
