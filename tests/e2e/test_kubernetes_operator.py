@@ -288,7 +288,7 @@ def assert_directory_is(cluster, wishes):
     """The mailnodes hold what is wished, no more and no less, as their clients see it."""
     boxes = wishes.of("Mailbox")
     usage = {row["address"] for row in quorumail(cluster, "mailbox", "usage")}
-    assert usage == {*boxes, "alice@example.org", "bob@example.org"}, usage ^ {*boxes}
+    assert usage == {*boxes, "alice@example.org", "bob@example.org", "support@example.org"}, usage ^ {*boxes}
     lists = {row["address"] for row in quorumail(cluster, "list", "status")}
     assert lists == set(wishes.of("MailingList")), lists ^ set(wishes.of("MailingList"))
     for address in lists:
