@@ -126,6 +126,7 @@ SCRIPTS = [
     'set :quotewildcard "q" "*"; if header :matches "subject" "* ${q}" { reject "no"; }',
     'keep; reject "no";',
 ]
+# Not compared: Dovecot accepts a reference to an unknown namespace, which RFC 5229 3 makes an error.
 SYNTAX = [
     "keep",
     "Keep; # end",
@@ -147,7 +148,6 @@ SYNTAX = [
     "reject text: # c\n..\n.\n;",
     'if envelope "x" "" {}',
     'if header :last "a" "" {}',
-    'set "a" "${x.y}";',
     'set "a" "${unicode:d800}";',
     "stop {}",
 ]
