@@ -108,13 +108,13 @@ def test_catenate_joins_text_and_parts_of_stored_messages(login):
     assert client.bodies("Drafts") == [b"Type"]
     for bad in [f"{url}/;SECTION=7", url.replace(validity, "1"), "/Missing/;UID=1", "imap://bob@host/INBOX/;UID=1"]:
         assert client.status(f'APPEND Drafts CATENATE (URL "{bad}")').startswith(f"NO [BADURL {bad}]")
-    assert client.status(f"APPEND Drafts CATENATE (URL {url} URL {url} URL {url})").startswith("NO [TOOBIG]")
+    assert client.status(f'APPEND Drafts CATENATE (URL "{url}" URL "{url}" URL "{url}")').startswith("NO [TOOBIG]")
 
 
 def test_catenate_and_replace_need_rights_on_a_shared_folder(login):
     owner, guest = login("source"), login("guest", 1)
     owner.append("INBOX", text("theirs"))
-    catenate = "APPEND Drafts CATENATE (URL /%23users/source@example.org/INBOX/;UID=1)"
+    catenate = 'APPEND Drafts CATENATE (URL "/%23users/source@example.org/INBOX/;UID=1")'
     unknown = guest.status(catenate)
     assert unknown.startswith("NO [BADURL")
     owner.ok("SETACL INBOX guest@example.org li")

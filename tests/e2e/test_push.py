@@ -83,6 +83,7 @@ def test_a_node_polls_while_the_leader_runs_the_release(tmp_path):
         client, writer = idling(dev.node(number)), Wire(dev.node(number), "alice")
         writer.append("INBOX")
         client.until(r"^\* 1 EXISTS")
+        mail.wait_for(lambda: reads_within(dev.node(number), 1.5) >= 2, what="polling")
         # REPLACE works before the format level is raised, too.
         writer.ok("SELECT INBOX")
         writer.ok("REPLACE 1 Drafts {1+}\r\nx")
