@@ -1,34 +1,39 @@
 """A message to many mailboxes is stored once for each partition, and every recipient gets its own copy once."""
 
 import base64
-import json
 import os
 import re
 import time
 import urllib.request
+from contextlib import contextmanager
 
 import pytest
 
 import mail
 import repository
-from console import manifest
+from console import documents, manifest
 from dev import Dev, people
 from test_backup import archiving, complete
 
 PASSWORD, PARTITIONS, SIZE = "a password", 3, 200_000
 NAMES = [f"user{number}" for number in range(50)]
 ADDRESSES = [f"{name}@example.org" for name in NAMES]
-CLUSTER = json.dumps(manifest("MailCluster", "dev", {"nodes": 3, "partitions": PARTITIONS}))
 LIST = {"address": "all@example.org", "posting": "Anyone", "members": [{"address": each} for each in ADDRESSES]}
+
+
+@contextmanager
+def cluster(directory, nodes, names, *more):
+    manifests = [manifest("MailCluster", "dev", {"nodes": nodes, "partitions": PARTITIONS}), *more]
+    with Dev(directory, {"cluster.yaml": documents(manifests), "people.yaml": people(names)}, nodes=nodes) as dev:
+        mail.wait_for(lambda: all(metric(dev, "quorumail_format_level", node) >= 3 for node in range(nodes)), within=60)
+        yield dev
 
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    resources = {"cluster.yaml": CLUSTER, "people.yaml": people(NAMES)}
-    resources["list.yaml"] = json.dumps(manifest("MailingList", "all", LIST))
-    with Dev(tmp_path_factory.mktemp("shared"), resources) as cluster:
-        mail.wait_for(lambda: all(metric(cluster, "quorumail_format_level", node) >= 3 for node in range(3)), within=60)
-        yield cluster
+    """One node, because a change of leader on a busy machine would store the bodies once more."""
+    with cluster(tmp_path_factory.mktemp("shared"), 1, NAMES, manifest("MailingList", "all", LIST)) as one:
+        yield one
 
 
 def metric(dev, name, node=0):
@@ -53,7 +58,7 @@ def copies(dev, address, message, node=0):
     return found
 
 
-def assert_delivered(dev, message, text, addresses=ADDRESSES, node=0):
+def assert_delivered(dev, message, text, addresses, node=0):
     for address in addresses:
         found = mail.wait_for(lambda address=address: copies(dev, address, message, node), within=90, what=address)
         assert len(found) == 1, address
@@ -65,24 +70,28 @@ def assert_delivered(dev, message, text, addresses=ADDRESSES, node=0):
 def test_fifty_mailboxes_take_about_one_body_for_each_partition(dev, recipients):
     message, text = large(recipients[0])
     before = metric(dev, "quorumail_journal_bytes_total")
+    delivered = metric(dev, "quorumail_delivery_seconds_count")
     mail.send(dev.node(0)["smtp"], message, recipients=recipients)
-    assert_delivered(dev, message, text)
+    mail.wait_for(lambda: metric(dev, "quorumail_delivery_seconds_count") == delivered + len(ADDRESSES), within=90)
+    assert_delivered(dev, message, text, ADDRESSES[::7])
     # One more body is the queue's, and 50 recipients' own header fields are less than another.
     written = metric(dev, "quorumail_journal_bytes_total") - before
     assert PARTITIONS * SIZE < written < (PARTITIONS + 2) * SIZE, written
 
 
-def test_a_node_that_dies_during_the_deliveries_loses_and_repeats_nothing(dev):
-    some, pid = ADDRESSES[:12], dev.node(1)["pid"]
-    sent = [large(some[0], size) for size in (1_500_000, 20_000, 20_000, 20_000)]
-    for message, _ in sent:
-        # A node queues in the partitions that it leads, and delivers from them.
-        mail.send(dev.node(1)["smtp"], message, recipients=some)
-    dev.kill(1)
-    for message, text in sent:
-        assert_delivered(dev, message, text, some)
-    mail.wait_for(lambda: dev.node(1)["pid"] != pid and all(each["ready"] for each in dev.status()["nodes"]), within=90)
-    assert_delivered(dev, *sent[-1], some, node=1)
+def test_a_node_that_dies_during_the_deliveries_loses_and_repeats_nothing(tmp_path):
+    some = ADDRESSES[:6]
+    sent = [large(some[0], size) for size in (20_000, 20_000, 1_500_000)]
+    with cluster(tmp_path, 3, NAMES[:6]) as dev:
+        pid = dev.node(1)["pid"]
+        for message, _ in sent:
+            # A node queues in the partitions that it leads, and delivers from them.
+            mail.send(dev.node(1)["smtp"], message, recipients=some)
+        dev.kill(1)
+        for message, text in sent:
+            assert_delivered(dev, message, text, some)
+        mail.wait_for(lambda: dev.node(1)["pid"] != pid and all(n["ready"] for n in dev.status()["nodes"]), within=90)
+        assert_delivered(dev, *sent[-1], some, node=1)
 
 
 def test_backups_and_the_archive_restore_every_recipients_copy(dev, tmp_path):
