@@ -6,6 +6,7 @@ use quorumail_message::mime;
 use quorumail_text::{INDEXED_FIELDS, Searchable, searchable_field};
 
 use super::{
+    pairs,
     segment::{self, BODY_WORDS, FIRST_FIELD, HEADER_WORDS, Head, MAX_MESSAGES, Page, SECTIONS},
     signature,
 };
@@ -22,6 +23,8 @@ const MAX_MESSAGE_TEXT: usize = 4 << 20;
 const MAX_FIELDS: usize = 64 << 10;
 /// The share of the mail's size that words may take. Beyond it, the most expensive messages get signatures instead.
 const WORD_BUDGET: f64 = 0.26;
+/// The share of the mail's size up to which a segment also keeps its pair filters.
+const PAIR_BUDGET: f64 = 0.28;
 /// Bytes of words that any message may have, however small it is.
 const FREE_WORD_BYTES: f64 = 200.0;
 /// Replacing some messages makes shared words more expensive for the rest, so it is repeated up to this often.
@@ -38,6 +41,7 @@ pub(super) struct Builder {
     sizes: Vec<usize>,
     sections: [Terms; SECTIONS],
     signatures: BTreeMap<u16, Vec<u8>>,
+    pairs: BTreeMap<u16, Vec<u8>>,
     opaque: Vec<u16>,
     text: usize,
     read: usize,
@@ -80,12 +84,20 @@ impl Builder {
             self.signatures.insert(message, filter);
             return;
         }
+        let mut adjacent = Vec::new();
         for (section, text) in [(HEADER_WORDS, &headers), (BODY_WORDS, &body)] {
-            segment::words(text).for_each(|word| add_term(&mut self.sections[section], word, message));
+            let mut previous = None;
+            for word in segment::words(text) {
+                add_term(&mut self.sections[section], word, message);
+                if let Some(previous) = previous.replace(word) {
+                    adjacent.push(pairs::hash(previous, word));
+                }
+            }
         }
+        self.pairs.insert(message, pairs::filter(size, &adjacent));
     }
 
-    /// Puts the pages into `batch`, under `prefix`.
+    /// Puts the pages into an empty `batch`, under `prefix`.
     pub(super) fn finish(
         mut self,
         space: u32,
@@ -103,20 +115,17 @@ impl Builder {
         for (section, terms) in self.sections.into_iter().enumerate() {
             pages[section] = put_section(terms, section, prefix, batch);
         }
-        let (mut page, mut signature_pages) = (Vec::new(), 0);
-        while let Some(entry) = self.signatures.pop_first() {
-            page.extend(records::encode(&entry));
-            if page.len() >= PAGE_BYTES || self.signatures.is_empty() {
-                batch.put(
-                    segment::page_key(prefix, Page::Signatures, 0, signature_pages),
-                    std::mem::take(&mut page),
-                );
-                signature_pages += 1;
-            }
+        self.pairs.retain(|message, _| !self.signatures.contains_key(message));
+        let signature_pages = put_filters(self.signatures, Page::Signatures, prefix, batch);
+        let used: usize =
+            batch.0.iter().filter_map(|(_, value)| value.as_ref()).map(|value| value.len()).sum();
+        if (used + self.pairs.values().map(Vec::len).sum::<usize>()) as f64 > self.read as f64 * PAIR_BUDGET {
+            self.pairs.clear();
         }
+        let pair_pages = put_filters(self.pairs, Page::Pairs, prefix, batch);
         let mut uids: roaring::RoaringBitmap = self.uids.into_iter().collect();
         uids.optimize();
-        Head { space, uid_validity, uids, opaque: self.opaque, is_full, pages, signature_pages }
+        Head { space, uid_validity, uids, opaque: self.opaque, is_full, pages, signature_pages, pair_pages }
     }
 
     /// If the words exceed their budget, gives signatures to the messages that exceed their part of it. Returns whether
@@ -182,6 +191,19 @@ fn add_term(terms: &mut Terms, term: &[u8], message: u16) {
         Some(messages) => messages.push(message),
         None => drop(terms.insert(term.into(), vec![message])),
     }
+}
+
+/// Returns the number of pages.
+fn put_filters(mut filters: BTreeMap<u16, Vec<u8>>, kind: Page, prefix: &[u8], batch: &mut Batch) -> u32 {
+    let (mut page, mut pages) = (Vec::new(), 0);
+    while let Some(entry) = filters.pop_first() {
+        page.extend(records::encode(&entry));
+        if page.len() >= PAGE_BYTES || filters.is_empty() {
+            batch.put(segment::page_key(prefix, kind, 0, pages), std::mem::take(&mut page));
+            pages += 1;
+        }
+    }
+    pages
 }
 
 /// Returns the number of pages. Terms are sorted, so that those with a common prefix share a page of postings.

@@ -8,6 +8,7 @@
 mod builder;
 mod evaluate;
 mod folder;
+mod pairs;
 mod query;
 mod segment;
 mod signature;

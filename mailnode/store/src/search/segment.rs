@@ -5,14 +5,14 @@
 //! pages. A page of terms is plain text with a line feed around each term, so one substring search finds all terms that
 //! contain a needle; the page of postings beside it is read only on a hit.
 
-use std::ops::{BitAndAssign, BitOrAssign};
+use std::ops::{BitAndAssign, BitOrAssign, Not};
 
 use memchr::memmem::Finder;
 use quorumail_text::{INDEXED_FIELDS, Scope, TextKey};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{FolderAddress, signature};
+use super::{FolderAddress, pairs, signature};
 use crate::{
     StoreError, UidValidity,
     index::{Snapshot, Value},
@@ -42,6 +42,8 @@ pub(super) enum Page {
     Postings = 1,
     /// Pairs of message number and [signature], in section 0.
     Signatures = 2,
+    /// Likewise with a filter of [pairs]. A message need not have one.
+    Pairs = 3,
 }
 
 /// The description of a segment.
@@ -59,6 +61,7 @@ pub(super) struct Head {
     pub(super) is_full: bool,
     pub(super) pages: [u32; SECTIONS],
     pub(super) signature_pages: u32,
+    pub(super) pair_pages: u32,
 }
 
 impl Head {
@@ -143,6 +146,14 @@ impl BitOrAssign for Members {
     }
 }
 
+impl Not for Members {
+    type Output = Self;
+
+    fn not(self) -> Self {
+        Self(self.0.map(|word| !word))
+    }
+}
+
 impl BitAndAssign for Members {
     fn bitand_assign(&mut self, other: Self) {
         self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word &= other);
@@ -175,6 +186,8 @@ pub(super) struct Lookup {
     sections: Vec<usize>,
     /// What the terms of a matching message contain, with a line feed where a term must begin or end.
     patterns: Vec<Finder<'static>>,
+    /// Adjacent words that a matching message has.
+    pairs: Vec<u64>,
     /// Whether a message with such terms is certain to match.
     is_exact: bool,
 }
@@ -192,6 +205,7 @@ impl Lookup {
                 return Some(Self {
                     sections: vec![FIRST_FIELD + key.indexed_field()?],
                     patterns,
+                    pairs: Vec::new(),
                     is_exact: true,
                 });
             }
@@ -199,6 +213,15 @@ impl Lookup {
         let separators = needle.iter().filter(|octet| is_separator(octet)).count();
         let mut pieces: Vec<(usize, &[u8])> =
             needle.split(is_separator).enumerate().filter(|(_, piece)| !piece.is_empty()).collect();
+        // The first and the last piece may be parts of longer words, so they must be as long as a pair needs.
+        let pairs = pieces
+            .iter()
+            .zip(pieces.iter().skip(1))
+            .filter(|((at, first), _)| *at > 0 || first.len() >= pairs::EDGE)
+            .filter(|(_, (at, second))| *at < separators || second.len() >= pairs::EDGE)
+            .map(|((_, first), (_, second))| pairs::hash(first, second))
+            .take(MAX_PIECES)
+            .collect();
         pieces.sort_by_key(|(_, piece)| std::cmp::Reverse(piece.len()));
         let boundary = |is_there: bool| &b"\n"[..usize::from(is_there)];
         let patterns = pieces
@@ -206,7 +229,7 @@ impl Lookup {
             .take(MAX_PIECES)
             .map(|(at, piece)| finder(&[boundary(at > 0), piece, boundary(at < separators)].concat()))
             .collect();
-        Some(Self { sections, patterns, is_exact: separators == 0 })
+        Some(Self { sections, patterns, pairs, is_exact: separators == 0 })
     }
 }
 
@@ -216,7 +239,6 @@ pub(super) struct Reader<'a> {
     head: &'a Head,
     prefix: Vec<u8>,
     terms: [Option<Vec<Value>>; SECTIONS],
-    signatures: Option<Vec<Value>>,
     /// Octets of pages searched so far.
     pub(super) searched: usize,
 }
@@ -229,7 +251,7 @@ impl<'a> Reader<'a> {
         head: &'a Head,
     ) -> Self {
         let prefix = pages_prefix(address, number);
-        Self { snapshot, head, prefix, terms: Default::default(), signatures: None, searched: 0 }
+        Self { snapshot, head, prefix, terms: Default::default(), searched: 0 }
     }
 
     /// The messages that match. Adds those that only may match to `uncertain`.
@@ -244,8 +266,19 @@ impl<'a> Reader<'a> {
             }
             found |= with_all;
         }
+        if !lookup.pairs.is_empty() && !found.is_empty() {
+            let lacks_pair =
+                |filter: &[u8]| !lookup.pairs.iter().all(|pair| pairs::may_contain(filter, *pair));
+            found &= !self.with_filter(Page::Pairs, self.head.pair_pages, lacks_pair)?;
+        }
         if lookup.sections.contains(&BODY_WORDS) && !lookup.patterns.is_empty() {
-            *uncertain |= self.by_signature(lookup)?;
+            let has_pieces = |filter: &[u8]| {
+                lookup
+                    .patterns
+                    .iter()
+                    .all(|piece| signature::may_contain(filter, piece.needle().trim_ascii()))
+            };
+            *uncertain |= self.with_filter(Page::Signatures, self.head.signature_pages, has_pieces)?;
         }
         if !lookup.is_exact {
             *uncertain |= std::mem::take(&mut found);
@@ -289,19 +322,22 @@ impl<'a> Reader<'a> {
         Ok(found)
     }
 
-    fn by_signature(&mut self, lookup: &Lookup) -> Result<Members, StoreError> {
-        if self.signatures.is_none() {
-            self.signatures = Some(self.pages(Page::Signatures, 0, self.head.signature_pages)?);
-        }
+    /// The messages that have a filter of this kind which passes the test.
+    fn with_filter(
+        &mut self,
+        kind: Page,
+        pages: u32,
+        test: impl Fn(&[u8]) -> bool,
+    ) -> Result<Members, StoreError> {
         let mut found = Members::default();
-        for page in self.signatures.iter().flatten() {
+        for number in 0..pages {
+            let page = self.page(kind, 0, number)?;
             self.searched += page.len();
             let mut rest = &page[..];
             while !rest.is_empty() {
                 let ((message, filter), tail): ((u16, &[u8]), _) =
                     postcard::take_from_bytes(rest).map_err(|_| DAMAGED)?;
-                let mut pieces = lookup.patterns.iter().map(|pattern| pattern.needle().trim_ascii());
-                if pieces.all(|piece| signature::may_contain(filter, piece)) {
+                if test(filter) {
                     found.insert(message.into());
                 }
                 rest = tail;

@@ -233,7 +233,16 @@ fn rare_and_common_words_and_subjects_are_found_without_reading_a_message() {
     assert_eq!((subject.matching[0].len(), subject.undecided.len()), (11, 0));
     let totals = node.store.search_totals();
     assert_eq!((totals.indexed_messages, totals.scanned_messages), (600, 0));
-    assert!(totals.written_bytes < size / 5, "{totals:?} for {size}");
+    assert!(totals.written_bytes < size / 4, "{totals:?} for {size}");
+
+    // Nearly every message has both words, but few have them next to each other.
+    let phrase = text(&format!("{} {}", vocabulary[40], vocabulary[41]));
+    assert_equals_scan(&node, "INBOX", &phrase);
+    assert!((1..200).contains(&node.store.search_totals().scanned_messages));
+    let phrase = vocabulary[..3].join(" ");
+    for cut in 0..5 {
+        assert_equals_scan(&node, "INBOX", &text(&phrase[cut..phrase.len() - 2 * cut]));
+    }
 }
 
 #[test]
