@@ -35,6 +35,8 @@ MESSAGES = [
     "From: carol@example.net\nSubject:\nDate: never\nX-Score: high\n\n\n",
 ]
 NUMERIC = ':comparator "i;ascii-numeric"'
+# Not compared, because Dovecot 2.3 deviates from the RFCs: it matches "axxxe" with "a?e*", orders "[" before letters in
+# i;ascii-casemap (RFC 4790 9.2), and misreads an encoded character that another "${" follows.
 TESTS = [
     *(
         f'header {comparator} {match} "subject" "{key}"'
@@ -49,11 +51,12 @@ TESTS = [
                 (":matches", "*"),
                 (":matches", "[N???]*?2*k"),
                 (":matches", r"*\\*"),
-                (":matches", "Gr??e *"),
+                (":matches", "Gr??e ?"),
+                (":matches", "Gr????e ?"),
                 (":matches", "?*"),
                 (":regex", "^[[]NEWS] .+ [0-9]{2}"),
                 (":regex", "(ü|x)ß"),
-                (':value "gt"', "H"),
+                (':value "gt"', "@"),
             ],
         )
     ),
@@ -110,7 +113,8 @@ TESTS = [
     "size :under 100",
     'mailboxexists "INBOX"',
     'not anyof (false, allof (true, exists "cc"))',
-    'string "${hex:41}${unicode:df}${none}" "aß"',
+    'string "${unicode:df}" "ß"',
+    'string "${hex:41}" "a${none}"',
     f'string :count "eq" {NUMERIC} ["a", ""] "1"',
     'currentdate :value "ge" "year" "2024"',
 ]
@@ -203,7 +207,8 @@ def dovecot(script, message):
     }
 
 
-def assert_same_results(dev, scripts, script):
+def results(dev, scripts, script):
+    """Ours and Dovecot's, for each message."""
     scripts.ok('PUTSCRIPT "main"', script)
     scripts.ok('SETACTIVE "main"')
     messages = [f"X-Token: {uuid.uuid4().hex}\n{message}" for message in MESSAGES]
@@ -224,19 +229,25 @@ def assert_same_results(dev, scripts, script):
             for flags, _, octets in stored.values()
             if message.split("\n")[0].encode() in octets
         }
-        assert ("reject" if message in rejected else copies) == dovecot(script, message), message
+        yield "reject" if message in rejected else copies, dovecot(script, message)
 
 
 @pytest.mark.parametrize("first", range(0, len(TESTS), BATCH))
 def test_the_same_tests_are_true(dev, scripts, first):
     """The flag tN stands for TESTS[N]."""
     rules = [f'if {test} {{ addflag "t{number}"; }}\n' for number, test in enumerate(TESTS)]
-    assert_same_results(dev, scripts, REQUIRE + "".join(rules[first : first + BATCH]))
+    differences = [
+        (number, TESTS[int(flag[1:])], flag in ours["INBOX"])
+        for number, (ours, theirs) in enumerate(results(dev, scripts, REQUIRE + "".join(rules[first : first + BATCH])))
+        for flag in ours["INBOX"] ^ theirs["INBOX"]
+    ]
+    assert not differences, "\n".join(map(str, differences))
 
 
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_the_same_actions_are_taken(dev, scripts, script):
-    assert_same_results(dev, scripts, REQUIRE + script)
+    ours, theirs = zip(*results(dev, scripts, REQUIRE + script), strict=True)
+    assert ours == theirs
 
 
 def test_the_same_scripts_compile(scripts):
