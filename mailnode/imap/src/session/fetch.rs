@@ -36,7 +36,7 @@ impl Session {
             numbers = self.changed_since(&mailbox, numbers, since).await?;
         }
         let mut lacking = Lacking::default();
-        if fetch.items == [FetchItem::Uid] {
+        if fetch.items == [FetchItem::Uid] && self.selected().withholds_expunges() {
             self.fetch_uids(&numbers).await?;
         } else if let Some(backend) =
             mailbox.flag_ranges().filter(|_| flag_ranges::suffices_for(&fetch.items))
