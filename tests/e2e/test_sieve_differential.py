@@ -36,7 +36,7 @@ MESSAGES = [
 ]
 NUMERIC = ':comparator "i;ascii-numeric"'
 # Not compared, because Dovecot 2.3 deviates from the RFCs: it matches "axxxe" with "a?e*", orders "[" before letters in
-# i;ascii-casemap (RFC 4790 9.2), and misreads an encoded character that another "${" follows.
+# i;ascii-casemap (RFC 4790 9.2), and has i;octet as the default comparator of `string` (RFC 5228 2.7.3).
 TESTS = [
     *(
         f'header {comparator} {match} "subject" "{key}"'
@@ -113,8 +113,7 @@ TESTS = [
     "size :under 100",
     'mailboxexists "INBOX"',
     'not anyof (false, allof (true, exists "cc"))',
-    'string "${unicode:df}" "ß"',
-    'string "${hex:41}" "a${none}"',
+    'string "${hex:41}${unicode:df}${none}" "Aß"',
     f'string :count "eq" {NUMERIC} ["a", ""] "1"',
     'currentdate :value "ge" "year" "2024"',
 ]
