@@ -12,6 +12,7 @@ import mail
 from dev import Dev, people
 from haproxy import SERVICE, SOURCE
 from managesieve import Client, login, plain
+from test_deleted import asked
 from test_mail_log import event
 
 PASSWORD = "a password"
@@ -145,9 +146,9 @@ def test_a_suspended_user_cannot_change_scripts_in_an_open_session(dev):
         assert client.command('PUTSCRIPT "late"', "keep;")[0] == 'NO "the account is disabled"'
 
 
-def test_a_new_password_and_a_shutdown_end_sessions_with_their_reason(dev):
+def test_a_password_reset_and_a_shutdown_end_sessions_with_their_reason(dev):
     with session(dev, ALICE) as alice, session(dev, ERIN) as erin:
-        dev.write("people.yaml", people(NAMES).replace(f'"alice": "{PASSWORD}"', '"alice": "another password"'))
+        asked(dev, "mailbox", "reset", ALICE)
         assert alice.response()[0] == 'BYE "the password was changed; log in again"'
         assert erin.ok("LISTSCRIPTS") == ['"first"']
         os.kill(dev.node(0)["pid"], signal.SIGTERM)
