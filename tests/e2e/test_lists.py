@@ -520,7 +520,7 @@ def test_members_read_what_went_to_them_in_the_archive_and_change_nothing(three)
     client, answer = reader(three, "alice", "library", node=0)
     assert answer.startswith(b"[READ-ONLY]"), answer
     assert client.response("PERMANENTFLAGS")[1] == [b"()"]
-    assert client.namespace()[1] == [b'(("" "/")) NIL (("#lists/" "/"))']
+    assert client.namespace()[1] == [b'(("" "/")) (("#users/" "/")) (("#lists/" "/"))']
     assert len(shared(client, "list")) == len(shared(client, "lsub")) == 1
     assert archive("library").encode() in client.list('""', '"#lists/%"')[1][0]
     total = sum(begun.values()) + 4
