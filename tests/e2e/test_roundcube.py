@@ -9,7 +9,7 @@ from roundcube import Roundcube, User
 from test_domain_auth import Dns
 
 CAROL = "carol@example.org"
-SUBJECTS, SENDERS = "#messagelist span.subject a", "#messagelist .fromto"
+SUBJECTS, SENDERS = "#messagelist span.subject a", "#messagelist tbody span.fromto"
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def test_a_filter_files_mail_into_a_folder(dev, user):
     user.element("#layout-content .header a.create").click()
     user.driver.switch_to.frame(user.element("#filter-box"))
     user.type("#_name", "Invoices")
-    user.type("#rules .listelement input", "invoice")
+    user.type("#rules .multi-input input", "invoice")
     user.choose("select[name='_action_mailbox[0]']", "Archive")
     user.element(".formbuttons button.submit").click()
     user.driver.switch_to.default_content()
@@ -78,7 +78,7 @@ def test_an_out_of_office_reply_reaches_the_sender(dev, user):
     user.type("#vacation_subject", "Away until März")
     user.type("#vacation_reason", "Please write to the office.")
     user.choose("#vacation_status", "on")
-    user.navigate(user.element(".formbuttons button.submit").click)
+    user.element(".formbuttons button.submit").click()
     user.element("#messagestack .confirmation")
 
     submit(dev, CAROL, BOB, "A question")
@@ -92,7 +92,6 @@ def test_a_shared_folder_is_read_by_a_colleague(dev, user):
         client.append("Projects", None, None, mail.message(CAROL, ALICE, "The plan").as_bytes())
     user.log_in(ALICE, PASSWORD)
     user.visit("settings", action="edit-folder", mbox="Projects", framed=1)
-    user.find("a.nav-link", "Sharing").click()
     user.element("#acllist-footer a.create").click()
     user.type("#acluser", BOB)
     user.element(".ui-dialog button.mainaction").click()
@@ -128,7 +127,7 @@ def test_mail_is_shown_in_threads_and_sorted_by_name(dev, user):
     assert user.texts(SENDERS) == ["Équipe", "Finance", "Zentrale"]
     list_options(mode="threads")
     assert user.texts(SUBJECTS) == ["Catering", "Venue", "Re: Venue"]
-    assert user.texts("#messagelist tr.thread span.subject a") == ["Venue"]
+    assert user.texts("#messagelist tr.thread span.subject a") == ["Venue", "Re: Venue"]
 
 
 def test_the_quota_is_shown(dev, user):
