@@ -1,6 +1,9 @@
 //! One step of a search: indexes what is worth it, asks the segments, and reads the messages that they cannot decide.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
 
 use quorumail_message::mime;
 use quorumail_text::{Searchable, TextHits, TextKey};
@@ -18,6 +21,8 @@ const INDEX_FROM_MESSAGES: u64 = 64;
 const INDEX_FROM_BYTES: u64 = 1 << 20;
 /// A search scans if it would have to wait longer than this for another segment to be built.
 const WRITER_TIMEOUT: Duration = Duration::from_millis(500);
+/// On a slow disk or a busy node, a search ends its segment after this time, well before its query would time out.
+const BUILD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The work after which a step ends, in octets of mail scanned. Searching one octet of a page, or one more key in a
 /// message, is [`SEARCH_DISCOUNT`] times cheaper.
 const STEP_WORK: usize = 24 << 20;
@@ -81,7 +86,7 @@ impl Store {
             index.remove_obsolete()?;
             let unindexed = index.unindexed() & &query.uids;
             if !unindexed.is_empty() {
-                index.build(unindexed)?;
+                index.build(unindexed, Some(Instant::now() + BUILD_TIMEOUT))?;
             }
         }
         Ok(true)

@@ -1,6 +1,6 @@
 //! A folder and its segments at one instant, and the changes to those segments.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::Instant};
 
 use bytes::Bytes;
 use roaring::RoaringBitmap;
@@ -94,8 +94,13 @@ impl<'a> FolderIndex<'a> {
     }
 
     /// Builds one segment of the first of these unindexed messages. Segments of similar or smaller size are merged into
-    /// it, so that a message is indexed only a few times and a folder has few small segments.
-    pub(super) fn build(mut self, mut uids: RoaringBitmap) -> Result<(), StoreError> {
+    /// it, so that a message is indexed only a few times and a folder has few small segments. At the `deadline` the
+    /// segment ends early.
+    pub(super) fn build(
+        mut self,
+        mut uids: RoaringBitmap,
+        deadline: Option<Instant>,
+    ) -> Result<(), StoreError> {
         self.segments.retain(|(_, head)| !head.is_full);
         self.segments.sort_by_key(|(_, head)| head.uids.len());
         let mut merged = Vec::new();
@@ -107,15 +112,18 @@ impl<'a> FolderIndex<'a> {
             merged.push(*number);
         }
         let mut builder = Builder::default();
+        let mut is_late = false;
         for uid in &uids {
             builder.add(uid, self.read(self.body(uid)?)?.as_deref());
-            if builder.is_full() {
+            is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            if builder.is_full() || is_late {
                 break;
             }
         }
         let mut batch = Batch::default();
         let prefix = segment::pages_prefix(self.address, self.next_number);
-        let head = builder.finish(self.view.space, self.uid_validity, &prefix, &mut batch);
+        let mut head = builder.finish(self.view.space, self.uid_validity, &prefix, &mut batch);
+        head.is_full |= is_late;
         batch.put(segment::head_key(self.address, self.next_number), head.encode());
         let bytes =
             batch.0.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.len()));

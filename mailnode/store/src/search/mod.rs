@@ -92,7 +92,7 @@ impl Store {
         let unindexed = index.unindexed();
         let builds = unindexed.len() >= BACKGROUND_FROM && !self.0.search.paused.load(Relaxed);
         if builds {
-            index.build(unindexed)?;
+            index.build(unindexed, None)?;
         }
         Ok(builds)
     }

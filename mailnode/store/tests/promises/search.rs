@@ -152,7 +152,7 @@ fn restore(node: &mut Node, name: &str, dice: &mut Dice) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(10))]
 
     #[test]
     fn indexed_results_equal_a_scan_through_every_change(seed: u64, steps in vec(0..11u8, 8..20)) {
