@@ -86,7 +86,8 @@ class User(Browser):
 
     def element(self, selector):
         def visible():
-            return next((one for one in self.driver.find_elements(By.CSS_SELECTOR, selector) if one.is_displayed()), None)
+            found = self.driver.find_elements(By.CSS_SELECTOR, selector)
+            return next((one for one in found if one.is_displayed()), None)
 
         return mail.wait_for(visible, within=60, what=selector)
 

@@ -30,7 +30,8 @@ def corpus(seed, count=150):
     choose, chains, messages = random.Random(seed), [], []
     for number in range(count):
         parent = choose.choice(chains) if chains and choose.random() < 0.6 else None
-        topic = parent[0] if parent and choose.random() < 0.9 else choose.choice(TOPICS) + choose.choice(["", " 1", " 2"])
+        is_kept = parent and choose.random() < 0.9
+        topic = parent[0] if is_kept else choose.choice(TOPICS) + choose.choice(["", " 1", " 2"])
         ancestors, own = parent[1] if parent else [], f"<{seed}.{number}@example.org>"
         chains.append((topic, [*ancestors, own]))
         zone = datetime.timezone(datetime.timedelta(hours=choose.randint(-8, 9)))
@@ -100,7 +101,8 @@ def test_sort_agrees_with_dovecot(selected):
 
 def test_esort_agrees_with_dovecot(selected):
     for options in ["MIN", "MAX", "COUNT", "ALL", ""]:
-        for command in [f"SORT RETURN ({options}) (REVERSE SIZE) UTF-8 SEEN", f"UID SORT RETURN ({options}) (CC) UTF-8 ALL",
+        for command in [f"SORT RETURN ({options}) (REVERSE SIZE) UTF-8 SEEN",
+                        f"UID SORT RETURN ({options}) (CC) UTF-8 ALL",
                         f"SORT RETURN ({options}) (DATE) UTF-8 FLAGGED"]:
             ours, theirs = results(selected, command, "ESEARCH")
             assert ours == theirs, command

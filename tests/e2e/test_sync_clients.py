@@ -73,7 +73,7 @@ def test_a_synchronisation_continues_on_another_node(dev, tmp_path, client):
 
     victim = dev.node(1)
     mail.wait_for(lambda: mail.opens(victim["imaps"], user, PASSWORD), within=90)
-    with subprocess.Popen(client(tmp_path, user, victim), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as first:
+    with subprocess.Popen(client(tmp_path, user, victim), stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT) as first:
         try:
             mail.wait_for(lambda: len(files()) > EACH_SIDE + 10, within=120, every=0.002, what="the first downloads")
             dev.kill(1)
