@@ -1103,6 +1103,38 @@ spec:
                     xn--bcher-kva.example
                   rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                     && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
+              autoReply:
+                description: |-
+                  Out-of-office reply. Each sender gets it at most once in 7 days. A `vacation` action of the Sieve script takes
+                  precedence.
+                nullable: true
+                properties:
+                  end:
+                    description: Mail that arrives at this time or later gets no reply.
+                    format: date-time
+                    type: string
+                  start:
+                    description: Mail that arrives earlier gets no reply. A time with
+                      its zone, as in `2027-07-01T00:00:00+02:00`.
+                    format: date-time
+                    type: string
+                  subject:
+                    description: 'Subject of the reply. Defaults to `Auto: ` and the
+                      subject of the incoming message.'
+                    maxLength: 256
+                    nullable: true
+                    type: string
+                  text:
+                    description: Plain text of the reply.
+                    maxLength: 8192
+                    minLength: 1
+                    type: string
+                required:
+                - text
+                type: object
+                x-kubernetes-validations:
+                - message: autoReply.end must be later than autoReply.start
+                  rule: '!has(self.start) || !has(self.end) || self.start < self.end'
               clusterRef:
                 description: The MailCluster. Optional if the namespace has exactly
                   one. Cannot be changed.
@@ -1341,6 +1373,52 @@ spec:
                         omit it for no limit
                       rule: self.matches('[1-9]')
                 type: object
+              retention:
+                description: |-
+                  Empties Trash and Junk after a time, and moves old mail to Archive. Defaults to the MailDomain's
+                  `defaultRetention`; `{}` turns that off.
+                nullable: true
+                properties:
+                  archiveAfter:
+                    description: Move messages that have been in INBOX for this long
+                      to Archive. Flagged messages stay.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit
+                        it to keep the mail
+                      rule: self.matches('[1-9]')
+                  junk:
+                    description: Delete messages that have been in Junk for this long.
+                      They can be recovered like any deleted mail.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit
+                        it to keep the mail
+                      rule: self.matches('[1-9]')
+                  trash:
+                    description: Delete messages that have been in Trash for this
+                      long. They can be recovered like any deleted mail.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit
+                        it to keep the mail
+                      rule: self.matches('[1-9]')
+                type: object
               sendingLimits:
                 description: Overrides the MailCluster's `smtp.sendingLimits`; `{}`
                   means unlimited.
@@ -1355,6 +1433,117 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              shares:
+                description: |-
+                  Gives other users rights on this mailbox or its folders, and lets them send as it. They find the folders under
+                  `#users/<address>/`. Rights that users grant in their mail client are added to these, and cannot remove them.
+                items:
+                  description: Rights on the mailbox, or on one of its folders, for
+                    one user or for the Mailboxes that a selector matches.
+                  properties:
+                    address:
+                      description: |-
+                        Lower-case address of a mailbox in the same namespace; not an alias. The share stays with that mailbox: if it is
+                        purged, a later one with the same address gets nothing until the address is removed from all shares of this
+                        Mailbox and added again.
+                      maxLength: 318
+                      minLength: 3
+                      nullable: true
+                      pattern: ^[a-z0-9!#$%&'*+/=?^_`{|}~-]+(\.[a-z0-9!#$%&'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$
+                      type: string
+                    folder:
+                      description: Name of the folder that is shared with all folders
+                        below it, as in `Projects/2025`. Defaults to the whole mailbox.
+                      maxLength: 512
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[^/\x00-\x1f\x7f]+(/[^/\x00-\x1f\x7f]+)*$
+                      type: string
+                    rights:
+                      description: 'Instead of a role: letters of RFC 4314 out of
+                        `lrswipkxtea`. They must include `l`.'
+                      maxLength: 11
+                      nullable: true
+                      pattern: ^[rswipkxtea]*l[rswipkxtea]*$
+                      type: string
+                    role:
+                      description: A named set of rights.
+                      enum:
+                      - Reader
+                      - Contributor
+                      - Editor
+                      - Manager
+                      nullable: true
+                      type: string
+                    selector:
+                      description: Label selector among the Mailboxes in the same
+                        namespace and MailCluster; `{}` selects all.
+                      properties:
+                        matchExpressions:
+                          description: Additional requirements; an object must meet
+                            all of them.
+                          items:
+                            properties:
+                              key:
+                                description: Name of the label.
+                                type: string
+                              operator:
+                                description: How its value is compared.
+                                enum:
+                                - In
+                                - NotIn
+                                - Exists
+                                - DoesNotExist
+                                type: string
+                              values:
+                                description: Values for In and NotIn.
+                                items:
+                                  type: string
+                                maxItems: 256
+                                type: array
+                            required:
+                            - key
+                            - operator
+                            type: object
+                            x-kubernetes-validations:
+                            - message: In and NotIn require values; Exists and DoesNotExist
+                                must have none
+                              rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
+                                && size(self.values) > 0)
+                          maxItems: 32
+                          type: array
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: Labels that an object must have, with these
+                            values.
+                          type: object
+                      type: object
+                    sendAs:
+                      default: false
+                      description: Allow sending with this mailbox's address and aliases,
+                        unless it is suspended or may not send.
+                      type: boolean
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'a share needs either address or selector: set one of
+                      them'
+                    rule: has(self.address) != has(self.selector)
+                  - message: 'a share cannot have both role and rights: remove one
+                      of them'
+                    rule: '!has(self.role) || !has(self.rights)'
+                  - message: 'a share must grant something: set role, rights or sendAs'
+                    rule: has(self.role) || has(self.rights) || (has(self.sendAs)
+                      && self.sendAs)
+                maxItems: 64
+                type: array
+              sieve:
+                description: |-
+                  A Sieve script (RFC 5228) for incoming mail. The user's own active script runs first; this one gets the mail that
+                  it leaves undecided. If it does not compile, it is left out and condition Ready has reason InvalidSieve.
+                maxLength: 32768
+                nullable: true
+                type: string
               suspended:
                 default: false
                 description: A suspended mailbox still receives mail, but cannot log
@@ -2550,11 +2739,20 @@ spec:
                     - message: every source range must be in CIDR notation, as in
                         192.0.2.0/24 or 2001:db8::/32
                       rule: self.all(n, isCIDR(n))
+                  manageSieve:
+                    description: |-
+                      Enable the port managesieve (4190), on which mail clients and webmail edit filters and out-of-office replies. A
+                      change triggers a rolling restart.
+                    type: boolean
+                  pop3:
+                    description: 'Enable the port pop3s (995): POP3 over TLS. A change
+                      triggers a rolling restart.'
+                    type: boolean
                   ports:
                     description: |-
-                      Ports to expose: smtp (25), submission (587), submissions (465), imap (143), imaps (993), web (80) and https
-                      (443). Defaults to all. If any is left out, the ClusterIP Service `<name>-internal` offers all of them inside
-                      Kubernetes.
+                      Ports to expose: smtp (25), submission (587), submissions (465), imap (143), imaps (993), web (80), https (443),
+                      managesieve (4190) and pop3s (995). Defaults to all that are enabled; listing one of the last two enables it. If
+                      an enabled port is left out, the ClusterIP Service `<name>-internal` offers all of them inside Kubernetes.
                     items:
                       description: A port of the Service.
                       enum:
@@ -2565,6 +2763,8 @@ spec:
                       - imaps
                       - web
                       - https
+                      - managesieve
+                      - pop3s
                       type: string
                     maxItems: 16
                     type: array
@@ -3350,6 +3550,51 @@ spec:
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
                     - message: quota.storage must be greater than zero, as in 1Gi;
                         omit it for no limit
+                      rule: self.matches('[1-9]')
+                type: object
+              defaultRetention:
+                description: Retention for mailboxes in the domain that set no `retention`
+                  of their own. Off by default.
+                nullable: true
+                properties:
+                  archiveAfter:
+                    description: Move messages that have been in INBOX for this long
+                      to Archive. Flagged messages stay.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit
+                        it to keep the mail
+                      rule: self.matches('[1-9]')
+                  junk:
+                    description: Delete messages that have been in Junk for this long.
+                      They can be recovered like any deleted mail.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit
+                        it to keep the mail
+                      rule: self.matches('[1-9]')
+                  trash:
+                    description: Delete messages that have been in Trash for this
+                      long. They can be recovered like any deleted mail.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit
+                        it to keep the mail
                       rule: self.matches('[1-9]')
                 type: object
               deletionPolicy:

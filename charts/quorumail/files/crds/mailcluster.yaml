@@ -979,11 +979,19 @@ spec:
                     x-kubernetes-validations:
                     - message: every source range must be in CIDR notation, as in 192.0.2.0/24 or 2001:db8::/32
                       rule: self.all(n, isCIDR(n))
+                  manageSieve:
+                    description: |-
+                      Enable the port managesieve (4190), on which mail clients and webmail edit filters and out-of-office replies. A
+                      change triggers a rolling restart.
+                    type: boolean
+                  pop3:
+                    description: 'Enable the port pop3s (995): POP3 over TLS. A change triggers a rolling restart.'
+                    type: boolean
                   ports:
                     description: |-
-                      Ports to expose: smtp (25), submission (587), submissions (465), imap (143), imaps (993), web (80) and https
-                      (443). Defaults to all. If any is left out, the ClusterIP Service `<name>-internal` offers all of them inside
-                      Kubernetes.
+                      Ports to expose: smtp (25), submission (587), submissions (465), imap (143), imaps (993), web (80), https (443),
+                      managesieve (4190) and pop3s (995). Defaults to all that are enabled; listing one of the last two enables it. If
+                      an enabled port is left out, the ClusterIP Service `<name>-internal` offers all of them inside Kubernetes.
                     items:
                       description: A port of the Service.
                       enum:
@@ -994,6 +1002,8 @@ spec:
                       - imaps
                       - web
                       - https
+                      - managesieve
+                      - pop3s
                       type: string
                     maxItems: 16
                     type: array

@@ -110,6 +110,44 @@ spec:
                     - message: quota.storage must be greater than zero, as in 1Gi; omit it for no limit
                       rule: self.matches('[1-9]')
                 type: object
+              defaultRetention:
+                description: Retention for mailboxes in the domain that set no `retention` of their own. Off by default.
+                nullable: true
+                properties:
+                  archiveAfter:
+                    description: Move messages that have been in INBOX for this long to Archive. Flagged messages stay.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit it to keep the mail
+                      rule: self.matches('[1-9]')
+                  junk:
+                    description: Delete messages that have been in Junk for this long. They can be recovered like any deleted mail.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit it to keep the mail
+                      rule: self.matches('[1-9]')
+                  trash:
+                    description: Delete messages that have been in Trash for this long. They can be recovered like any deleted mail.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 90s, 1h30m or 5d
+                      rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: retention must be greater than zero, as in 30d; omit it to keep the mail
+                      rule: self.matches('[1-9]')
+                type: object
               deletionPolicy:
                 default: Retain
                 description: |-

@@ -133,8 +133,8 @@ spec:
                   - Wednesday
                   - Thursday
                   - Friday
-                  end: 18:00
-                  start: 08:00
+                  end: '18:00'
+                  start: '08:00'
                   timeZone: UTC
                 description: When the desk is staffed.
                 properties:
@@ -160,7 +160,7 @@ spec:
                     maxItems: 7
                     type: array
                   end:
-                    default: 18:00
+                    default: '18:00'
                     description: End of a working day, as `"18:00"`; `"24:00"` is midnight.
                     maxLength: 5
                     pattern: ^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$
@@ -174,7 +174,7 @@ spec:
                     maxItems: 500
                     type: array
                   start:
-                    default: 08:00
+                    default: '08:00'
                     description: Start of a working day, as `"08:00"`.
                     maxLength: 5
                     pattern: ^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$
