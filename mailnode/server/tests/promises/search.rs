@@ -2,9 +2,12 @@
 
 use quorumail_server::config::Port;
 
-use crate::kit::{
-    Cluster,
-    clients::{Imap, Smtp},
+use crate::{
+    imap_protocol::wait_for_level,
+    kit::{
+        Cluster,
+        clients::{Imap, Smtp},
+    },
 };
 
 const ALICE: &str = "alice@example.org";
@@ -34,6 +37,9 @@ async fn every_node_finds_text_right_after_delivery_move_and_expunge() {
     // One of the four nodes has no replica of the partition.
     let cluster = Cluster::start(4, 1).await;
     cluster.accounts(0, &["alice"]).await;
+    for node in 0..4 {
+        wait_for_level(&cluster, node).await;
+    }
     let mut writer = Imap::login(cluster.address(0, Port::Imap), ALICE).await.unwrap();
     for number in 1..=10 {
         append(&mut writer, &format!("Subject: report {number}\r\n\r\nfor Mu\u{308}ller, item{number}x\r\n"))
@@ -72,6 +78,7 @@ async fn every_node_finds_text_right_after_delivery_move_and_expunge() {
 async fn return_options_save_a_result_and_report_the_mod_seq_of_what_they_return() {
     let cluster = Cluster::start(1, 1).await;
     cluster.accounts(0, &["alice"]).await;
+    wait_for_level(&cluster, 0).await;
     let client = &mut Imap::login(cluster.address(0, Port::Imap), ALICE).await.unwrap();
     for number in 1..=5 {
         append(client, &format!("Message-ID: <{number}@x>\r\nSubject: {}\r\n\r\ntext\r\n", number % 2)).await;
