@@ -171,7 +171,8 @@ def fetched(untagged):
         modseq = re.search(r"MODSEQ \((\d+)\)", text)
         message = found.setdefault(int(uid[1]), {"flags": None, "modseq": None, "literals": []})
         if flags:
-            message["flags"] = sorted(flags[1].split())
+            # \Recent belongs to a session, not to the message (RFC 3501 2.3.2).
+            message["flags"] = sorted(flag for flag in flags[1].split() if flag != "\\Recent")
         if modseq:
             message["modseq"] = int(modseq[1])
         message["literals"] += literals

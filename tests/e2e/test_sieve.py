@@ -61,7 +61,9 @@ def world(tmp_path_factory):
             mailbox("full", quota={"storage": "1Ki"}),
         ]
         files = {"all.yaml": "\n---\n".join(resources), "edited.yaml": mailbox("edited")}
-        yield SimpleNamespace(dev=stack.enter_context(Dev(directory, files, nodes=NODES)), relay=relay)
+        dev = stack.enter_context(Dev(directory, files, nodes=NODES))
+        mail.wait_for(lambda: dev.status()["formatLevel"] >= 3, within=60, what="the format level for scripts")
+        yield SimpleNamespace(dev=dev, relay=relay)
 
 
 def use(world, name, script, node=0, **included):

@@ -159,6 +159,7 @@ SYNTAX = [
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
     with Dev(tmp_path_factory.mktemp("sieve"), {"people.yaml": people(["alice"])}, nodes=1) as dev:
+        mail.wait_for(lambda: dev.status()["formatLevel"] >= 3, within=60, what="the format level for scripts")
         yield dev
 
 
