@@ -28,8 +28,9 @@ def ours(tmp_path_factory):
 
 
 @pytest.fixture
-def dovecot(tmp_path):
-    with Dovecot(tmp_path / "dovecot", ["alice"], PASSWORD) as server:
+def dovecot(tmp_path_factory):
+    # A short path, because Dovecot creates sockets below it.
+    with Dovecot(tmp_path_factory.mktemp("dovecot"), ["alice"], PASSWORD) as server:
         with mail.wait_for(lambda: server.login(ALICE)) as client:
             yield client
 
