@@ -209,6 +209,8 @@ MADE = [
     ("Mailbox", {"shares": [{"address": "bob@example.org", "rights": "rs"}]}, "should match"),
     ("Mailbox", {"shares": [{"address": "bob@example.org", "folder": "Projects/2025", "rights": "lrs"}]}, None),
     ("Mailbox", {"shares": [{"selector": {"matchLabels": {"role": "sales"}}, "role": "Editor", "sendAs": True}]}, None),
+    *(("Mailbox", {"shares": [{"selector": {"matchExpressions": [{"key": "role", "operator": operator}]}, "role": "Reader"}]}, words)
+      for operator, words in [("In", "In and NotIn require values"), ("Exists", None)]),
     ("Mailbox", {"sendingLimits": {"recipientsPerHour": 0}}, "sendingLimits.recipientsPerHour"),
     ("Mailbox", {"sendingLimits": {}}, None),
     *(("MailCluster", {"filters": {"blockLists": [{"zone": "bl.example", "weight": -2.5, **fields}]}}, refusal) for fields, refusal in [

@@ -10,7 +10,6 @@ use std::{
 };
 
 use quorumail_access::disk::Disk;
-use quorumail_metrics::Exposition;
 use quorumail_store::{Change, FolderAddress, FolderId, MailboxId, Store, StoreError};
 use tokio::sync::broadcast::{Receiver, error::TryRecvError};
 use tokio_util::sync::CancellationToken;
@@ -126,18 +125,4 @@ pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
             Err(error) => tracing::error!(%error, "background indexing failed"),
         }
     }
-}
-
-/// Writes the metrics of the full-text index.
-pub fn sample(text: &mut Exposition, store: &Store) {
-    let totals = store.search_totals();
-    text.counter("search_indexed_messages_total", "Messages written to the full-text index.")
-        .value(totals.indexed_messages);
-    text.counter("search_index_written_bytes_total", "Bytes written to the full-text index.")
-        .value(totals.written_bytes);
-    text.counter(
-        "search_scanned_messages_total",
-        "Messages that searches read because the index did not decide them.",
-    )
-    .value(totals.scanned_messages);
 }

@@ -54,7 +54,7 @@ impl Sources {
         access::sample_disk(&mut text, &self.disk);
         sample_memory(&mut text, self.groups.memory());
         maintenance::sample_corruption(&mut text, &self.scrub, &self.repairer);
-        quorumail_maintenance::indexer::sample(&mut text, &self.groups.store);
+        maintenance::sample_search(&mut text, &self.groups.store);
         admin::sample_backups(&mut text, &self.backups);
         maintenance::sample_archive(&mut text, &self.archiver);
         access::sample_consensus(&mut text, &self.groups);
