@@ -115,7 +115,7 @@ impl Mailbox {
     }
 
     /// The mailbox that an identifier names: an address or alias, or a local part in the owner's domain. One of another
-    /// tenant cannot be told from one that does not exist.
+    /// tenant is treated like one that does not exist.
     fn grantee(&self, owner: &MailboxRecord, identifier: &str) -> Result<Arc<MailboxRecord>, MailboxError> {
         let refuse = |why: &str| MailboxError::Cannot(why.to_owned());
         // RFC 4314 2 reserves both: `-` marks negative rights.

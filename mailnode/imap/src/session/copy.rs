@@ -63,7 +63,7 @@ impl Session {
             code = format!("[COPYUID {validity} {sources} {targets}]");
         }
         if remove && !code.is_empty() {
-            // RFC 6851 4.3: of a MOVE it is told before the messages go; also of one that went only part of its way.
+            // RFC 6851 4.3: a MOVE reports COPYUID before the expunges, even if it moved only some of the messages.
             put!(&mut self.connection.out, "* OK {code} moved\r\n");
             code.clear();
         }

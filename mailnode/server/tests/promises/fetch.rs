@@ -3,10 +3,9 @@
 use std::fs;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorumail_server::config::Port;
 
 use crate::{
-    imap_protocol::wait_for_level,
+    imap_protocol::{login, start},
     kit::{Cluster, clients::Imap},
 };
 
@@ -17,19 +16,6 @@ async fn metric(cluster: &Cluster, node: usize, start: &str) -> u64 {
     let text = cluster.get(node, "/metrics").await.map(|(_, text)| text).unwrap_or_default();
     let samples = text.lines().filter(|line| line.starts_with(start));
     samples.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() as u64).sum()
-}
-
-async fn start(nodes: usize) -> Cluster {
-    let cluster = Cluster::start(nodes, 1).await;
-    cluster.accounts(0, &["alice"]).await;
-    for node in 0..nodes {
-        wait_for_level(&cluster, node).await;
-    }
-    cluster
-}
-
-async fn login(cluster: &Cluster, node: usize) -> Imap {
-    Imap::login(cluster.address(node, Port::Imap), "alice@example.org").await.unwrap()
 }
 
 async fn append(imap: &mut Imap, message: &str) {

@@ -19,7 +19,8 @@ pub async fn wait_for_level(cluster: &Cluster, node: usize) {
     }
 }
 
-async fn start(nodes: usize) -> Cluster {
+/// A cluster with one partition and Alice, at that level.
+pub async fn start(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes, 1).await;
     cluster.accounts(0, &["alice"]).await;
     for node in 0..nodes {
@@ -28,7 +29,7 @@ async fn start(nodes: usize) -> Cluster {
     cluster
 }
 
-async fn login(cluster: &Cluster, node: usize) -> Imap {
+pub async fn login(cluster: &Cluster, node: usize) -> Imap {
     Imap::login(cluster.address(node, Port::Imap), "alice@example.org").await.unwrap()
 }
 
