@@ -59,7 +59,12 @@ class Gate:
                         self.changed.wait()
                     if self.left is not None:
                         self.left -= len(data)
-                sink.sendall(data)
+                try:
+                    sink.sendall(data)
+                except OSError:
+                    # A server may reply and close before it has read everything. The other direction still has
+                    # to carry that reply, and closes both ends when it is done.
+                    return
         except OSError:
             pass
         for end in (source, sink):
