@@ -56,7 +56,7 @@ test: ## What CI runs: lint, crate and end-to-end tests, short simulation and ch
 
 .PHONY: test-all
 test-all: released-programs ## Every test: adds the other Kubernetes tests, long simulation and chaos, and the upgrade from 0.1.0
-	$(call suite,lane-kubernetes lane-all-local lane-compute,)
+	$(call suite,lane-all lane-compute,)
 
 # A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
 # only compute have a low priority, so that they use the time that the others spend waiting.
@@ -67,17 +67,21 @@ STAGE_MAKE = $(MAKE) --jobs=1 --output-sync=none --no-print-directory $(if $(PRE
 lane = status=0; for stage in $(1); do $(MAKE) --no-print-directory stage-$$stage || status=1; done; exit $$status
 
 # More lanes would not be faster on two cores, and would starve the tests that measure time.
-.PHONY: lane-crates lane-e2e lane-compute lane-kubernetes lane-all-local
+.PHONY: lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local
 lane-crates:
 	+@$(call lane,unit chaos)
 lane-e2e:
 	+@$(call lane,e2e-kubernetes-core e2e-dev-built)
 lane-compute:
 	+@$(call lane,sim lint)
+# Crate tests run whole clusters with short timeouts. Beside two Kubernetes clusters they get too little CPU time.
+lane-all:
+	+@status=0; $(MAKE) --no-print-directory stage-unit || status=1; \
+	$(MAKE) --no-print-directory --keep-going lane-kubernetes lane-all-local && exit $$status
 lane-kubernetes:
 	+@$(if $(QUORUMAIL_E2E_CONTEXT),$(call lane,e2e-kubernetes-1 e2e-kubernetes-2),$(MAKE) --no-print-directory stage-e2e-kubernetes-1 stage-e2e-kubernetes-2)
 lane-all-local:
-	+@$(call lane,unit e2e-dev-built e2e-upgrade chaos)
+	+@$(call lane,e2e-dev-built e2e-upgrade chaos)
 
 .PHONY: sim-beside
 sim-beside:
