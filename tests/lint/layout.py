@@ -13,13 +13,14 @@ PREFIX = "quorumail-"
 # A crate depends only on crates in earlier rows. Dependencies of tests are free.
 MAILNODE = [
     ["proto", "journal", "listener", "volume", "logging", "events", "memory", "metrics", "message", "password"],
+    ["oidc", "sanitize", "webmail"],
     ["model", "config", "smtp-client", "authentication", "consensus", "screening", "trace", "feedback", "text"],
     ["smtp", "imap", "pop3", "managesieve", "sieve", "store", "delivery", "filter"],
     ["replica", "backup"],
     ["access", "net"],
-    ["lists", "quarantine"],
+    ["lists", "quarantine", "session"],
     ["pipeline", "maintenance"],
-    ["admin", "web"],
+    ["admin", "web", "jmap"],
     ["server"],
 ]
 OPERATOR = [

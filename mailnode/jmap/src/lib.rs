@@ -1,0 +1,1 @@
+//! JMAP core and mail (RFC 8620, RFC 8621) on the mailbox API.

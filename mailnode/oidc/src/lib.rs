@@ -1,0 +1,1 @@
+//! OpenID Connect: discovery, the authorization code flow, and the validation of tokens.

@@ -1,0 +1,1 @@
+//! Identifies the user of an HTTP request.
