@@ -23,5 +23,6 @@ pub mod scripts;
 mod shared_body;
 pub mod signer;
 mod slow_lane;
+pub mod support;
 pub mod throttle;
 pub mod watch;

@@ -31,6 +31,7 @@ mod retention;
 mod revision;
 mod shared_body;
 mod sharing;
+pub mod support;
 pub mod tagged;
 pub mod uids;
 

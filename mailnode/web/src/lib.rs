@@ -7,5 +7,6 @@ pub mod account;
 pub mod discovery;
 pub mod listener;
 mod page;
+pub mod portal;
 pub mod quarantine;
 pub mod unsubscribe;

@@ -62,11 +62,11 @@ impl DeskService {
     }
 }
 
-/// The name of a desk's record space, and its partition. The number of partitions is fixed when a cluster is founded.
+/// The name of a desk's record space, and its partition.
 fn space(groups: &Groups, desk: &str) -> Result<(String, GroupId), Status> {
     let name = crate::parse_address(desk)?.key();
-    let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
-    Ok((name, GroupId(1 + u32::from_be_bytes([a, b, c, d]) % groups.partitions)))
+    let group = quorumail_access::support::partition_of(groups, &name);
+    Ok((name, group))
 }
 
 fn parse_id(bytes: &[u8]) -> Result<u128, Status> {

@@ -1,0 +1,154 @@
+//! The support desk that serves a mailbox, and its records.
+//!
+//! Desks run in the operator. Each one registers itself in the record space [`DESK_REGISTRY`], which is how mailnodes
+//! learn of it. `docs/reference/formats.md` lists the keys that both sides use.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use quorumail_consensus::GroupId;
+use quorumail_message::Address;
+use quorumail_store::{
+    MailboxRecord, Op, Query, RecordCommit, RecordCondition, RecordPage, RecordQuery, RecordWrite, Refusal,
+    Reply, Revision, StoredRecord, TAGGED_LEVEL,
+    support::{DESK_REGISTRY, DeskRegistration, registration_prefix},
+};
+
+use crate::{
+    groups::{self, CommandFailure, Groups},
+    mailbox::MailboxError,
+};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Registrations that are read for one scope.
+const MAX_REGISTRATIONS: u32 = 16;
+
+/// A support desk that is in service.
+#[derive(Clone)]
+pub struct SupportDesk {
+    /// Mail to this address opens a ticket.
+    pub address: Address,
+    /// The name shown to users.
+    pub name: String,
+    /// Its records.
+    pub records: DeskRecords,
+}
+
+/// The record space of a desk.
+#[derive(Clone)]
+pub struct DeskRecords {
+    groups: Arc<Groups>,
+    space: String,
+}
+
+/// The partition that holds the record space of this name. The number of partitions never changes.
+pub fn partition_of(groups: &Groups, space: &str) -> GroupId {
+    let [a, b, c, d, ..] = *blake3::hash(space.as_bytes()).as_bytes();
+    GroupId(1 + u32::from_be_bytes([a, b, c, d]) % groups.partitions)
+}
+
+/// The desks whose staff can act on this mailbox: that of its tenant first, then that of the cluster.
+pub async fn desks(groups: &Arc<Groups>, account: &MailboxRecord) -> Result<Vec<SupportDesk>, MailboxError> {
+    let (directory, now) = (groups.directory(), groups::now());
+    let domain = account.address.domain();
+    // A tenant's desk covers only the domains that the tenant has verified.
+    let record = directory.domain(domain).filter(|_| !directory.is_unverified(domain));
+    let tenant = record.as_ref().and_then(|record| Revision::parse(&record.revision).namespace);
+    let registry = DeskRecords { groups: Arc::clone(groups), space: DESK_REGISTRY.to_owned() };
+    let mut desks = Vec::new();
+    for scope in tenant.filter(|namespace| !namespace.is_empty()).into_iter().chain([""]) {
+        for record in
+            registry.scan(&registration_prefix(scope), None, MAX_REGISTRATIONS, false).await?.records
+        {
+            let Ok(registration) = serde_json::from_slice::<DeskRegistration>(&record.value) else {
+                continue;
+            };
+            let Ok(address) = registration.address.parse::<Address>() else { continue };
+            if registration.is_current(now) && directory.owner(&address).is_some() {
+                let records = DeskRecords { groups: Arc::clone(groups), space: address.key() };
+                desks.push(SupportDesk { address, name: registration.name, records });
+            }
+        }
+    }
+    Ok(desks)
+}
+
+/// The desk that this mailbox's user turns to.
+pub async fn desk(
+    groups: &Arc<Groups>,
+    account: &MailboxRecord,
+) -> Result<Option<SupportDesk>, MailboxError> {
+    Ok(desks(groups, account).await?.into_iter().next())
+}
+
+/// The address of [`desk`].
+pub async fn desk_address(
+    groups: &Arc<Groups>,
+    account: &MailboxRecord,
+) -> Result<Option<Address>, MailboxError> {
+    Ok(desk(groups, account).await?.map(|desk| desk.address))
+}
+
+impl DeskRecords {
+    /// The records with these keys, in this order. Absent keys are left out.
+    pub async fn get(&self, mut keys: Vec<String>) -> Result<Vec<StoredRecord>, MailboxError> {
+        let mut records = Vec::new();
+        while !keys.is_empty() {
+            let page = self.read(RecordQuery::Get(keys.clone())).await?;
+            keys.drain(..(page.count as usize).clamp(1, keys.len()));
+            records.extend(page.records);
+        }
+        Ok(records)
+    }
+
+    /// One page of the records whose keys start with `prefix`, from the full key `after` on. It may be shorter than
+    /// `limit` although there are [more](RecordPage::more).
+    pub async fn scan(
+        &self,
+        prefix: &str,
+        after: Option<String>,
+        limit: u32,
+        reverse: bool,
+    ) -> Result<RecordPage, MailboxError> {
+        self.read(RecordQuery::Scan { prefix: prefix.to_owned(), after, limit, reverse }).await
+    }
+
+    /// Applies all writes if all conditions hold, and returns whether they did.
+    pub async fn commit(
+        &self,
+        conditions: Vec<RecordCondition>,
+        writes: Vec<RecordWrite>,
+    ) -> Result<bool, MailboxError> {
+        let commit = RecordCommit { space: self.space.clone(), conditions, writes };
+        commit.check().map_err(MailboxError::Cannot)?;
+        let (id, op) = (groups::random_command(), Op::CommitRecords(commit));
+        match self.groups.propose(self.group()?, id, op, Bytes::new(), WRITE_TIMEOUT).await {
+            Ok(_) => Ok(true),
+            Err(CommandFailure::Refused(Refusal::Conflict(_))) => Ok(false),
+            Err(CommandFailure::Refused(refusal)) => Err(MailboxError::Cannot(refusal.to_string())),
+            Err(CommandFailure::Unavailable(reason)) => {
+                tracing::warn!(desk = self.space, reason, "failed to write the records of a desk");
+                Err(MailboxError::Unavailable)
+            }
+        }
+    }
+
+    fn group(&self) -> Result<GroupId, MailboxError> {
+        if self.groups.consensus.level() < TAGGED_LEVEL {
+            return Err(MailboxError::Unavailable);
+        }
+        Ok(partition_of(&self.groups, &self.space))
+    }
+
+    async fn read(&self, query: RecordQuery) -> Result<RecordPage, MailboxError> {
+        let query = Query::Records { space: self.space.clone(), query };
+        let reason = match self.groups.query(self.group()?, &query, READ_TIMEOUT).await {
+            Ok(Reply::Records(page)) => return Ok(page),
+            Ok(_) => "the partition returned an unexpected response type".to_owned(),
+            Err(failure) => failure.to_string(),
+        };
+        tracing::warn!(desk = self.space, reason, "failed to read the records of a desk");
+        Err(MailboxError::Unavailable)
+    }
+}

@@ -1,0 +1,54 @@
+//! Sizes, times and other users' text as the pages show them.
+
+use quorumail_store::Timestamp;
+
+/// A size such as `1.5 MiB`.
+pub(crate) fn bytes(bytes: u64) -> String {
+    let (mut value, mut unit) = (bytes as f64, None);
+    for next in ["KiB", "MiB", "GiB", "TiB", "PiB"] {
+        if value >= 1024.0 {
+            (value, unit) = (value / 1024.0, Some(next));
+        }
+    }
+    unit.map_or_else(|| format!("{bytes} B"), |unit| format!("{value:.1} {unit}"))
+}
+
+/// A time such as `3 Feb 2027, 14:05 UTC`. Without scripts, a page does not know the browser's time zone.
+pub(crate) fn time(at: Timestamp) -> String {
+    let at = jiff::Timestamp::from_millisecond(at.0).unwrap_or(jiff::Timestamp::MAX);
+    at.strftime("%-d %b %Y, %H:%M UTC").to_string()
+}
+
+/// A number with its noun, such as `1 message` or `2 messages`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// An error message as a sentence.
+pub(crate) fn sentence(text: &str) -> String {
+    let mut characters = text.trim_end_matches('.').chars();
+    let first = characters.next().into_iter().flat_map(char::to_uppercase);
+    first.chain(characters).chain(['.']).collect()
+}
+
+/// At most `max_chars` characters on one line, without those that reorder or hide text (Unicode UAX 9).
+pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
+    let is_invisible = |c: &char| matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
+    let visible = text.trim().chars().filter(|c| !is_invisible(c));
+    visible.map(|c| if is_break(c) { ' ' } else { c }).take(max_chars).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_and_errors_are_written_for_users() {
+        assert_eq!([0, 1023, 1024, 1_572_864].map(bytes), ["0 B", "1023 B", "1.0 KiB", "1.5 MiB"]);
+        assert_eq!(time(Timestamp(86_400_000 + 300_000)), "2 Jan 1970, 00:05 UTC");
+        assert_eq!([count(1, "rule"), count(0, "rule")], ["1 rule", "0 rules"]);
+        assert_eq!(sentence("the name is too long"), "The name is too long.");
+        assert_eq!(one_line(" a\r\nb\u{202e}cd", 5), "a  bc");
+    }
+}

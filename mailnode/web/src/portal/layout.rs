@@ -1,0 +1,125 @@
+//! The frame that all pages share: title, navigation and messages.
+
+use askama::Template;
+use axum::{
+    http::{HeaderMap, HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use quorumail_session::User;
+
+use super::flash;
+
+/// As [`crate::page::HEADERS`], and with images of our own.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self' data:; \
+                                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+
+/// The groups of the navigation, each with the paths and labels of its pages.
+const SECTIONS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "Account",
+        &[
+            ("/account/", "Overview"),
+            ("/account/password", "Password"),
+            ("/account/security", "Security"),
+            ("/account/devices", "Devices"),
+        ],
+    ),
+    (
+        "Incoming mail",
+        &[
+            ("/account/out-of-office", "Out of office"),
+            ("/account/forwarding", "Forwarding"),
+            ("/account/filters", "Filters"),
+            ("/account/senders", "Allow and deny lists"),
+            ("/account/quarantine", "Quarantine"),
+        ],
+    ),
+    (
+        "Mailbox",
+        &[
+            ("/account/storage", "Storage"),
+            ("/account/deleted", "Deleted mail"),
+            ("/account/sharing", "Sharing"),
+        ],
+    ),
+    ("Support", &[("/account/tickets", "Tickets"), ("/account/activity", "Staff activity")]),
+];
+
+/// What `portal/base.html` needs. A template that extends it has this in its field `layout`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Layout {
+    /// The title and the heading.
+    pub(crate) title: String,
+    /// The path of the navigation entry to mark. Pages under `/account/` get the navigation of the account; an empty
+    /// path gives a narrow card, and any other a page for prose.
+    pub(crate) section: &'static str,
+    /// The user's address; empty if signed out.
+    pub(crate) address: String,
+    /// The value for the field `csrf` of each form.
+    pub(crate) csrf: String,
+    /// Confirms a change.
+    pub(crate) notice: Option<String>,
+    /// Says why a form was refused.
+    pub(crate) error: Option<String>,
+}
+
+impl Layout {
+    /// A narrow card without navigation, as for signing in.
+    pub(crate) fn signed_out(title: &str) -> Self {
+        Self { title: title.to_owned(), ..Self::default() }
+    }
+
+    /// A page for a user who may or may not be signed in, with the notice that the request carries.
+    pub(crate) fn new(title: &str, section: &'static str, user: Option<&User>, headers: &HeaderMap) -> Self {
+        Self {
+            title: title.to_owned(),
+            section,
+            address: user.map(|user| user.account.address.to_string()).unwrap_or_default(),
+            csrf: user.map(|user| user.csrf_token().to_owned()).unwrap_or_default(),
+            notice: flash::read(headers),
+            error: None,
+        }
+    }
+
+    /// Shows why a form was refused.
+    pub(crate) fn with_error(self, error: impl Into<String>) -> Self {
+        Self { error: Some(error.into()), notice: None, ..self }
+    }
+
+    /// The class of the page's `body`.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self.section {
+            "" => "narrow",
+            section if section.starts_with("/account/") && !self.address.is_empty() => "account",
+            section if section.starts_with("/account/") => "narrow",
+            _ => "guide",
+        }
+    }
+
+    pub(crate) fn sections(&self) -> &'static [(&'static str, &'static [(&'static str, &'static str)])] {
+        SECTIONS
+    }
+
+    pub(crate) fn is_current(&self, path: &str) -> bool {
+        self.section == path
+    }
+}
+
+/// A page with status 200.
+pub(crate) fn render(page: &impl Template) -> Response {
+    render_with_status(StatusCode::OK, page)
+}
+
+/// A page with the headers that keep it from being cached or framed.
+pub(crate) fn render_with_status(status: StatusCode, page: &impl Template) -> Response {
+    let mut response = match page.render() {
+        Ok(html) => (status, crate::page::HEADERS, html).into_response(),
+        Err(error) => {
+            tracing::error!(%error, "failed to render a page");
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
+    };
+    let policy = HeaderValue::from_static(CONTENT_SECURITY_POLICY);
+    response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy);
+    response
+}

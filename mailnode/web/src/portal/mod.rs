@@ -1,0 +1,69 @@
+//! The server-rendered pages for users: self-service at `/account/` and the guides at `/help/`.
+//!
+//! The pages have no scripts. A handler takes a [`Visit`], or a [`Submitted`] form whose CSRF token is checked. It
+//! returns a template that extends `portal/base.html` through [`render`], or after a change a redirect from [`done`].
+
+mod error;
+mod flash;
+pub(crate) mod format;
+mod layout;
+mod visit;
+
+use std::sync::Arc;
+
+use axum::{Router, extract::DefaultBodyLimit, http::header, middleware, response::Redirect, routing::get};
+use quorumail_access::{auth::Authenticator, groups::Groups, mailbox::Mailboxes, password_change::Passwords};
+use quorumail_message::Domain;
+use quorumail_pipeline::Pipeline;
+use quorumail_quarantine::Quarantine;
+use quorumail_session::Gate;
+
+pub(crate) use self::{
+    error::{PageError, PageResult},
+    flash::done,
+    layout::{Layout, render, render_with_status},
+    visit::{Submitted, Visit},
+};
+
+/// Largest form: a ticket's 20,000 characters, percent-encoded.
+const MAX_FORM_BYTES: usize = 256 << 10;
+const STYLE: &str = include_str!("../../templates/portal/portal.css");
+const ICON: &str = include_str!("../../templates/portal/icon.svg");
+
+/// What the pages need of a running node.
+pub struct Portal {
+    /// The cluster's Raft groups.
+    pub groups: Arc<Groups>,
+    /// Opens users' mailboxes.
+    pub mailboxes: Mailboxes,
+    /// Checks credentials.
+    pub auth: Arc<Authenticator>,
+    /// Changes passwords.
+    pub passwords: Arc<Passwords>,
+    /// Identifies the user of a request.
+    pub gate: Gate,
+    /// The quarantines of all mailboxes.
+    pub quarantine: Arc<Quarantine>,
+    /// Accepts mail.
+    pub pipeline: Arc<Pipeline>,
+    /// The cluster's public host name.
+    pub hostname: Domain,
+}
+
+/// All pages. Serve them only over TLS, with [`crate::listener`].
+pub fn routes(portal: Arc<Portal>) -> Router {
+    let asset = |media_type: &'static str, content: &'static str| {
+        let headers = [(header::CONTENT_TYPE, media_type), (header::CACHE_CONTROL, "max-age=600")];
+        get(move || std::future::ready((headers.clone(), content)))
+    };
+    let not_found = || get(async || PageError::not_found("There is no page at this address."));
+    Router::new()
+        // One line for each module.
+        .route("/account", get(async || Redirect::permanent("/account/")))
+        .route("/account/portal.css", asset("text/css; charset=utf-8", STYLE))
+        .route("/account/icon.svg", asset("image/svg+xml", ICON))
+        .route("/account/{*unknown}", not_found())
+        .layer(middleware::from_fn(flash::clear_once_shown))
+        .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
+        .with_state(portal)
+}
