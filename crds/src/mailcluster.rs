@@ -8,6 +8,7 @@ mod relays;
 mod reports;
 mod service;
 mod trace;
+mod welcome;
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ pub use self::service::{
     IpFamily, IpFamilyPolicy, ProxyProtocol, PublicPort, ServiceSpec, ServiceType, TrafficPolicy,
 };
 pub use self::trace::Trace;
+pub use self::welcome::Welcome;
 use crate::{DeletionPolicy, SecretRef, Size, Span};
 
 /// API group of cert-manager.
@@ -176,6 +178,10 @@ pub struct MailClusterSpec {
     /// Retention of the events that `quorumail trace` searches. Defaults to 30 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<Trace>,
+
+    /// Sends each new mailbox a welcome message after its first login; `{}` sends the standard one. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub welcome: Option<Welcome>,
 
     /// Additional checks that the operator runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -118,7 +118,7 @@ pub enum Component {
     Sending,
     /// IMAP.
     Reading,
-    /// The users' web pages.
+    /// Webmail and the users' other pages.
     Web,
 }
 
@@ -142,7 +142,7 @@ impl Component {
             Self::Receiving => "Receiving mail",
             Self::Sending => "Sending mail",
             Self::Reading => "Reading mail",
-            Self::Web => "Web pages",
+            Self::Web => "Webmail",
         }
     }
 }

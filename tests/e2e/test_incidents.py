@@ -166,7 +166,7 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
         browser.audit_page()
 
         eventually(lambda: "Everything is working" in status(console) and "are resolved" in status(console))
-        assert "100 % uptime" not in status(console).split("Reading mail")[1].split("Web pages")[0]
+        assert "100 % uptime" not in status(console).split("Reading mail")[1].split("Webmail")[0]
         assert [entry.findtext(f"{ATOM}title") for entry in feed(console).iter(f"{ATOM}entry")] == [
             "Resolved: Mail is not available"
         ]

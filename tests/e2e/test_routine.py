@@ -99,7 +99,7 @@ def test_an_overdue_check_is_announced_and_signed_off_once(desk):
     agent, tenant = desk.login(AGENT), desk.login(OWNER)
     eventually(lambda: "Bad queue Problem Undeliverable bounces: 1 recipient" in agent.get("/checks/").visible)
     seen = agent.get("/checks/").visible
-    for finding in ["is overdue", "Local queue Fine", "Web Fine", "Anti-virus Not used", "log events"]:
+    for finding in ["is overdue", "Local queue Fine", "Webmail Fine", "Anti-virus Not used", "log events"]:
         assert finding in seen, seen
     seen = tenant.get("/checks/").visible
     assert "Bad queue Fine" in seen and "log events" not in seen, seen

@@ -12,6 +12,7 @@ mod relays;
 mod reports;
 mod trace;
 pub mod verdicts;
+mod welcome;
 
 use std::{
     collections::BTreeSet,
@@ -29,6 +30,7 @@ pub use crate::proxy::ProxyProtocol;
 pub use crate::relays::DomainRelay;
 pub use crate::reports::Reports;
 pub use crate::trace::Trace;
+pub use crate::welcome::Welcome;
 
 /// Environment variable with the pod's name, whose ordinal is the node's number where nothing else says it.
 const POD_NAME: &str = "POD_NAME";
@@ -140,6 +142,9 @@ pub struct Config {
     /// The reports that the node sends; none without it.
     #[serde(default)]
     pub reports: Option<Reports>,
+    /// The message that new mailboxes get; none without it.
+    #[serde(default)]
+    pub welcome: Option<Welcome>,
     /// How replicas are filled that cannot catch up from the log.
     #[serde(default)]
     pub snapshots: Snapshots,
@@ -533,6 +538,17 @@ impl Config {
     /// Number of this node.
     pub fn node(&self) -> u64 {
         self.node.expect("load() refuses a configuration without a node number")
+    }
+
+    /// Where users reach the web pages: `https://HOST[:PORT]`, for links in mail.
+    pub fn web_origin(&self) -> String {
+        let https = self.address(Port::Https);
+        match &self.filters.quarantine.digest.url {
+            Some(url) => url.trim_end_matches('/').to_owned(),
+            // As in `quorumail dev`, where no Service maps port 443 to the node.
+            None if https.ip().is_loopback() => format!("https://{https}"),
+            None => format!("https://{}", self.hostname),
+        }
     }
 
     /// Where a listener listens.

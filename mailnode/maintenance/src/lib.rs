@@ -1,5 +1,6 @@
 //! Background tasks that keep a mailnode's data healthy: compaction, scrubbing, repair of corrupt records from other
-//! replicas, removal of expired data, retention, quota warnings, and shipping to the continuous archive.
+//! replicas, removal of expired data, retention, quota warnings, welcome messages, and shipping to the continuous
+//! archive.
 //!
 //! Each task runs until it is cancelled; `quorumail-server` starts them. None is on the path of a client's request,
 //! except the repair of a body that a reader finds corrupt.
@@ -14,3 +15,4 @@ pub mod quota;
 pub mod repairer;
 pub mod retention;
 pub mod scrubber;
+pub mod welcome;

@@ -17,7 +17,7 @@ pub mod worker;
 use std::{sync::Arc, time::Duration};
 
 use quorumail_access::groups::{CommandFailure, Groups, QueryFailure};
-use quorumail_config::{Config, Port};
+use quorumail_config::Config;
 use quorumail_message::Domain;
 use quorumail_store::{QuarantinedMessage, Refusal, Timestamp};
 
@@ -81,14 +81,7 @@ impl Quarantine {
     /// The quarantine of a node with this configuration.
     pub fn new(groups: Arc<Groups>, config: &Config, metrics: QuarantineMetrics) -> Self {
         let settings = config.filters.quarantine.clone();
-        let https = config.address(Port::Https);
-        let origin = match &settings.digest.url {
-            Some(url) => url.trim_end_matches('/').to_owned(),
-            // As in `quorumail dev`, where no Service maps port 443 to the node.
-            None if https.ip().is_loopback() => format!("https://{https}"),
-            None => format!("https://{}", config.hostname),
-        };
-        Self { groups, settings, hostname: config.hostname.clone(), origin, metrics }
+        Self { groups, settings, hostname: config.hostname.clone(), origin: config.web_origin(), metrics }
     }
 
     /// When a message is deleted unless it is released before.

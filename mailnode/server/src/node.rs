@@ -48,7 +48,7 @@ use quorumail_listener::Listener;
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
     archiver::Archiver, compactor::Compaction, janitor, mail_load::MailLoad, quota, repairer::Repairer,
-    retention, scrubber::Scrubbing,
+    retention, scrubber::Scrubbing, welcome,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -502,6 +502,7 @@ impl Mail {
         tasks.spawn(janitor::run(groups, self.config.deleted_mail.keep, metrics, stop.clone()));
         let (groups, care) = (Arc::clone(&self.groups), self.metrics.mailbox_care.clone());
         tasks.spawn(retention::run(Arc::clone(&groups), care.clone(), stop.clone()));
+        tasks.spawn(welcome::run(Arc::clone(&groups), Arc::clone(&self.config), stop.clone()));
         tasks.spawn(quota::run(groups, self.config.hostname.clone(), care, stop.clone()));
         let watchers = Arc::clone(&self.watchers);
         let verdicts = Arc::new(Verdicts::new(&self.config.filters, self.metrics.verdicts.clone()));

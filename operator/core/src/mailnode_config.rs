@@ -3,7 +3,7 @@
 //! The mailnode reads it with [`quorumail_config`], which owns the defaults and the validation. These types hold only
 //! the fields that resources can set, so the file keeps its text (and pods keep running) when a default changes.
 
-use quorumail_crds::mailcluster::{DmarcHandling, ProxyProtocol, Reports};
+use quorumail_crds::mailcluster::{DmarcHandling, ProxyProtocol, Reports, Welcome};
 use serde::{Deserialize, Serialize};
 
 use crate::filters_config::FiltersConfig;
@@ -91,6 +91,9 @@ pub struct MailnodeConfig {
     /// The DMARC and TLS reports that are sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reports: Option<Reports>,
+    /// The message that new mailboxes get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub welcome: Option<Welcome>,
 }
 
 /// For how long deleted mail is kept.
@@ -342,6 +345,7 @@ mod tests {
             deleted_mail: Some(DeletedMailConfig { keep: "7d".into() }),
             trace: Some(TraceConfig { keep: Some("1d".into()), max_size: Some(1 << 21) }),
             reports: Some(Reports { from: "reports@example.org".into(), dmarc: true, tls: false }),
+            welcome: Some(Welcome { text: Some("Hello: \"you\"\n".into()) }),
         };
         let text = config.to_yaml();
         assert!(
@@ -353,6 +357,7 @@ mod tests {
         std::fs::write(file.path(), &text).unwrap();
         let loaded = quorumail_config::Config::load(file.path(), Some(0)).unwrap();
         assert_eq!(loaded.smtp.max_connections_per_destination, Some(25));
+        assert_eq!(loaded.welcome.as_ref().unwrap().text, "Hello: \"you\"\n");
         assert_eq!((loaded.trace.keep.as_secs(), loaded.trace.max_size), (24 * 3600, Some(1 << 21)));
         assert!(loaded.smtp.delay_warning.is_zero());
         assert_eq!(loaded.deleted_mail.keep.as_secs(), 7 * 24 * 3600);

@@ -30,6 +30,7 @@ pub mod tenant_view;
 pub mod tickets;
 pub mod units;
 pub mod uptime;
+mod webmail;
 pub mod worker;
 
 pub use desk::{Desk, Desks, Scope};

@@ -273,6 +273,17 @@ pub struct Endpoints {
     pub public_url: String,
 }
 
+impl Endpoints {
+    /// The settings of a TLS client that trusts these services.
+    pub(crate) fn tls(&self) -> rustls::ClientConfig {
+        rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("ring has cipher suites for TLS 1.2 and 1.3")
+            .with_root_certificates(self.roots.clone())
+            .with_no_client_auth()
+    }
+}
+
 /// Refuses a state document with a bad name or of excessive size.
 pub fn check_state(name: &str, text: &str) -> Result<(), DeskError> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';

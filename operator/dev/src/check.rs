@@ -135,6 +135,10 @@ pub fn cluster(spec: &MailClusterSpec) -> Vec<String> {
     }
     let blocked = spec.filters.as_ref().and_then(|filters| filters.blocked_attachments.as_ref());
     problems.extend(crate::check_verdicts::attachments(blocked));
+    let most = quorumail_crds::mailcluster::Welcome::MAX_TEXT;
+    if spec.welcome.iter().flat_map(|welcome| &welcome.text).any(|text| text.chars().count() > most) {
+        problems.push(format!("spec.welcome.text may have at most {most} characters"));
+    }
     if let Some(reports) = &spec.reports
         && !is_address(&reports.from)
     {

@@ -470,6 +470,7 @@ fn prepare(
             deleted_mail: deleted_mail.clone(),
             trace: spec.and_then(quorumail_core::trace_config::TraceConfig::of),
             reports: spec.and_then(|cluster| cluster.spec.reports.clone()),
+            welcome: spec.and_then(|cluster| cluster.spec.welcome.clone()),
         };
         let path = dir.join("mailnode.yaml");
         state::write(&path, config.to_yaml().as_bytes())?;

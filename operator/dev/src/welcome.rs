@@ -47,7 +47,7 @@ pub(crate) async fn send(
         return Err(format!("{address}: {}", answer.text));
     }
     let console = desks.first().map(|desk| console_instructions(desk, resources, dir)).unwrap_or_default();
-    Ok(format!("{}{console}\nPress Ctrl-C to stop.", instructions(&address, &password, place)))
+    Ok(format!("{console}{}\nPress Ctrl-C to stop.", instructions(&address, &password, place)))
 }
 
 /// The address and password of an active mailbox, unless the password is a hash.
@@ -75,7 +75,7 @@ fn console_instructions(desk: &Desk, resources: &Resources, dir: &Path) -> Strin
     };
     format!(
         "
-Open the console in a browser (accept the self-signed certificate):
+Staff open the console in a browser:
 
     console     {console}
     log in as   {login}
@@ -108,19 +108,24 @@ fn message(to: &Address) -> String {
 
 fn instructions(address: &Address, password: &str, place: Place) -> String {
     let (imaps, submissions) = (place.at(port::IMAPS), place.at(port::SUBMISSIONS));
+    let https = place.at(port::HTTPS);
     let login = shell_quoted(&format!("{address}:{password}"));
     format!(
         "
-A welcome message is in the inbox of {address}. Read it in another terminal:
+A welcome message is in the inbox of {address}. Read it in a browser (accept the self-signed certificate):
 
-    curl --insecure --user {login} 'imaps://{imaps}/INBOX;MAILINDEX=1'
-
-Or set up a mail client (accept the self-signed certificate):
-
+    webmail     https://{https}/mail/
     user name   {address}
     password    {password}
+
+Or in a mail client, with the same login:
+
     IMAP        {imaps} with TLS
     SMTP        {submissions} with TLS
+
+Or in another terminal:
+
+    curl --insecure --user {login} 'imaps://{imaps}/INBOX;MAILINDEX=1'
 "
     )
 }

@@ -19,11 +19,12 @@ use tokio_rustls::TlsConnector;
 use crate::{
     Desk,
     platform::{self, Endpoints, ProbeResult, Service},
+    webmail,
 };
 
 /// A probe result that is older says nothing about the present.
 const PROBE_MAX_AGE: SignedDuration = SignedDuration::from_mins(15);
-/// The components that need the store.
+/// The components that every cluster offers, and that the mail probes try.
 const MAIL: [Component; 3] = [Component::Receiving, Component::Sending, Component::Reading];
 
 /// The results of one round.
@@ -80,9 +81,11 @@ impl Round {
             }
             _ => {}
         }
-        if MAIL.contains(&component) {
+        if MAIL.contains(&component) || !results.is_empty() {
             let no_quorum = || fault("The mail cluster has no quorum.".to_owned());
             results.extend(self.quorum.map(|has_quorum| (!has_quorum).then(no_quorum)));
+        }
+        if MAIL.contains(&component) {
             results.extend((!self.probes.is_empty()).then(|| self.probe_fault(component)));
         }
         (!results.is_empty()).then(|| results.into_iter().flatten().collect())
@@ -115,7 +118,7 @@ pub(super) fn protocol(component: Component) -> &'static str {
         Component::Receiving => "SMTP",
         Component::Sending => "Submission",
         Component::Reading => "IMAP",
-        Component::Web => "HTTPS",
+        Component::Web => "Webmail",
     }
 }
 
@@ -142,13 +145,7 @@ fn has_quorum(status: &ClusterStatus) -> bool {
 }
 
 async fn ports(endpoints: &Endpoints, limit: Duration) -> Vec<(Component, Result<(), String>)> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let Ok(config) = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()
-    else {
-        return Vec::new();
-    };
-    let config = config.with_root_certificates(endpoints.roots.clone()).with_no_client_auth();
-    let tls = &TlsConnector::from(Arc::new(config));
+    let tls = &TlsConnector::from(Arc::new(endpoints.tls()));
     let services = [&endpoints.smtp, &endpoints.submission, &endpoints.imaps, &endpoints.https];
     let offered = Component::ALL.into_iter().zip(services).filter(|(_, services)| !services.is_empty());
     let mut checks = Vec::new();
@@ -168,40 +165,31 @@ async fn ports(endpoints: &Endpoints, limit: Duration) -> Vec<(Component, Result
 
 /// Connects, and checks how the server's first line begins.
 async fn greet(component: Component, service: &Service, tls: &TlsConnector) -> io::Result<()> {
+    if component == Component::Web {
+        return webmail::probe(service, ClientConfig::clone(tls.config())).await.map_err(io::Error::other);
+    }
     let stream = TcpStream::connect((service.host.as_str(), service.port)).await?;
     if matches!(component, Component::Receiving | Component::Sending) {
-        return exchange(stream, "QUIT\r\n", "220", false).await;
+        return exchange(stream, "QUIT\r\n", "220").await;
     }
     let name = ServerName::try_from(service.name.clone()).map_err(io::Error::other)?;
-    let stream = tls.connect(name, stream).await?;
-    if component == Component::Reading {
-        return exchange(stream, "a LOGOUT\r\n", "* OK", false).await;
-    }
-    let request = format!("HEAD / HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", service.name);
-    exchange(stream, &request, "HTTP/1.", true).await
+    exchange(tls.connect(name, stream).await?, "a LOGOUT\r\n", "* OK").await
 }
 
-/// Sends `command` before or after the server's first line, and reads to the end so that the connection closes cleanly.
+/// Sends `command` after the server's first line, and reads to the end so that the connection closes cleanly.
 async fn exchange(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     command: &str,
     expected: &str,
-    client_first: bool,
 ) -> io::Result<()> {
-    if client_first {
-        stream.write_all(command.as_bytes()).await?;
-        stream.flush().await?;
-    }
     let mut first = vec![0; expected.len()];
     stream.read_exact(&mut first).await?;
     if first != expected.as_bytes() {
         return Err(io::Error::other("the server refused the connection in its greeting"));
     }
     let close = async {
-        if !client_first {
-            stream.write_all(command.as_bytes()).await?;
-            stream.flush().await?;
-        }
+        stream.write_all(command.as_bytes()).await?;
+        stream.flush().await?;
         tokio::io::copy(&mut stream.take(4096), &mut tokio::io::sink()).await
     };
     let _ = timeout(Duration::from_millis(200), close).await;

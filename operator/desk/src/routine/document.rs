@@ -6,6 +6,7 @@ use quorumail_report::{DELIVERABILITY_TARGET, UPTIME_TARGET, percent};
 
 use super::{
     counted,
+    feedback::Feedback,
     figures::{Backups, Figures},
     samples::{MECHANISMS, Share},
 };
@@ -59,7 +60,9 @@ pub fn targets(figures: &Figures) -> Vec<Target> {
         figures.tickets.resolved_within_day_ratio(),
         RESOLUTION_TARGET,
     ));
-    all.push(target("Satisfaction", figures.tickets.satisfaction(), SATISFACTION_TARGET));
+    let mut satisfied = Share { good: figures.tickets.satisfied, total: figures.tickets.ratings };
+    satisfied += figures.feedback.satisfied;
+    all.push(target("Satisfaction", satisfied.ratio(), SATISFACTION_TARGET));
     all
 }
 
@@ -75,6 +78,7 @@ pub fn document(figures: &Figures, desk: &str, zone: &TimeZone) -> Document {
         section("Deliverability", vec![Block::Text(deliverability(figures.deliveries))]),
         section("SPF, DKIM and DMARC", authentication(figures)),
         section("Tickets", tickets(figures)),
+        section("Feedback", feedback(&figures.feedback)),
         section("Incidents", incidents(figures, zone)),
     ];
     sections.extend(figures.backups.as_ref().map(|of| section("Backups", backups(of))));
@@ -152,6 +156,19 @@ fn tickets(figures: &Figures) -> Vec<Block> {
         ("Minutes spent", of.minutes_spent),
     ];
     vec![table(&["Tickets", "Number"], rows.map(|(name, count)| vec![name.to_owned(), count.to_string()]))]
+}
+
+fn feedback(feedback: &Feedback) -> Vec<Block> {
+    let Share { good, total } = feedback.satisfied;
+    if total == 0 {
+        return vec![Block::Text("Nobody used the feedback form.".to_owned())];
+    }
+    let mut blocks =
+        vec![Block::Text(format!("{good} of {} rated the service 4 or 5 of 5.", counted(total, "user")))];
+    let rows =
+        feedback.comments.iter().map(|answer| vec![format!("{} of 5", answer.score), answer.comment.clone()]);
+    blocks.extend((!feedback.comments.is_empty()).then(|| table(&["Rating", "Comment"], rows)));
+    blocks
 }
 
 fn incidents(figures: &Figures, zone: &TimeZone) -> Vec<Block> {

@@ -1,4 +1,4 @@
-//! Gathers the figures of a month from the daily samples, the probes, the tickets and the incidents.
+//! Gathers the figures of a month from the daily samples, the probes, the tickets, the feedback and the incidents.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     date_of,
+    feedback::{self, Feedback},
     samples::{self, Share},
     start_of,
 };
@@ -96,6 +97,8 @@ pub struct Figures {
     pub reported_dmarc: Share,
     /// The tickets.
     pub tickets: tickets::Figures,
+    /// The answers to the feedback form.
+    pub feedback: Feedback,
     /// The number of incidents.
     pub incident_count: u64,
     /// The latest of them.
@@ -141,9 +144,10 @@ pub async fn gather(desk: &Desk, month: Month, now: Timestamp) -> Result<Figures
     let (from, until) = (start_of(month.0, &zone), start_of(month.next().0, &zone));
     let resources = desk.platform.resources().await?;
     let domains = resources.domains.iter().map(|domain| domain.spec.domain.clone());
-    let (uptime, tickets, incidents, reported_dmarc) = tokio::try_join!(
+    let (uptime, tickets, feedback, incidents, reported_dmarc) = tokio::try_join!(
         uptime::summary(desk, from, until.min(now)),
         tickets::figures(desk, from, until),
+        feedback::gather(desk, month),
         incidents::list(desk),
         reported_dmarc(desk, domains.filter(|domain| desk.covers(domain)).collect(), from, until),
     )?;
@@ -161,6 +165,7 @@ pub async fn gather(desk: &Desk, month: Month, now: Timestamp) -> Result<Figures
         maintenance: uptime.overall.maintenance,
         reported_dmarc,
         tickets,
+        feedback,
         ..Figures::default()
     };
     let mut backups = Backups { policies: resources.policies.len() as u64, ..Backups::default() };

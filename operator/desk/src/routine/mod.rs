@@ -5,6 +5,7 @@
 
 pub mod checks;
 pub mod document;
+pub mod feedback;
 pub mod figures;
 pub mod observations;
 pub mod reports;

@@ -1,8 +1,8 @@
-//! Observes the items of the weekly check: queues, SMTP, IMAP, web, filters and log events.
+//! Observes the items of the weekly check: queues, SMTP, IMAP, webmail, filters and log events.
 //!
 //! What cannot be observed is unknown, never fine. A tenant sees its own queues and probes, and no details of the cluster.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use quorumail_proto::admin::{ClusterStatus, ListQueueRequest, QueueClass};
@@ -13,11 +13,11 @@ use super::{
     samples::{self, Day, Errors},
 };
 use crate::{
-    Desk, DeskError, Scope,
+    Desk, Scope,
     health::{self, filters::FilterStatus},
     outbox,
-    platform::{Component, ProbeResult, Service},
-    units,
+    platform::{Component, ProbeResult},
+    units, webmail,
 };
 
 /// For one observation, so that the page also opens while the cluster fails.
@@ -213,9 +213,9 @@ fn probed(name: &str, components: &[Component], probes: &[ProbeResult], now: Tim
     Item { details: details.into_iter().take(MAX_DETAILS).collect(), ..item }.see("/status/")
 }
 
-/// Whether the cluster's HTTPS service answers with a valid certificate.
+/// Whether webmail and JMAP answer with a valid certificate.
 async fn web(desk: &Desk) -> Item {
-    const NAME: &str = "Web";
+    const NAME: &str = "Webmail";
     let Some(endpoints) = soon(desk.platform.endpoints()).await else {
         return Item::new(NAME, State::Unknown, "The address of the web service is not known.");
     };
@@ -223,40 +223,16 @@ async fn web(desk: &Desk) -> Item {
         return Item::new(NAME, State::Unused, "The cluster does not serve HTTPS.");
     }
     let requests = endpoints.https.iter().map(|service| async {
-        let result = tokio::time::timeout(TIMEOUT, request(service, &endpoints.roots)).await;
-        let error = result.unwrap_or_else(|_| Err(DeskError::Unavailable("timed out".to_owned()))).err()?;
+        let result = tokio::time::timeout(TIMEOUT, webmail::probe(service, endpoints.tls())).await;
+        let error = result.unwrap_or_else(|_| Err("timed out".to_owned())).err()?;
         Some(format!("{}:{}: {error}", service.host, service.port))
     });
     let mut details: Vec<String> = futures::future::join_all(requests).await.into_iter().flatten().collect();
     if details.is_empty() {
-        return Item::new(NAME, State::Fine, "The users' web pages answer, and their certificate is valid.");
+        return Item::new(NAME, State::Fine, "Webmail and JMAP answer, and their certificate is valid.");
     }
     details.retain(|_| desk.scope == Scope::Cluster);
-    Item { details, ..Item::new(NAME, State::Problem, "A request for the users' web pages failed.") }
-}
-
-async fn request(service: &Service, roots: &rustls::RootCertStore) -> Result<(), DeskError> {
-    fn failed(error: impl std::error::Error) -> DeskError {
-        let cause = std::iter::successors(error.source(), |cause| cause.source()).last();
-        DeskError::Unavailable(cause.map_or_else(|| error.to_string(), ToString::to_string))
-    }
-    let addresses: Vec<_> =
-        tokio::net::lookup_host((service.host.as_str(), service.port)).await.map_err(failed)?.collect();
-    let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(failed)?
-        .with_root_certificates(roots.clone())
-        .with_no_client_auth();
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .no_proxy()
-        .redirect(reqwest::redirect::Policy::none())
-        .resolve_to_addrs(&service.name, &addresses)
-        .build()
-        .map_err(failed)?;
-    let url = format!("https://{}:{}/account/", service.name, service.port);
-    let status = client.get(url).send().await.map_err(failed)?.status();
-    if status.is_server_error() { Err(DeskError::Unavailable(status.to_string())) } else { Ok(()) }
+    Item { details, ..Item::new(NAME, State::Problem, "A request for webmail or JMAP failed.") }
 }
 
 /// The virus scanner, the spam filter, and the milters if there are any.

@@ -1,0 +1,159 @@
+//! Sends a new mailbox a welcome message after its first login.
+//!
+//! Not at its creation: an import or a restore keeps the UIDs of its source only in a folder that is still empty.
+//!
+//! A partition's leader follows the logins that the directory records. It appends the message under a command id
+//! derived from the mailbox and then marks the mailbox, so a new leader repeats at most a command that applies once.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mail_builder::MessageBuilder;
+use quorumail_access::{
+    data::MailboxData,
+    groups::{self, Groups, INBOX},
+};
+use quorumail_config::Config;
+use quorumail_events::{Generated, Stored};
+use quorumail_message::Domain;
+use quorumail_store::{
+    CommandId, Flags, LoginHistory, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Op, QueueId, Quota,
+    RecordWrite, Timestamp,
+};
+use tokio_util::sync::CancellationToken;
+
+/// In the data of a mailbox that got the message. Backups restore it.
+const SENT_KEY: &str = "account/welcomed";
+/// The revision of the operator's probe mailboxes.
+const PROBE_REVISION: &str = "probe";
+/// A mailbox is new for this long.
+const NEW_MILLIS: i64 = 30 * 24 * 3600 * 1000;
+/// A login is acted on for this long, which covers a change of leader.
+const RECENT_MILLIS: i64 = 3600 * 1000;
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Runs until cancelled. Does nothing unless the configuration has a `welcome` section.
+pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationToken) {
+    let Some(welcome) = &config.welcome else { return };
+    let letter = Letter { host: &config.hostname, origin: &config.web_origin(), text: &welcome.text };
+    let rounds = async {
+        let mut done: HashSet<MailboxId> = HashSet::new();
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if groups.consensus.level() < MAILBOX_DATA_LEVEL {
+                continue;
+            }
+            let due = due(&groups);
+            done = due.iter().map(|record| record.id).filter(|id| done.contains(id)).collect();
+            for record in due {
+                if done.contains(&record.id) {
+                    continue;
+                }
+                match send(&groups, &record, &letter).await {
+                    Ok(()) => drop(done.insert(record.id)),
+                    Err(error) => {
+                        tracing::warn!(mailbox = %record.address, %error, "failed to send a welcome message; will retry");
+                    }
+                }
+            }
+        }
+    };
+    stop.run_until_cancelled(rounds).await;
+}
+
+/// The new mailboxes with a recent login, in the partitions that this node leads.
+fn due(groups: &Groups) -> Vec<Arc<MailboxRecord>> {
+    let (directory, now) = (groups.directory(), groups::now());
+    let mut records = directory.mailboxes();
+    records.retain(|record| {
+        record.revision != PROBE_REVISION
+            && directory.logins(record.id).is_some_and(|logins| is_due(logins, now))
+            && groups.consensus.leads(Groups::group(record.partition))
+    });
+    records
+}
+
+fn is_due(logins: LoginHistory, now: Timestamp) -> bool {
+    now < logins.since.plus_millis(NEW_MILLIS)
+        && logins.last.is_some_and(|last| now < last.plus_millis(RECENT_MILLIS))
+}
+
+async fn send(groups: &Arc<Groups>, record: &MailboxRecord, letter: &Letter<'_>) -> Result<(), Error> {
+    let data = MailboxData::new(Arc::clone(groups), record);
+    if !data.get(&[SENT_KEY]).await?.is_empty() {
+        return Ok(());
+    }
+    let mailbox = format!("{} {}", record.id.0, record.address);
+    let hash = blake3::derive_key("quorumail.io welcome message v1", mailbox.as_bytes());
+    let id = u128::from_le_bytes(std::array::from_fn(|index| hash[index]));
+    let now = groups::now();
+    let message = letter.compose(&record.address.to_string(), QueueId(id), now)?;
+    let append = Op::Append {
+        mailbox: record.id,
+        folder: INBOX.to_owned(),
+        flags: Flags::new(),
+        internal_date: now,
+        quota: Quota::default(),
+    };
+    groups.propose(Groups::group(record.partition), CommandId(id), append, message, TIMEOUT).await?;
+    let mark = RecordWrite { key: SENT_KEY.to_owned(), value: Some(Bytes::from_static(b"true")), version: 0 };
+    data.commit(Vec::new(), vec![mark]).await?;
+    let (id, mailbox) = (QueueId(id).to_string(), record.address.to_string());
+    Generated { id: id.clone(), parent: None, cause: "welcome", to: vec![mailbox.clone()] }.record();
+    Stored { id, mailbox, folder: INBOX.to_owned(), reason: String::new() }.record();
+    Ok(())
+}
+
+/// What all welcome messages of a cluster have in common.
+struct Letter<'a> {
+    host: &'a Domain,
+    origin: &'a str,
+    text: &'a str,
+}
+
+impl Letter<'_> {
+    fn compose(&self, to: &str, id: QueueId, now: Timestamp) -> std::io::Result<Bytes> {
+        let Self { host, origin, text } = self;
+        let own = if text.trim().is_empty() { String::new() } else { format!("{}\n\n", text.trim()) };
+        let body = format!(
+            "Welcome. Your mail address is {to}.\n\n{own}\
+             Read your mail in any browser:\n{origin}/mail/\n\n\
+             Set up your phone or mail program:\n{origin}/help/\n\n\
+             Change your password, and turn on two-step verification:\n{origin}/account/\n\n\
+             Learn to spot forged mail:\n{origin}/help/phishing\n\n\
+             Nobody who runs this service will ever ask for your password.\n"
+        );
+        let from = format!("postmaster@{host}");
+        MessageBuilder::new()
+            .from(("Mail system", from.as_str()))
+            .to(to)
+            .subject("Welcome to your mailbox")
+            .date(now.0 / 1000)
+            .message_id(format!("{id}@{host}"))
+            .header("Auto-Submitted", mail_builder::headers::raw::Raw::new("auto-generated"))
+            .text_body(body.lines().flat_map(|line| [line, "\r\n"]).collect::<String>())
+            .write_to_vec()
+            .map(Bytes::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_mailbox_with_a_recent_login_is_due() {
+        let logins = |last: Option<i64>| LoginHistory {
+            mailbox: MailboxId(1),
+            since: Timestamp(0),
+            last: last.map(Timestamp),
+        };
+        assert!(is_due(logins(Some(5)), Timestamp(6)));
+        assert!(!is_due(logins(None), Timestamp(6)));
+        assert!(!is_due(logins(Some(5)), Timestamp(5 + RECENT_MILLIS)));
+        assert!(!is_due(logins(Some(NEW_MILLIS)), Timestamp(NEW_MILLIS)));
+    }
+}
