@@ -53,7 +53,7 @@ impl LoginHistory {
 /// A change of a mailbox's [`PasswordOverride`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PasswordChange {
-    /// Replaces whatever is in force.
+    /// Replaces whatever is in force, and revokes the app passwords.
     Reset,
     /// Refused with [`Refusal::Conflict`](crate::Refusal::Conflict) unless this hash is still in force.
     Replace(String),

@@ -29,6 +29,7 @@ mod records;
 mod reports;
 mod retention;
 mod revision;
+mod security;
 mod shared_body;
 mod sharing;
 pub mod support;
@@ -83,6 +84,11 @@ pub use records::{
 pub use reports::{MAX_DAILY_REPORT_BYTES, MAX_DAILY_REPORTS, REPORT_RETENTION_DAYS, StoredReport};
 pub use retention::Retention;
 pub use revision::Revision;
+pub use security::{
+    AccountSecurity, AppPassword, BrowserSession, FREE_CODE_ATTEMPTS, MAX_APP_PASSWORDS,
+    MAX_BROWSER_SESSIONS, MAX_RECOVERY_CODES, MAX_SECURITY_LABEL_BYTES, SecretHash, SecurityChange,
+    StoredSessions, Totp,
+};
 pub use shared_body::{ContentHash, SharedBody};
 pub use sharing::{
     AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, MAX_SHARES, Rights, Share, StoredAcl,

@@ -503,6 +503,17 @@ pub enum Op {
         /// What to do.
         change: crate::AclChange,
     },
+
+    // ---- account security, in the directory, from level 3 ----
+    /// Changes a mailbox's second factor, app passwords or browser sessions.
+    ChangeSecurity {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// The browser session that asks for it. Refused with [`Refusal::NotFound`] if that has ended.
+        by: Option<crate::SecretHash>,
+        /// What to do.
+        change: crate::SecurityChange,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

@@ -20,7 +20,7 @@ use crate::{
     error::Stop,
     keys,
     records::{self, Counters},
-    sharing,
+    security, sharing,
     store::Change,
     tagged::Lossless,
     txn::{Txn, View},
@@ -175,6 +175,9 @@ pub(crate) fn put_mailbox(
     if old.as_ref().is_some_and(|old| old.record.password_hash != record.password_hash) {
         credentials::supersede_password(txn, id, &record.password_hash)?;
     }
+    if let Some(old) = &old {
+        security::put_mailbox(txn, &old.record, &record)?;
+    }
     let live = old.as_ref().filter(|old| old.purge_at.is_none());
     sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
     claim_addresses(txn, &record, live.map(|old| &*old.record))?;
@@ -213,6 +216,7 @@ pub(crate) fn delete_mailbox(
     }
     write(txn, keys::text(keys::DELETED, &key), &id);
     put_forwarding(txn, id, None);
+    security::end_sessions(txn, id)?;
     let applied = Applied::Mailbox { id, partition: record.partition };
     put_entry(txn, StoredMailbox { record, purge_at: Some(purge_at) });
     Ok(applied)
@@ -423,6 +427,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
         all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
     }
     credentials::everything(view, &mut all)?;
+    security::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));

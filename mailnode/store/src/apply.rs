@@ -144,6 +144,7 @@ fn execute(
             | Op::ExpectAccounts(_)
             | Op::SetPassword { .. }
             | Op::RecordLogins(_)
+            | Op::ChangeSecurity { .. }
             | Op::ChangeAcl { .. }
             | Op::RetireList { .. }
             | Op::ForgetRetiredList { .. }
@@ -252,6 +253,7 @@ fn execute(
             crate::credentials::set_password(txn, mailbox, password, &change)
         }
         Op::RecordLogins(histories) => crate::credentials::record_logins(txn, histories),
+        Op::ChangeSecurity { mailbox, by, change } => crate::security::change(txn, mailbox, by, change, at),
         Op::ChangeAcl { mailbox, change } => crate::sharing::change_acl(txn, mailbox, change),
         Op::Found(founding) => accounts::found(txn, founding),
         Op::ExpectAccounts(until) => accounts::expect(txn, until),

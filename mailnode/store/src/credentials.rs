@@ -3,12 +3,12 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use crate::{
-    Applied, LoginHistory, MAX_RECORDED_LOGINS, MailboxId, PasswordChange, PasswordOverride, Refusal,
-    StoreError, StoredMailbox,
+    Applied, LoginHistory, MAX_RECORDED_LOGINS, MailboxId, MailboxRecord, PasswordChange, PasswordOverride,
+    Refusal, StoreError, StoredMailbox,
     directory::DirectoryChange,
     entries,
     error::Stop,
-    keys,
+    keys, security,
     tagged::Message,
     txn::{Txn, View},
 };
@@ -27,16 +27,25 @@ pub(crate) fn set_password(
         return Err(Refusal::Invalid(format!("a password hash has 1 to {MAX_HASH} bytes")).into());
     }
     let entry = live(txn, mailbox)?.ok_or_else(|| Refusal::NotFound("the mailbox".to_owned()))?;
-    let old = read::<PasswordOverride>(txn, keys::PASSWORD, mailbox)?;
-    let own = old.as_ref().map(|old| &old.hash).filter(|hash| !hash.is_empty());
+    let (old, in_force) =
+        (read::<PasswordOverride>(txn, keys::PASSWORD, mailbox)?, hash_in_force(txn, &entry.record)?);
     match change {
-        PasswordChange::Restore if old.is_some() => {}
-        PasswordChange::Replace(expected) if expected != own.unwrap_or(&entry.record.password_hash) => {
+        PasswordChange::Restore if old.is_some() => return Ok(Applied::Done),
+        PasswordChange::Replace(expected) if *expected != in_force => {
             return Err(Refusal::Conflict("the password was changed meanwhile".to_owned()).into());
         }
-        _ => put_password(txn, mailbox, password),
+        PasswordChange::Reset => security::revoke_app_passwords(txn, mailbox, None)?,
+        PasswordChange::Restore | PasswordChange::Replace(_) => {}
     }
+    put_password(txn, mailbox, password);
+    security::end_sessions(txn, mailbox)?;
     Ok(Applied::Done)
+}
+
+/// The hash that logins to a mailbox are checked against.
+pub(crate) fn hash_in_force(txn: &Txn<'_>, record: &MailboxRecord) -> Result<String, StoreError> {
+    let own = read::<PasswordOverride>(txn, keys::PASSWORD, record.id)?.map(|own| own.hash);
+    Ok(own.filter(|hash| !hash.is_empty()).unwrap_or_else(|| record.password_hash.clone()))
 }
 
 /// Ends a mailbox's override, because its own hash has changed to `hash`.
@@ -88,6 +97,8 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
     let changes = [
         (keys::PASSWORD, DirectoryChange::Password(mailbox, None)),
         (keys::LOGINS, DirectoryChange::Logins(mailbox, None)),
+        (keys::SECURITY, DirectoryChange::Security(mailbox, None)),
+        (keys::SESSIONS, DirectoryChange::Sessions(mailbox, Vec::new())),
     ];
     for (tag, change) in changes {
         let key = keys::mailbox(tag, mailbox);
@@ -113,15 +124,15 @@ pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Re
     })
 }
 
-fn live(txn: &Txn<'_>, mailbox: MailboxId) -> Result<Option<StoredMailbox>, StoreError> {
+pub(crate) fn live(txn: &Txn<'_>, mailbox: MailboxId) -> Result<Option<StoredMailbox>, StoreError> {
     let entry = entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, mailbox))?;
     Ok(entry.filter(|entry| entry.purge_at.is_none()))
 }
 
-fn read<T: Message>(txn: &Txn<'_>, tag: u8, mailbox: MailboxId) -> Result<Option<T>, StoreError> {
+pub(crate) fn read<T: Message>(txn: &Txn<'_>, tag: u8, mailbox: MailboxId) -> Result<Option<T>, StoreError> {
     txn.get(&keys::mailbox(tag, mailbox))?.map(|value| decode(&value)).transpose()
 }
 
-fn decode<T: Message>(value: &[u8]) -> Result<T, StoreError> {
-    T::from_tagged(value).map_err(|_| StoreError::Damaged("a password or login history cannot be decoded"))
+pub(crate) fn decode<T: Message>(value: &[u8]) -> Result<T, StoreError> {
+    T::from_tagged(value).map_err(|_| StoreError::Damaged("an entry beside a mailbox cannot be decoded"))
 }

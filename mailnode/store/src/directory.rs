@@ -12,16 +12,17 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use crate::{
-    AclEntry, Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListPart, ListRecord,
-    LoginHistory, MailboxId, MailboxRecord, PasswordOverride, StoredMailbox, StsMode, Timestamp,
-    display_names::DisplayNames, grants::GrantIndex,
+    AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
+    ListId, ListPart, ListRecord, LoginHistory, MailboxId, MailboxRecord, PasswordOverride, SecretHash,
+    StoredMailbox, StsMode, Timestamp, display_names::DisplayNames, grants::GrantIndex,
+    security::SecurityIndex,
 };
 
 /// Reads the directory. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Directory(Arc<RwLock<Maps>>, Arc<PasswordsChanged>, Arc<GrantsChanged>);
 
-/// Notified after each batch that may have changed a [`PasswordOverride`].
+/// Notified after each batch that may have changed a [`PasswordOverride`] or an [`AccountSecurity`].
 type PasswordsChanged = Notify;
 /// Notified after each batch that may have changed what a user is granted in another mailbox.
 type GrantsChanged = Notify;
@@ -70,6 +71,8 @@ pub(crate) enum DirectoryChange {
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     Password(MailboxId, Option<Arc<PasswordOverride>>),
     Logins(MailboxId, Option<LoginHistory>),
+    Security(MailboxId, Option<Arc<AccountSecurity>>),
+    Sessions(MailboxId, Vec<BrowserSession>),
     Acl(MailboxId, Vec<AclEntry>),
     /// An owner, the key of an address that its shares name, and the mailbox that they are bound to.
     Binding(MailboxId, String, Option<MailboxId>),
@@ -97,6 +100,7 @@ struct Maps {
     forwardings: HashMap<MailboxId, Arc<Forwarding>>,
     /// Only those in force, also of deleted mailboxes.
     passwords: HashMap<MailboxId, Arc<PasswordOverride>>,
+    security: SecurityIndex,
     logins: HashMap<MailboxId, LoginHistory>,
     /// Live mailboxes that are not in `logins`.
     without_logins: HashSet<MailboxId>,
@@ -152,7 +156,23 @@ impl Directory {
         self.0.read().passwords.get(&mailbox).cloned()
     }
 
-    /// Completes once any [`Self::password`] may have changed after this call.
+    /// A mailbox's second factor and app passwords; `None` if it never had any.
+    pub fn security(&self, mailbox: MailboxId) -> Option<Arc<AccountSecurity>> {
+        self.0.read().security.accounts.get(&mailbox).cloned()
+    }
+
+    /// The live mailbox that has this app password.
+    pub fn app_password_owner(&self, hash: SecretHash) -> Option<Arc<MailboxRecord>> {
+        let maps = self.0.read();
+        maps.security.owners(hash).find_map(|id| maps.mailboxes.get(&id).cloned())
+    }
+
+    /// A mailbox's browser sessions, including expired ones.
+    pub fn browser_sessions(&self, mailbox: MailboxId) -> Arc<[BrowserSession]> {
+        self.0.read().security.sessions.get(&mailbox).cloned().unwrap_or_default()
+    }
+
+    /// Completes once any [`Self::password`] or [`Self::security`] may have changed after this call.
     pub fn passwords_changed(&self) -> impl Future<Output = ()> + Send + '_ {
         self.1.notified()
     }
@@ -352,7 +372,9 @@ impl Directory {
 
     /// Brings the maps up to date with a committed batch.
     pub(crate) fn apply(&self, changes: Vec<DirectoryChange>) {
-        let has_passwords = changes.iter().any(|change| matches!(change, DirectoryChange::Password(..)));
+        let has_passwords = changes
+            .iter()
+            .any(|change| matches!(change, DirectoryChange::Password(..) | DirectoryChange::Security(..)));
         let has_grants = changes.iter().any(|change| {
             matches!(
                 change,
@@ -459,6 +481,8 @@ impl Maps {
             }
             DirectoryChange::Password(id, None) => drop(self.passwords.remove(&id)),
             DirectoryChange::Password(id, Some(password)) => drop(self.passwords.insert(id, password)),
+            DirectoryChange::Security(id, security) => self.security.set_account(id, security),
+            DirectoryChange::Sessions(id, sessions) => self.security.set_sessions(id, sessions),
             DirectoryChange::Logins(id, None) => drop(self.logins.remove(&id)),
             DirectoryChange::Logins(id, Some(history)) => {
                 self.without_logins.remove(&id);

@@ -151,6 +151,10 @@ pub(crate) const DESK_SPACE: u8 = 101;
 pub(crate) const PASSWORD: u8 = 110;
 /// Mailbox, in the directory: its login history.
 pub(crate) const LOGINS: u8 = 111;
+/// Mailbox, in the directory: its second factor and app passwords (`security.rs`).
+pub(crate) const SECURITY: u8 = 170;
+/// Mailbox, in the directory: its browser sessions.
+pub(crate) const SESSIONS: u8 = 171;
 
 /// Mailbox, in the directory: the ACL entries of its folders (`sharing.rs`).
 pub(crate) const ACL: u8 = 125;
@@ -182,6 +186,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY
             | PASSWORD..=LOGINS
+            | SECURITY..=SESSIONS
             | ACL..=SHARE_BINDING
             | DESK_RECORD..=DESK_SPACE
     )

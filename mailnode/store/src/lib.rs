@@ -56,6 +56,7 @@ mod restore;
 mod save_date;
 mod scrub;
 mod search;
+mod security;
 mod sending;
 mod shared_bodies;
 mod sharing;

@@ -67,7 +67,9 @@ pub(crate) fn change(
             start_session(&mut sessions, session, at)?;
         }
         SecurityChange::TouchSession(hash) => {
-            for session in sessions.iter_mut().filter(|session| session.hash == hash && at < session.expires()) {
+            for session in
+                sessions.iter_mut().filter(|session| session.hash == hash && at < session.expires())
+            {
                 session.last_used = session.last_used.max(at);
             }
         }
@@ -121,7 +123,9 @@ fn add_app_password(all: &mut Vec<AppPassword>, new: AppPassword) -> Result<(), 
 
 fn start_session(all: &mut Vec<BrowserSession>, new: BrowserSession, at: Timestamp) -> Result<(), Refusal> {
     if new.client.len().max(new.browser.len()) > MAX_SECURITY_LABEL_BYTES {
-        return Err(Refusal::Invalid(format!("a session's texts have at most {MAX_SECURITY_LABEL_BYTES} bytes")));
+        return Err(Refusal::Invalid(format!(
+            "a session's texts have at most {MAX_SECURITY_LABEL_BYTES} bytes"
+        )));
     }
     all.retain(|session| at < session.expires() && session.hash != new.hash);
     all.sort_by_key(|session| session.last_used);
@@ -199,7 +203,8 @@ fn put_sessions(txn: &mut Txn<'_>, mailbox: MailboxId, sessions: Vec<BrowserSess
 /// Adds all entries, as changes from nothing.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     fn mailbox(key: &[u8]) -> Result<MailboxId, StoreError> {
-        let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of a security entry is too short"))?;
+        let id =
+            key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of a security entry is too short"))?;
         Ok(MailboxId(u64::from_be_bytes(*id)))
     }
     view.scan(&[keys::SECURITY], &[keys::SECURITY], &mut |key, value| {

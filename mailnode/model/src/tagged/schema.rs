@@ -13,14 +13,15 @@ use super::{
     wire::{Fields, WireType, write_field},
 };
 use crate::{
-    AclChange, AclEntry, AutoReply, Command, CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey,
-    DomainRecord, FilterPolicy, Flag, FolderId, FolderSource, Forwarding, Founding, ListId, ListMember,
-    ListPost, ListRecord, ListRole, ListSecret, LoginHistory, MailboxId, MailboxRecord, MessageKey, ModSeq,
-    Op, PartitionId, PasswordChange, PasswordOverride, Permissions, PostState, Posting, QuarantineChange,
-    QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
-    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, Rights, Share, SharedBody,
-    SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport,
-    StoredRetiredList, StsMode, SubscriberChange, Subscription, Timestamp, Uid, UidRange, UidValidity,
+    AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BrowserSession, Command, CommandError,
+    CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId, FolderSource,
+    Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret, LoginHistory,
+    MailboxId, MailboxRecord, MessageKey, ModSeq, Op, PartitionId, PasswordChange, PasswordOverride,
+    Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage,
+    QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite,
+    RestorePlace, Retention, Rights, SecretHash, SecurityChange, Share, SharedBody, SpecialUse,
+    StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList,
+    StoredSessions, StsMode, SubscriberChange, Subscription, Timestamp, Totp, Uid, UidRange, UidValidity,
     UploadId, UploadedMessage,
 };
 
@@ -92,6 +93,19 @@ messages! {
 messages! {
     PasswordOverride { 1 => hash, 2 => set_at, 3 => expires, 4 => restored_over }
     LoginHistory { 1 => mailbox, 2 => since, 3 => last }
+    AccountSecurity { 1 => totp, 2 => app_passwords, 3 => restored_over }
+    Totp { 1 => secret, 2 => enabled_at, 3 => last_step, 4 => recovery_codes, 5 => failures, 6 => failed_at }
+    AppPassword { 1 => hash, 2 => name, 3 => created }
+    StoredSessions { 1 => sessions }
+    BrowserSession {
+        1 => hash,
+        2 => created,
+        3 => last_used,
+        4 => persistent,
+        5 => single_sign_on,
+        6 => client,
+        7 => browser,
+    }
     StoredAcl { 1 => entries }
     AclEntry { 1 => folder, 2 => grantee, 3 => rights }
 }
@@ -235,6 +249,21 @@ oneofs! {
         160 => AppendMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => replaces, 5 => quota },
         161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
+        210 => ChangeSecurity { 1 => mailbox, 2 => by, 3 => change },
+    }
+    SecurityChange {
+        1 => EnableTotp(totp),
+        2 => DisableTotp,
+        3 => SetRecoveryCodes(codes),
+        4 => UseCode(step),
+        5 => FailCode,
+        6 => UseRecoveryCode(code),
+        7 => AddAppPassword(password),
+        8 => RevokeAppPassword(hash),
+        9 => StartSession { 1 => session, 2 => password_hash },
+        10 => TouchSession(hash),
+        11 => EndSessions(hashes),
+        12 => Restore(security),
     }
     AclChange {
         1 => Set { 1 => folder, 2 => grantee, 3 => remove, 4 => add },
@@ -299,6 +328,7 @@ newtypes! {
     QuarantineKey([u8; 32]),
     QueueId(u128),
     Rights(u32),
+    SecretHash([u8; 32]),
     Timestamp(i64),
     Uid(u32),
     UidValidity(u32),
