@@ -7,6 +7,7 @@ pub mod quarantine;
 mod relays;
 mod reports;
 mod service;
+mod sso;
 mod trace;
 mod welcome;
 
@@ -26,6 +27,7 @@ pub use self::reports::Reports;
 pub use self::service::{
     IpFamily, IpFamilyPolicy, ProxyProtocol, PublicPort, ServiceSpec, ServiceType, TrafficPolicy,
 };
+pub use self::sso::Sso;
 pub use self::trace::Trace;
 pub use self::welcome::Welcome;
 use crate::{DeletionPolicy, SecretRef, Size, Span};
@@ -137,6 +139,11 @@ pub struct MailClusterSpec {
     /// Send daily DMARC and TLS reports to the domains that ask for them. None are sent if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reports: Option<Reports>,
+
+    /// Single sign-on with an OpenID Connect provider, for the web pages, the console, IMAP, SMTP and JMAP. Passwords
+    /// keep working.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sso: Option<Sso>,
 
     /// Restricts network access to the mailnodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

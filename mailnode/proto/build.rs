@@ -1,8 +1,15 @@
 //! Compiles the contracts without `protoc`.
 
 /// Messages with credentials: what they print is written by hand (`src/secret.rs`).
-const SECRET: &[&str] =
-    &["BackupRepository", "S3Location", "DkimKey", "VerifyLoginRequest", "ResetPasswordRequest"];
+const SECRET: &[&str] = &[
+    "BackupRepository",
+    "S3Location",
+    "DkimKey",
+    "VerifyLoginRequest",
+    "ResetPasswordRequest",
+    "StartSignOnResponse",
+    "FinishSignOnRequest",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(
@@ -17,6 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/quarantine.proto",
             "proto/reports.proto",
             "proto/sharing.proto",
+            "proto/sso.proto",
             "proto/trace.proto",
         ],
         ["proto"],

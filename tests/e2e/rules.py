@@ -70,6 +70,12 @@ MADE = [
                     "filters.quarantine.digest.interval", "filters.rateLimits.period", "trace.keep"]),
     ("MailCluster", {"trace.maxSize": "1 GB"}, SIZE),
     ("MailCluster", {"trace.maxSize": "1Gi"}, None),
+    *(("MailCluster", {"sso": {"issuer": issuer, "clientId": "mail"}}, refusal) for issuer, refusal in [
+        ("https://login.example.org:8443/realms/staff", None),
+        ("http://localhost:8080", None),
+        ("http://login.example.org", "must be an https:// URL"),
+        ("https://login.example.org/?realm=staff", "must be an https:// URL"),
+    ]),
     *(("MailCluster", {f"filters.{name}": [{"name": "m", **spec}] if name == "milters" else spec}, refusal)
       for name in ["rspamd", "clamav", "spamassassin", "milters"]
       for spec, refusal in [({"address": "f"}, "must be HOST:PORT"), ({"address": "f:1", "timeout": "soon"}, SPAN),

@@ -10,6 +10,7 @@ mod proxy;
 pub mod quarantine;
 mod relays;
 mod reports;
+pub mod sso;
 mod trace;
 pub mod verdicts;
 mod welcome;
@@ -142,6 +143,9 @@ pub struct Config {
     /// The reports that the node sends; none without it.
     #[serde(default)]
     pub reports: Option<Reports>,
+    /// Single sign-on; off without it.
+    #[serde(default)]
+    pub sso: Option<sso::Sso>,
     /// The message that new mailboxes get; none without it.
     #[serde(default)]
     pub welcome: Option<Welcome>,

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::admin::{
-    BackupRepository, DkimKey, ResetPasswordRequest, S3Location, VerifyLoginRequest,
-    backup_repository::Location,
+    BackupRepository, DkimKey, FinishSignOnRequest, ResetPasswordRequest, S3Location, StartSignOnResponse,
+    VerifyLoginRequest, backup_repository::Location,
 };
 
 impl fmt::Debug for BackupRepository {
@@ -46,6 +46,18 @@ impl fmt::Debug for VerifyLoginRequest {
 impl fmt::Debug for ResetPasswordRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ResetPasswordRequest").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for StartSignOnResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StartSignOnResponse").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for FinishSignOnRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FinishSignOnRequest").field("client_ip", &self.client_ip).finish_non_exhaustive()
     }
 }
 

@@ -27,6 +27,7 @@ pub mod retention;
 pub mod scaling;
 pub mod schedule;
 pub mod secret_keys;
+pub mod sso_config;
 pub mod tenancy;
 pub mod trace_config;
 pub mod verification;

@@ -91,6 +91,9 @@ pub struct MailnodeConfig {
     /// The DMARC and TLS reports that are sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reports: Option<Reports>,
+    /// Single sign-on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sso: Option<crate::sso_config::SsoConfig>,
     /// The message that new mailboxes get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub welcome: Option<Welcome>,
@@ -345,6 +348,7 @@ mod tests {
             deleted_mail: Some(DeletedMailConfig { keep: "7d".into() }),
             trace: Some(TraceConfig { keep: Some("1d".into()), max_size: Some(1 << 21) }),
             reports: Some(Reports { from: "reports@example.org".into(), dmarc: true, tls: false }),
+            sso: None,
             welcome: Some(Welcome { text: Some("Hello: \"you\"\n".into()) }),
         };
         let text = config.to_yaml();

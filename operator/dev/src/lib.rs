@@ -23,7 +23,8 @@ mod relays;
 mod removals;
 pub mod resources;
 pub mod scale;
-pub mod state;
+pub mod sso;
+mod state;
 mod tenants;
 mod welcome;
 mod yaml;
@@ -423,6 +424,7 @@ fn prepare(
 ) -> Result<Vec<Node>, DevError> {
     let smtp = smtp(state, spec, resources, options)?;
     let filters = content_filters::config(state, spec, resources)?;
+    let sso = sso::config(state, spec, resources)?;
     let file = |role: &str, name: &str| state.pki_dir(role).join(name).display().to_string();
     let peers: Vec<Peer> = places
         .iter()
@@ -470,6 +472,7 @@ fn prepare(
             deleted_mail: deleted_mail.clone(),
             trace: spec.and_then(quorumail_core::trace_config::TraceConfig::of),
             reports: spec.and_then(|cluster| cluster.spec.reports.clone()),
+            sso: sso.clone(),
             welcome: spec.and_then(|cluster| cluster.spec.welcome.clone()),
         };
         let path = dir.join("mailnode.yaml");

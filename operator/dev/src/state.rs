@@ -14,6 +14,7 @@
 //! pki/*/             ca.crt, tls.crt, tls.key of authority, node, operator and public
 //! relay-password     of the relay's Secret, where there is one
 //! relay-N/           username and password of entry N of spec.smtp.relays
+//! sso-client, sso-ca the client's secret and the CA of spec.sso
 //! node-N/            mailnode.yaml, mailnode.log, and data/
 //! ```
 

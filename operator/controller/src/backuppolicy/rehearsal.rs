@@ -340,6 +340,7 @@ pub fn throw_away(
     spec.service = ServiceSpec::default();
     spec.smtp.relay = None;
     spec.filters = None;
+    spec.sso = None;
     spec.smtp.relays.clear();
     spec.scheduling.spread = None;
     let mut cluster = MailCluster::new(name, spec);

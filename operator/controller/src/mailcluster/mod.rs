@@ -47,6 +47,7 @@ use quorumail_core::{
     names::{CLUSTER_LABEL, FIELD_MANAGER, Names, key, mailnodes, public_secret},
     scaling::Shape,
     secret_keys,
+    sso_config::SsoSecret,
 };
 use quorumail_crds::{
     MailCluster,
@@ -369,7 +370,8 @@ async fn references(
     let relays = cluster.spec.smtp.relay_secrets();
     let relays =
         relays.map(|(_, name)| ("spec.smtp.relays[].secretRef", Some(name), vec!["username", "password"]));
-    let wanted: Vec<_> = wanted.into_iter().chain(relays).collect();
+    let sso = SsoSecret::all(cluster).map(|sso| (sso.field, Some(sso.name), vec![sso.key]));
+    let wanted: Vec<_> = wanted.into_iter().chain(relays).chain(sso).collect();
     for (field, name, keys) in wanted {
         let Some(name) = name else { continue };
         let no = |message| Observed::no(kind::READY, reason::SECRET_NOT_FOUND, message);

@@ -265,6 +265,7 @@ pub fn config(
         deleted_mail: spec.deleted_mail.as_ref().map(Into::into),
         trace: quorumail_core::trace_config::TraceConfig::of(cluster),
         reports: spec.reports.clone(),
+        sso: quorumail_core::sso_config::SsoConfig::of(cluster),
         welcome: spec.welcome.clone(),
     }
 }

@@ -24,6 +24,7 @@ use quorumail_core::{
     content_filters_config::{RSPAMD_SECRET_DIR, rspamd_password},
     mailnode_config::{DATA_DIR, MailnodeConfig, port},
     names::{Names, public_secret},
+    sso_config::SsoSecret,
 };
 use quorumail_crds::{DeletionPolicy, MailCluster};
 
@@ -319,6 +320,7 @@ fn volumes(cluster: &MailCluster) -> Vec<Volume> {
     let relays = cluster.spec.smtp.relay_secrets();
     volumes.extend(relays.map(|(index, name)| secret(&format!("relay-{index}"), name)));
     volumes.extend(rspamd_password(cluster).map(|password| secret("rspamd", &password.name)));
+    volumes.extend(SsoSecret::all(cluster).map(|sso| secret(sso.volume, sso.name)));
     volumes
 }
 
@@ -339,5 +341,6 @@ fn mounts(cluster: &MailCluster) -> Vec<VolumeMount> {
     let relays = cluster.spec.smtp.relay_secrets();
     mounts.extend(relays.map(|(index, _)| mount(&format!("relay-{index}"), &domain_relay_dir(index), true)));
     mounts.extend(rspamd_password(cluster).map(|_| mount("rspamd", RSPAMD_SECRET_DIR, true)));
+    mounts.extend(SsoSecret::all(cluster).map(|sso| mount(sso.volume, &sso.directory(), true)));
     mounts
 }
