@@ -6,6 +6,7 @@
 //! delivering new mail is left to `quorumail-pipeline`.
 
 pub mod auth;
+pub mod auto_reply;
 pub mod credential;
 pub mod data;
 pub mod disk;

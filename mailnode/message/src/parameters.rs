@@ -28,6 +28,8 @@ pub struct MailParameters {
     pub verified_sender: bool,
     /// The delay warning has been queued.
     pub delay_warned: bool,
+    /// The account that submitted a delayed message. Mailing lists judge its post as if it came from that login.
+    pub submitter: Option<Address>,
 }
 
 /// The parameters of one RCPT command.

@@ -7,6 +7,12 @@ use crate::{FolderId, MailboxId, Refusal};
 pub const STATE_PREFIX: &str = "state/";
 /// The key whose value is the name of the user's active Sieve script; absent without one.
 pub const ACTIVE_SCRIPT_KEY: &str = "sieve/active";
+/// The key of the user's out-of-office setting.
+pub const AUTO_REPLY_KEY: &str = "autoreply/setting";
+/// An empty record that exists while that setting is enabled.
+pub const AUTO_REPLY_ENABLED_KEY: &str = "autoreply/enabled";
+/// While one of these exists, an [`Op::Unfiltered`](crate::Op::Unfiltered) is refused.
+pub const DELIVERY_KEYS: [&str; 2] = [ACTIVE_SCRIPT_KEY, AUTO_REPLY_ENABLED_KEY];
 /// Written with every change of annotations.
 pub const METADATA_REVISION: &str = "state/metadata";
 /// Prefix of the keys of Sieve scripts; the script's name follows.

@@ -514,6 +514,28 @@ pub enum Op {
         /// What to do.
         change: crate::SecurityChange,
     },
+
+    // ---- delayed sending, from level 3 ----
+    /// Moves the first attempt of a queue entry to `until`, unless it is later. Refused with [`Refusal::Conflict`] if a
+    /// recipient has been attempted or is due before `due`.
+    PostponeQueued {
+        /// Which entry.
+        id: QueueId,
+        /// The time for which it was queued.
+        due: Timestamp,
+        /// Its new time.
+        until: Timestamp,
+    },
+    /// Removes a queue entry and writes records, or does neither. Refused as [`Op::PostponeQueued`] and
+    /// [`Op::CommitRecords`] are.
+    CancelQueued {
+        /// Which entry.
+        id: QueueId,
+        /// The time for which it was queued.
+        due: Timestamp,
+        /// Records that note the cancellation.
+        commit: crate::RecordCommit,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

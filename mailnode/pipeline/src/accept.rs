@@ -19,7 +19,6 @@ use std::{
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure};
 use quorumail_authentication::{self as authentication, results, suspect};
-use quorumail_consensus::GroupId;
 use quorumail_message::{Address, MailParameters, Received, headers};
 use quorumail_screening::{Assessment, assessment::without_assessment};
 use quorumail_store::{
@@ -35,6 +34,7 @@ use crate::{
     parameters::{proves_reverse_path, wants_success_report},
     rejection::{reject, unavailable},
     send_as::{self, may_send_as},
+    submission::Handling,
     verdicts::Assessed,
 };
 
@@ -59,16 +59,17 @@ impl Pipeline {
         // Before the checks, so that their events belong to the message even if it is refused.
         let id = groups::random_queue_id();
         let mut arrival = Arrival::new(id, &envelope, &body);
-        let result = self.check_and_store(id, None, envelope, parameters, body, &mut arrival).await;
+        let result =
+            self.check_and_store(id, Handling::Plain, envelope, parameters, body, &mut arrival).await;
         arrival.record(&result);
         result
     }
 
-    /// With `once`, the message goes through the queue of that partition, unless it has had one with this id before.
+    /// Runs every check on a message and stores it.
     pub(crate) async fn check_and_store(
         &self,
         id: QueueId,
-        once: Option<GroupId>,
+        handling: Handling,
         mut envelope: Envelope,
         mut parameters: MailParameters,
         mut body: Bytes,
@@ -104,7 +105,7 @@ impl Pipeline {
         let results = results + &self.admit(&envelope, &assessed)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);
         let report = self.report_candidate(id, &envelope, dmarc_failed, &body);
-        let accepted = self.store(id, once, envelope, &parameters, results, dmarc_failed, body).await?;
+        let accepted = self.store(id, handling, envelope, &parameters, results, dmarc_failed, body).await?;
         if let Some(report) = report {
             self.reports.inbox.offer(report);
         }
@@ -115,7 +116,7 @@ impl Pipeline {
     async fn store(
         &self,
         id: QueueId,
-        once: Option<GroupId>,
+        handling: Handling,
         mut envelope: Envelope,
         parameters: &MailParameters,
         results: String,
@@ -126,11 +127,11 @@ impl Pipeline {
         self.replace_recipients(&directory, &mut envelope.recipients);
         if let Some(reason) = self.exceeded_sending_limit(&envelope).await {
             return self
-                .enqueue(id, once, &envelope, parameters, &directory, &results, &body, Some(reason))
+                .enqueue(id, handling, &envelope, parameters, &directory, &results, &body, Some(reason))
                 .await;
         }
-        let taken =
-            self.to_lists(&mut envelope, parameters, &directory, (&results, dmarc_failed), &body).await?;
+        let (checks, is_delayed) = ((results.as_str(), dmarc_failed), handling.due().is_some());
+        let taken = self.to_lists(&mut envelope, parameters, &directory, checks, &body, is_delayed).await?;
         if let Some(taken) = taken {
             self.report_listed(&directory, taken, &envelope, parameters, &body).await;
             return match envelope.recipients.as_slice() {
@@ -138,7 +139,7 @@ impl Pipeline {
                 // From here on, a permanent failure is reported by a DSN.
                 _ => {
                     mail_log::record_post(taken, id);
-                    self.enqueue(id, once, &envelope, parameters, &directory, &results, &body, None).await
+                    self.enqueue(id, handling, &envelope, parameters, &directory, &results, &body, None).await
                 }
             };
         }
@@ -153,16 +154,16 @@ impl Pipeline {
         }
         if let [mailbox] = mailboxes.as_slice()
             && all_here
-            && once.is_none()
+            && handling.may_deliver_directly()
             && !wants_success_report(&envelope, parameters)
             && !crate::probe::is_submitted(envelope.reverse_path.as_ref(), &mailbox.address)
             && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none()
             && let Some(accepted) =
-                self.deliver_directly(id, &envelope, parameters, mailbox, &results, &body).await?
+                self.deliver_directly(id, handling, &envelope, parameters, mailbox, &results, &body).await?
         {
             return Ok(accepted);
         }
-        self.enqueue(id, once, &envelope, parameters, &directory, &results, &body, None).await
+        self.enqueue(id, handling, &envelope, parameters, &directory, &results, &body, None).await
     }
 
     /// Checks mail from another system. Returns the header fields with the results (empty without a check), and
@@ -250,6 +251,7 @@ impl Pipeline {
     async fn deliver_directly(
         &self,
         id: QueueId,
+        handling: Handling,
         envelope: &Envelope,
         parameters: &MailParameters,
         mailbox: &MailboxRecord,
@@ -271,7 +273,7 @@ impl Pipeline {
             message: body,
             decision,
             received: at,
-            command: groups::random_command(),
+            command: handling.command(id, "deliver"),
             is_shared: false,
         };
         match local::deliver(&self.groups, &self.verdicts.metrics, delivery, None, ACCEPT_TIMEOUT).await {
@@ -310,7 +312,7 @@ impl Pipeline {
     async fn enqueue(
         &self,
         id: QueueId,
-        once: Option<GroupId>,
+        handling: Handling,
         envelope: &Envelope,
         parameters: &MailParameters,
         directory: &Directory,
@@ -318,8 +320,10 @@ impl Pipeline {
         body: &Bytes,
         hold: Option<String>,
     ) -> Result<Accepted, Rejection> {
-        let arrived = groups::now();
-        let body = self.complete(id, envelope, parameters, results, body, arrived).await;
+        let now = groups::now();
+        let body = self.complete(id, envelope, parameters, results, body, now).await;
+        // The sender's delay does not count towards the queue's age or the time to give up.
+        let arrived = handling.due().unwrap_or(now);
         let recipients = envelope.recipients.iter().map(|address| QueueRecipient {
             address: address.clone(),
             class: match hold {
@@ -339,18 +343,21 @@ impl Pipeline {
             eight_bit: envelope.eight_bit,
             parameters: parameters.clone(),
         };
-        let (group, op) = match once {
-            Some(group) => (group, Op::BringBack(Box::new(Op::Enqueue(entry)))),
-            None => (self.groups.queue_partition(), Op::Enqueue(entry)),
+        let (group, op) = match handling {
+            Handling::Once(group) => (group, Op::BringBack(Box::new(Op::Enqueue(entry)))),
+            Handling::Repeatable(group) | Handling::Delayed(group, _) => (group, Op::Enqueue(entry)),
+            Handling::Plain => (self.groups.queue_partition(), Op::Enqueue(entry)),
         };
-        match self.groups.propose(group, groups::random_command(), op, body, ACCEPT_TIMEOUT).await {
+        match self.groups.propose(group, handling.command(id, "enqueue"), op, body, ACCEPT_TIMEOUT).await {
             Ok(_) => {
                 if let Some(reason) = hold {
                     crate::sending_limits::record_hold(id, reason);
                 }
                 Ok(Accepted::Queued(id))
             }
-            Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) if once.is_some() => {
+            Err(CommandFailure::Refused(Refusal::AlreadyExists(_)))
+                if !matches!(handling, Handling::Plain) =>
+            {
                 Ok(Accepted::Queued(id))
             }
             Err(failure) => Err(refused(failure, false)),

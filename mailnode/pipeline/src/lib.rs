@@ -31,6 +31,7 @@ pub mod reports;
 mod send_as;
 mod sending_limits;
 mod sieve;
+mod submission;
 mod submit_once;
 pub mod training;
 mod unverified;
@@ -49,6 +50,7 @@ pub use crate::{
     envelope::{Accepted, Envelope, Origin},
     limits::{Inbound, Limits},
     rejection::Rejection,
+    submission::Submission,
     verdicts::Verdicts,
 };
 

@@ -19,6 +19,8 @@ impl Pipeline {
     /// Gives the message to the lists among its recipients, and leaves the other recipients in the envelope; under which id lists
     /// have it, if any has. When a list refuses it before any other has it, nothing is kept for anybody: the sender learns of it at
     /// once, and no report is sent to who may have been named falsely. Later than that, the refusal comes from the queue.
+    ///
+    /// A message that `is_delayed` is only checked. The lists stay in its envelope and get it from the queue.
     pub(crate) async fn to_lists(
         &self,
         envelope: &mut Envelope,
@@ -26,6 +28,7 @@ impl Pipeline {
         directory: &Directory,
         (results, dmarc_failed): (&str, bool),
         body: &Bytes,
+        is_delayed: bool,
     ) -> Result<Option<QueueId>, Rejection> {
         let mut lists: Vec<(Arc<ListRecord>, ListPart, Address)> = Vec::new();
         let mut others = Vec::new();
@@ -55,7 +58,7 @@ impl Pipeline {
             reverse_path: envelope.reverse_path.as_ref(),
             author: author(
                 directory,
-                envelope,
+                envelope.user.as_ref(),
                 lists.iter().map(|(list, ..)| &list.address),
                 dmarc_failed,
                 &body,
@@ -65,6 +68,9 @@ impl Pipeline {
         };
         for (record, ..) in lists.iter().filter(|(_, part, _)| *part == ListPart::Post) {
             self.lists.judged(record, &incoming).await.map_err(not_taken)?;
+        }
+        if is_delayed {
+            return Ok(None);
         }
         let mut taken = None;
         for (record, part, recipient) in lists {
@@ -101,15 +107,15 @@ fn deduplication_id(envelope: &Envelope, dmarc_failed: bool, body: &[u8]) -> Opt
 }
 
 /// Who wrote a message, as far as a list has to know.
-fn author<'a>(
+pub(crate) fn author<'a>(
     directory: &Directory,
-    envelope: &Envelope,
+    user: Option<&Address>,
     mut lists: impl Iterator<Item = &'a Address>,
     dmarc_failed: bool,
     body: &[u8],
 ) -> Author {
     let address = authentication::author(body).and_then(|author| author.parse::<Address>().ok());
-    let account = envelope.user.as_ref().map(|user| directory.login(user));
+    let account = user.map(|user| directory.login(user));
     // For a list of another namespace, an unverified domain still belongs to its real owner.
     let is_shown = match (&account, &address) {
         (Some(Some(account)), Some(address)) => {

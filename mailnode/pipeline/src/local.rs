@@ -108,7 +108,7 @@ pub(crate) async fn deliver(
     let has_script = may_filter
         && (!mailbox.sieve.is_empty()
             || mailbox.auto_reply.as_ref().is_some_and(|reply| reply.applies_at(delivery.received))
-            || sieve::known_active_script(groups, mailbox).is_some());
+            || sieve::is_known_to_filter(groups, mailbox));
     if !has_script {
         let placement = Placement { flags: &[], command: delivery.command, unfiltered: may_filter };
         match keep(groups, &delivery, placement, timeout).await {

@@ -28,6 +28,7 @@ pub(crate) use self::outbox::Outbox;
 use crate::{
     Verdicts,
     forwarding::{self, Route},
+    list_mail,
     local::{self, Delivered, LocalDelivery},
     verdicts::Assessed,
 };
@@ -97,7 +98,7 @@ impl DeliveryQueue {
 }
 
 impl DeliveryQueue {
-    /// A report, or what another list sends to a list that is its member by the name of `address`. Nobody logged in for it here.
+    /// Gives a list a report, a user's delayed message, or a copy from another list of which it is a member as `address`.
     async fn to_list(
         &self,
         record: &ListRecord,
@@ -124,8 +125,11 @@ impl DeliveryQueue {
         let address: Option<Address> = by_list
             .map(|member| member.address)
             .or_else(|| authentication::author(&body).and_then(|author| author.parse().ok()));
-        let author = Author { address, is_shown, is_ours: false, has_passed };
         let list = std::iter::once(&record.address);
+        let author = match &entry.parameters.submitter {
+            Some(user) => list_mail::author(&self.groups.directory(), Some(user), list.clone(), false, &body),
+            None => Author { address, is_shown, is_ours: false, has_passed },
+        };
         let marked = self.verdicts.marked_as_spam(&self.groups.directory(), list, reverse_path, &body);
         let is_outside_spam = marked.is_some() && Assessment::of_message(&body).external;
         let body = marked.unwrap_or(body);
@@ -292,7 +296,7 @@ impl DeliveryQueue {
     }
 
     /// Delivers the copy of a queued message that the mailbox itself keeps. A mailbox that only forwards runs no script,
-    /// but sends the automatic reply of its resource.
+    /// but sends its out-of-office reply.
     async fn deliver_own_copy(
         &self,
         outbox: Outbox<'_>,
@@ -301,9 +305,6 @@ impl DeliveryQueue {
         keeps: bool,
     ) -> Result<(), LocalFailure> {
         let Outbox { mailbox, entry, body, command, .. } = outbox;
-        if !keeps && mailbox.auto_reply.is_none() {
-            return Ok(());
-        }
         let reverse_path = entry.reverse_path.as_ref();
         let top = local::delivery_fields(reverse_path, std::slice::from_ref(recipient), mailbox);
         let delivery = LocalDelivery {

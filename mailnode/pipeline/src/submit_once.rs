@@ -7,7 +7,7 @@ use quorumail_consensus::GroupId;
 use quorumail_message::{Address, MailParameters, headers};
 use quorumail_store::QueueId;
 
-use crate::{Accepted, Envelope, Origin, Pipeline, Rejection, mail_log::Arrival};
+use crate::{Accepted, Envelope, Origin, Pipeline, Rejection, mail_log::Arrival, submission::Handling};
 
 impl Pipeline {
     /// Accepts a message as if `account` had submitted it: it is checked, filtered, signed and counted as any other.
@@ -36,7 +36,8 @@ impl Pipeline {
             eight_bit: !body.is_ascii(),
         };
         let mut arrival = Arrival::new(id, &envelope, &body);
-        let result = self.check_and_store(id, Some(group), envelope, parameters, body, &mut arrival).await;
+        let result =
+            self.check_and_store(id, Handling::Once(group), envelope, parameters, body, &mut arrival).await;
         arrival.record(&result);
         result
     }

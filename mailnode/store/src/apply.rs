@@ -229,6 +229,10 @@ fn execute(
         Op::CountRecipients { mailbox, recipients, limit } => {
             crate::sending::count(txn, mailbox, recipients, limit, at)
         }
+        Op::PostponeQueued { id, due, until } => crate::delayed_sending::postpone(txn, group, id, due, until),
+        Op::CancelQueued { id, due, commit } => {
+            crate::delayed_sending::cancel(txn, group, (id, due), commit, at)
+        }
         Op::UpdateQueue { id, done, changed } => queue::update(txn, group, id, &done, changed),
         Op::PutList { record, partitions } => {
             accounts::put_list(txn, source.record(record)?, partitions, at, None)

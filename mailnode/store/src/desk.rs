@@ -70,13 +70,15 @@ pub(crate) fn commit(txn: &mut Txn<'_>, commit: RecordCommit, at: Timestamp) -> 
     Ok(Applied::Done)
 }
 
-/// Refuses if the mailbox has an active Sieve script.
+/// Refuses if the mailbox has an active Sieve script or its user's out-of-office reply is enabled.
 pub(crate) fn require_no_script(view: &impl View, mailbox: crate::MailboxId) -> Result<(), Stop> {
-    let key = record_key(&crate::mailbox_data::space(mailbox), crate::mailbox_data::ACTIVE_SCRIPT_KEY);
-    match view.get(&key)? {
-        Some(_) => Err(crate::mailbox_data::has_active_script().into()),
-        None => Ok(()),
+    let space = crate::mailbox_data::space(mailbox);
+    for key in crate::mailbox_data::DELIVERY_KEYS {
+        if view.get(&record_key(&space, key))?.is_some() {
+            return Err(crate::mailbox_data::has_active_script().into());
+        }
     }
+    Ok(())
 }
 
 /// The answer to [`Query::Records`](crate::Query::Records).

@@ -20,6 +20,7 @@ mod chunks;
 mod compaction;
 mod credentials;
 mod data_cleanup;
+mod delayed_sending;
 mod desk;
 mod digests;
 mod directory;

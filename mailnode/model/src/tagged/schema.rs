@@ -129,6 +129,7 @@ messages! {
         5 => recipients,
         6 => verified_sender,
         7 => delay_warned,
+        8 => submitter,
     }
     RecipientParameters { 1 => address, 2 => notify, 3 => original }
     Notify { 1 => success, 2 => failure, 3 => delay }
@@ -264,6 +265,8 @@ oneofs! {
         10 => TouchSession(hash),
         11 => EndSessions(hashes),
         12 => Restore(security),
+        235 => PostponeQueued { 1 => id, 2 => due, 3 => until },
+        236 => CancelQueued { 1 => id, 2 => due, 3 => commit },
     }
     AclChange {
         1 => Set { 1 => folder, 2 => grantee, 3 => remove, 4 => add },

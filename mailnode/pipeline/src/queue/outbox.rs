@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorumail_access::{
+    auto_reply,
     data::MailboxData,
     groups::{self, CommandFailure},
 };
@@ -81,7 +82,10 @@ impl Outbox<'_> {
     /// Sends the automatic reply of a mailbox that keeps no copy.
     pub(super) async fn reply_only(&self, delivery: &LocalDelivery<'_>) -> Result<(), CommandFailure> {
         let mut report = Report::default();
-        if let Some(reply) = Reply::of_resource(&self.queue.groups.directory(), delivery, &mut report) {
+        let data = MailboxData::new(Arc::clone(&self.queue.groups), self.mailbox);
+        let setting = auto_reply::get(&data, self.mailbox).await.map_err(unavailable)?;
+        let directory = self.queue.groups.directory();
+        if let Some(reply) = Reply::of_setting(&directory, delivery, &setting, &mut report) {
             self.reply(&reply, &mut report).await?;
         }
         report.record(&self.queue.verdicts.metrics.sieve, delivery.id, self.mailbox);

@@ -3,6 +3,7 @@
 //! `local::deliver` carries out the resulting [`Plan`]. ADR 29 gives the reasons for this design.
 
 mod evaluate;
+mod out_of_office;
 mod plan;
 mod report;
 pub(crate) mod tracking;
@@ -21,6 +22,13 @@ pub(crate) fn known_active_script(groups: &Groups, mailbox: &MailboxRecord) -> O
     let page =
         groups.store.read_records(mailbox.partition.0, &mailbox_data::space(mailbox.id), &query).ok()?;
     page.records.first().map(|record| String::from_utf8_lossy(&record.value).into_owned())
+}
+
+/// Whether this node's replica has the user's script or out-of-office reply switched on. It may be outdated.
+pub(crate) fn is_known_to_filter(groups: &Groups, mailbox: &MailboxRecord) -> bool {
+    let query = RecordQuery::Get(mailbox_data::DELIVERY_KEYS.map(str::to_owned).into());
+    let page = groups.store.read_records(mailbox.partition.0, &mailbox_data::space(mailbox.id), &query);
+    page.is_ok_and(|page| !page.records.is_empty())
 }
 
 /// The id of one step of a delivery, which is the same in each repetition of that delivery.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorumail_access::{
+    auto_reply::{self, OutOfOffice},
     data::MailboxData,
     groups::{CommandFailure, Groups},
 };
@@ -15,6 +16,8 @@ use quorumail_store::{Directory, MailboxRecord};
 use super::{
     Report,
     evaluate::{Failure, evaluate},
+    out_of_office,
+    tracking::unavailable,
 };
 use crate::{addresses::owns, local::LocalDelivery, send_as::may_send_as};
 
@@ -51,7 +54,10 @@ impl Plan {
         timeout: Duration,
     ) -> Result<Self, CommandFailure> {
         let mut report = Report::default();
-        let outcome = match evaluate(groups, data, delivery, timeout).await {
+        let (outcome, setting) =
+            tokio::join!(evaluate(groups, data, delivery, timeout), auto_reply::get(data, delivery.mailbox));
+        let setting = setting.map_err(unavailable)?;
+        let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(Failure::Temporary(failure)) => return Err(failure),
             Err(Failure::Script(error)) => {
@@ -71,7 +77,7 @@ impl Plan {
                 None
             }
             Some(vacation) => Reply::new(&directory, delivery, vacation, &mut plan.report),
-            None if is_wanted => Reply::of_resource(&directory, delivery, &mut plan.report),
+            None if is_wanted => Reply::of_setting(&directory, delivery, &setting, &mut plan.report),
             None => None,
         };
         Ok(plan)
@@ -118,17 +124,19 @@ impl Plan {
 }
 
 impl Reply {
-    /// The reply of `spec.autoReply`. Like `spec.forwarding`, it does not depend on the user's permissions.
-    pub(crate) fn of_resource(
+    /// The out-of-office reply. Like `spec.forwarding`, that of `spec.autoReply` does not depend on the user's permissions.
+    pub(crate) fn of_setting(
         directory: &Directory,
         delivery: &LocalDelivery<'_>,
+        setting: &OutOfOffice,
         report: &mut Report,
     ) -> Option<Self> {
-        let reply =
-            delivery.mailbox.auto_reply.as_ref().filter(|reply| reply.applies_at(delivery.received))?;
-        // Another absence is announced again, even with the same text.
-        let handle = format!("{:?}\0{}\0{}", reply.start.map(|start| start.0), reply.subject, reply.text);
-        Self::new(directory, delivery, Vacation::plain(&reply.subject, &reply.text, handle), report)
+        let mailbox = delivery.mailbox;
+        let setting = if may_send(mailbox) { setting.clone() } else { mailbox.auto_reply.as_ref()?.into() };
+        if !setting.applies_at(delivery.received) {
+            return None;
+        }
+        Self::new(directory, delivery, out_of_office::vacation(&setting), report)
     }
 
     fn new(

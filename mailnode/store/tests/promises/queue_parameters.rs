@@ -21,6 +21,7 @@ fn parameters() -> MailParameters {
         recipients: vec![given("a@x", Notify::parse("NEVER")), given("b@x", Notify::parse("SUCCESS,DELAY"))],
         verified_sender: true,
         delay_warned: false,
+        submitter: None,
     }
 }
 
@@ -102,4 +103,31 @@ fn an_entry_has_one_warning_even_after_that_is_delivered() {
     assert!(matches!(run(&mut node, warn(1)), Err(Refusal::AlreadyExists(_))));
     let [left] = &node.queue(&Query::QueueList { class: None, limit: 9 })[..] else { panic!("one entry") };
     assert_eq!(left.parameters, MailParameters { delay_warned: true, ..parameters() });
+}
+
+#[test]
+fn a_delayed_entry_is_cancelled_with_its_record_or_not_at_all() {
+    let mut node = in_memory();
+    let (id, due) = (QueueId(1), Timestamp(50));
+    let waiting =
+        QueueRecipient { attempts: 0, next_attempt: due, ..recipient("a@x", QueueClass::Remote, 1) };
+    run(&mut node, Op::Enqueue(QueueEntry { recipients: vec![waiting], ..plain(1) })).unwrap();
+    let cancel = |due, version| {
+        let conditions = vec![RecordCondition { key: "k".into(), version }];
+        let writes = vec![RecordWrite { key: "k".into(), value: Some(Bytes::new()), version: 0 }];
+        Op::CancelQueued { id, due, commit: RecordCommit { space: "s".into(), conditions, writes } }
+    };
+    let counts = |node: &Node| {
+        let records = node.store.read_records(GROUP, "s", &RecordQuery::Count(String::new())).unwrap();
+        (node.store.queue_entries(GROUP, &[id]).unwrap().len(), records.count)
+    };
+
+    run(&mut node, Op::PostponeQueued { id, due, until: Timestamp(90) }).unwrap();
+    assert_eq!(node.store.next_due(GROUP), Some(Timestamp(90)));
+    for refused in [cancel(Timestamp(91), 0), cancel(due, 7)] {
+        assert!(matches!(run(&mut node, refused), Err(Refusal::Conflict(_))));
+        assert_eq!(counts(&node), (1, 0));
+    }
+    run(&mut node, cancel(due, 0)).unwrap();
+    assert_eq!(counts(&node), (0, 1));
 }
