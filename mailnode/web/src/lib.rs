@@ -5,6 +5,7 @@
 
 pub mod account;
 pub mod discovery;
+mod help;
 pub mod listener;
 mod page;
 pub mod portal;
