@@ -1,1 +1,92 @@
-//! JMAP core and mail (RFC 8620, RFC 8621) on the mailbox API.
+//! JMAP core, mail and quotas (RFC 8620, RFC 8621, RFC 9425) on the mailbox API. See `docs/reference/jmap.md`.
+//!
+//! Nothing is kept between requests but the count of open ones: ids, states and uploads are valid on every node.
+//! `quorumail-session` identifies the user, and `quorumail-web` provides the listener.
+
+mod account;
+mod api;
+mod args;
+mod blobs;
+mod call;
+mod error;
+mod http;
+mod limits;
+mod mailbox;
+mod methods;
+pub mod metrics;
+pub mod parts;
+mod patch;
+mod push;
+mod quota;
+mod reference;
+mod session;
+mod settings;
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use quorumail_access::{
+    groups::Groups,
+    mailbox::{Mailbox, MailboxError, Mailboxes},
+};
+use quorumail_memory::Budget;
+use quorumail_message::Domain;
+use quorumail_pipeline::Pipeline;
+use quorumail_session::{Gate, User};
+use quorumail_store::MAILBOX_DATA_LEVEL;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub use crate::limits::OpenRequests;
+use crate::metrics::JmapMetrics;
+
+/// What JMAP needs of a running node.
+pub struct Jmap {
+    /// The cluster's Raft groups.
+    pub groups: Arc<Groups>,
+    /// Opens users' mailboxes.
+    pub mailboxes: Mailboxes,
+    /// Identifies the user of a request.
+    pub gate: Gate,
+    /// Accepts submitted mail.
+    pub pipeline: Arc<Pipeline>,
+    /// The cluster's public host name.
+    pub hostname: Domain,
+    /// Bytes of the largest message, and of the largest upload.
+    pub max_message_size: usize,
+    /// Counts calls and transfers.
+    pub metrics: JmapMetrics,
+    /// Each user's requests in progress.
+    pub open: OpenRequests,
+    /// The API requests in progress, which outlive their connections. Wait for them at shutdown.
+    pub tasks: TaskTracker,
+    /// Ends push streams and refuses new requests.
+    pub stop: CancellationToken,
+}
+
+/// All JMAP resources. Serve them only over TLS.
+pub fn routes(jmap: Arc<Jmap>) -> Router {
+    Router::new()
+        .route("/.well-known/jmap", get(session::get))
+        .route("/jmap/api", post(api::post))
+        .route("/jmap/upload/{account}", post(blobs::upload::post))
+        .route("/jmap/download/{account}/{blob}/{*name}", get(blobs::download::get))
+        .route("/jmap/events", get(push::get))
+        .with_state(jmap)
+}
+
+impl Jmap {
+    pub(crate) fn memory(&self) -> &Arc<Budget> {
+        self.groups.memory()
+    }
+
+    /// Unavailable until the cluster's format level allows JMAP.
+    pub(crate) async fn open_mailbox(&self, user: &User) -> Result<Arc<Mailbox>, MailboxError> {
+        if self.groups.consensus.level() < MAILBOX_DATA_LEVEL {
+            return Err(MailboxError::Unavailable);
+        }
+        self.mailboxes.open(&user.account).await.map(Arc::new)
+    }
+}

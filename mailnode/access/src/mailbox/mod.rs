@@ -13,6 +13,7 @@ mod flags;
 mod ids;
 mod marks;
 mod metadata;
+mod owners;
 mod place;
 mod quota;
 mod save_dates;
@@ -40,6 +41,7 @@ pub use self::{
     body::Body,
     copies::{Copied, CopyObserver},
     metadata::MetadataVersions,
+    owners::VisibleFolder,
     place::{Located, USERS_NAMESPACE},
     quota::QuotaRoot,
     staging::{AppendTransaction, NewMessage},

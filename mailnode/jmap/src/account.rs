@@ -1,0 +1,142 @@
+//! Accounts (RFC 8620 1.6.2): the user's own mailbox, and each mailbox in which folders are shared with the user.
+
+use std::{collections::HashSet, sync::Arc};
+
+use quorumail_access::mailbox::{Folder, FolderKey, Mailbox, MailboxError, Rights};
+use quorumail_session::User;
+use quorumail_store::{MailboxId, MailboxRecord, SpecialUse};
+
+use crate::{Jmap, error::MethodError};
+
+/// One account as one user sees it, at the time it was read.
+#[derive(Clone)]
+pub(crate) struct Account {
+    pub(crate) jmap: Arc<Jmap>,
+    pub(crate) id: String,
+    /// The user's own mailbox. Its methods take the keys and names of `folders`, and check the user's rights.
+    pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) user: Arc<MailboxRecord>,
+    /// The same as `user` in the user's own account.
+    pub(crate) owner: Arc<MailboxRecord>,
+    /// Those with the lookup right, sorted by name. Not all are readable.
+    pub(crate) folders: Vec<AccountFolder>,
+}
+
+/// A folder of an [`Account`].
+#[derive(Debug, Clone)]
+pub(crate) struct AccountFolder {
+    /// The id of the JMAP Mailbox, which is IMAP's MAILBOXID.
+    pub(crate) id: String,
+    /// Its key (`folder.id`), its name for the mailbox API (`folder.name`) and its counters.
+    pub(crate) folder: Folder,
+    /// The full name within the account.
+    pub(crate) path: String,
+    /// `inbox`, `archive`, `drafts`, `junk`, `sent` or `trash`; unique in the account.
+    pub(crate) role: Option<&'static str>,
+    pub(crate) rights: Rights,
+}
+
+/// The id of a mailbox's account.
+pub(crate) fn account_id(owner: &MailboxRecord) -> String {
+    format!("A{}", owner.id.0)
+}
+
+/// The mailbox that an account id stands for.
+pub(crate) fn owner_id(account_id: &str) -> Option<MailboxId> {
+    let digits = account_id.strip_prefix('A')?;
+    digits.parse().ok().filter(|number: &u64| number.to_string() == digits).map(MailboxId)
+}
+
+/// The roles other than `inbox`. RFC 8621 2.
+pub(crate) const ROLES: [(&str, SpecialUse); 5] = [
+    ("archive", SpecialUse::Archive),
+    ("drafts", SpecialUse::Drafts),
+    ("junk", SpecialUse::Junk),
+    ("sent", SpecialUse::Sent),
+    ("trash", SpecialUse::Trash),
+];
+
+impl Account {
+    /// For routes outside the API; methods use `Call::account`. Run it in a `read_scope` to save quorum rounds.
+    pub(crate) async fn open(jmap: &Arc<Jmap>, user: &User, id: &str) -> Result<Self, MethodError> {
+        Self::read(jmap, user, &jmap.open_mailbox(user).await?, id).await
+    }
+
+    pub(crate) async fn read(
+        jmap: &Arc<Jmap>,
+        user: &User,
+        mailbox: &Arc<Mailbox>,
+        id: &str,
+    ) -> Result<Self, MethodError> {
+        let not_found = || MethodError::new("accountNotFound");
+        let (owner, folders) = match folders(mailbox, owner_id(id).ok_or_else(not_found)?).await {
+            Err(MailboxError::NonExistent) => return Err(not_found()),
+            other => other?,
+        };
+        let (jmap, mailbox, user) = (Arc::clone(jmap), Arc::clone(mailbox), Arc::clone(&user.account));
+        Ok(Self { jmap, id: id.to_owned(), mailbox, user, owner, folders })
+    }
+
+    /// Reads the folders again, after a change.
+    pub(crate) async fn refresh(&mut self) -> Result<(), MailboxError> {
+        (self.owner, self.folders) = folders(&self.mailbox, self.owner.id).await?;
+        Ok(())
+    }
+
+    pub(crate) fn is_own(&self) -> bool {
+        self.owner.id == self.user.id
+    }
+
+    /// By the id of the JMAP Mailbox.
+    pub(crate) fn folder(&self, id: &str) -> Option<&AccountFolder> {
+        self.folders.iter().find(|folder| folder.id == id)
+    }
+
+    pub(crate) fn folder_by_key(&self, key: FolderKey) -> Option<&AccountFolder> {
+        self.folders.iter().find(|folder| folder.folder.id == key)
+    }
+
+    pub(crate) fn folder_by_role(&self, role: &str) -> Option<&AccountFolder> {
+        self.folders.iter().find(|folder| folder.role == Some(role))
+    }
+}
+
+async fn folders(
+    mailbox: &Mailbox,
+    owner: MailboxId,
+) -> Result<(Arc<MailboxRecord>, Vec<AccountFolder>), MailboxError> {
+    let (owner, mut visible) = mailbox.folders_of(owner).await?;
+    let address = owner.address.to_string();
+    // IMAP lets several folders have one special use. The oldest gets the role.
+    visible.sort_by_key(|visible| visible.folder.id);
+    let mut taken = HashSet::new();
+    let mut folders = Vec::with_capacity(visible.len());
+    for visible in visible {
+        let role = match visible.path.as_str() {
+            "INBOX" => Some("inbox"),
+            _ => ROLES.iter().find(|(_, known)| visible.special_use == Some(*known)).map(|(role, _)| *role),
+        };
+        folders.push(AccountFolder {
+            id: quorumail_text::folder_id(&address, visible.folder.uid_validity.0),
+            role: role.filter(|role| taken.insert(*role)),
+            folder: visible.folder,
+            path: visible.path,
+            rights: visible.rights,
+        });
+    }
+    folders.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok((owner, folders))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_account_has_exactly_one_id() {
+        assert_eq!(owner_id("A12"), Some(MailboxId(12)));
+        for other in ["", "A", "12", "a12", "A012", "A+12", "A99999999999999999999999"] {
+            assert_eq!(owner_id(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The table of capabilities and their methods.
+
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use crate::{
+    args::{Args, MethodResult},
+    call::Call,
+};
+
+pub(crate) const CORE: &str = "urn:ietf:params:jmap:core";
+pub(crate) const MAIL: &str = "urn:ietf:params:jmap:mail";
+pub(crate) const SUBMISSION: &str = "urn:ietf:params:jmap:submission";
+pub(crate) const VACATION: &str = "urn:ietf:params:jmap:vacationresponse";
+pub(crate) const QUOTA: &str = "urn:ietf:params:jmap:quota";
+/// Our extensions; see `docs/reference/jmap.md`.
+pub(crate) const WEBMAIL: &str = "https://quorumail.io/jmap/webmail";
+pub(crate) const CAPABILITIES: [&str; 6] = [CORE, MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL];
+
+type Handler = for<'c, 'a> fn(&'c mut Call<'a>, Args) -> BoxFuture<'c, MethodResult>;
+
+pub(crate) struct Method {
+    pub(crate) name: &'static str,
+    /// A request must name it in `using`.
+    pub(crate) capability: &'static str,
+    pub(crate) run: Handler,
+}
+
+/// Each function is an `async fn(&mut Call<'_>, Args) -> MethodResult`.
+macro_rules! methods {
+    ($($capability:ident $name:literal => $function:path,)*) => {
+        &[$(Method { name: $name, capability: $capability, run: |call, args| Box::pin($function(call, args)) },)*]
+    };
+}
+
+static METHODS: &[Method] = methods! {
+    CORE "Core/echo" => echo,
+    CORE "Blob/copy" => crate::blobs::copy::copy,
+    CORE "PushSubscription/get" => crate::push::get_subscriptions,
+    CORE "PushSubscription/set" => crate::push::set_subscriptions,
+    MAIL "Mailbox/get" => crate::mailbox::get,
+    MAIL "Mailbox/changes" => crate::mailbox::changes,
+    MAIL "Mailbox/query" => crate::mailbox::query::query,
+    MAIL "Mailbox/queryChanges" => crate::mailbox::query::query_changes,
+    MAIL "Mailbox/set" => crate::mailbox::set::set,
+    QUOTA "Quota/get" => crate::quota::get,
+    QUOTA "Quota/changes" => crate::quota::changes,
+    QUOTA "Quota/query" => crate::quota::query,
+    QUOTA "Quota/queryChanges" => crate::quota::query_changes,
+    WEBMAIL "Settings/get" => crate::settings::get,
+    WEBMAIL "Settings/set" => crate::settings::set,
+};
+
+pub(crate) fn find(name: &str) -> Option<&'static Method> {
+    METHODS.iter().find(|method| method.name == name)
+}
+
+impl Method {
+    /// Whether it may change data. The response of such a method is never withheld.
+    pub(crate) fn writes(&self) -> bool {
+        ["/set", "/copy", "/import"].iter().any(|suffix| self.name.ends_with(suffix))
+    }
+}
+
+/// RFC 8620 4.
+async fn echo(_: &mut Call<'_>, args: Args) -> MethodResult {
+    Ok(Value::Object(args.0))
+}
