@@ -115,6 +115,13 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<Forwarding>,
 
+    /// Whether the user may forward mail. `false` also stops the user's existing forwarding and the `redirect` of the
+    /// user's Sieve scripts; `forwarding` and `sieve` of this resource still apply. Defaults to the MailDomain's
+    /// `allowUserForwarding`. If neither is set, the account page offers forwarding unless a SupportDesk has
+    /// `permissions` approvers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_user_forwarding: Option<bool>,
+
     /// Gives other users rights on this mailbox or its folders, and lets them send as it. They find the folders under
     /// `#users/<address>/`. Rights that users grant in their mail client are added to these, and cannot remove them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

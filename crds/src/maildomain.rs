@@ -87,6 +87,10 @@ pub struct MailDomainSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_retention: Option<crate::retention::Retention>,
 
+    /// Whether users may forward their mail, for mailboxes in the domain that set no `allowUserForwarding` of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_user_forwarding: Option<bool>,
+
     /// Spam thresholds and sender lists for the domain's mailboxes and mailing lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filters: Option<crate::verdicts::RecipientFilters>,

@@ -31,6 +31,8 @@ pub struct SupportDesk {
     pub address: Address,
     /// The name shown to users.
     pub name: String,
+    /// Whether it requires an approval for forwarding.
+    pub approves_forwarding: bool,
     /// Its records.
     pub records: DeskRecords,
 }
@@ -67,7 +69,8 @@ pub async fn desks(groups: &Arc<Groups>, account: &MailboxRecord) -> Result<Vec<
             let Ok(address) = registration.address.parse::<Address>() else { continue };
             if registration.is_current(now) && directory.owner(&address).is_some() {
                 let records = DeskRecords { groups: Arc::clone(groups), space: address.key() };
-                desks.push(SupportDesk { address, name: registration.name, records });
+                let DeskRegistration { name, approves_forwarding, .. } = registration;
+                desks.push(SupportDesk { address, name, approves_forwarding, records });
             }
         }
     }

@@ -189,7 +189,7 @@ fn account(directory: &Directory, record: &MailboxRecord) -> Account {
         revision: record.revision.clone(),
         display_name: record.display_name.clone(),
         suspended: record.suspended,
-        forwards: directory.forwarding(record.id).is_some(),
+        forwards: directory.forwarding(record.id).is_some() || directory.user_forwarding(record).is_some(),
         logins_since: millis(logins.map(|logins| logins.since)),
         last_login: millis(logins.and_then(|logins| logins.last)),
         password_set: millis(password.as_ref().map(|password| password.set_at)),
@@ -206,6 +206,7 @@ fn recipients(directory: &Directory, mut pending: Vec<Address>) -> BTreeSet<Stri
                 pending.extend(
                     directory.forwarding(record.id).iter().flat_map(|forwarding| forwarding.to.clone()),
                 );
+                pending.extend(directory.user_forwarding(&record).into_iter().flat_map(|own| own.to));
             }
             Resolution::List(list, _) if lists.insert(list.id) => {
                 pending.extend(list.members.iter().map(|member| member.address.clone()));
@@ -225,6 +226,11 @@ fn restore_ops(directory: &Directory, accounts: Vec<RestoredAccount>) -> Vec<Op>
         };
         if !account.any_hash && account.declared_hash != record.password_hash {
             continue;
+        }
+        if !account.mail_settings.is_empty()
+            && let Ok(settings) = quorumail_store::tagged::Message::from_tagged(&account.mail_settings)
+        {
+            ops.push(Op::SetMailSettings { mailbox: record.id, settings, restore: true });
         }
         if let Some(since) = time(account.logins_since) {
             histories.push(LoginHistory { mailbox: record.id, since, last: time(account.last_login) });

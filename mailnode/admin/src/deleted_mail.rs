@@ -116,6 +116,7 @@ pub(crate) fn as_it_was(record: &MailboxRecord) -> admin::Mailbox {
         may_login: record.permissions.login,
         recipients_per_hour: record.recipients_per_hour,
         retention: crate::retention::to_proto(record.retention),
+        user_forwarding: record.user_forwarding,
         sieve: record.sieve.clone(),
         auto_reply: record.auto_reply.as_ref().map(crate::sieve::auto_reply_to_proto),
         shares: record.shares.iter().map(crate::shares::to_proto).collect(),

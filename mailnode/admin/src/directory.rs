@@ -138,6 +138,7 @@ fn at_level(mut op: Op, level: u32) -> (Op, Option<&'static str>) {
         lacks = lacks.or(crate::sieve::remove_below_level(record, level));
         lacks = lacks.or(crate::shares::remove_below_level(record, level));
         lacks = lacks.or(crate::retention::remove_below_level(record, level));
+        lacks = lacks.or(crate::user_forwarding::remove_below_level(record, level));
     }
     match op {
         Op::PutForwardingMailbox { record, partitions, .. } if level < FORWARDING_LEVEL => {
@@ -352,6 +353,7 @@ fn mailbox(put: admin::Mailbox) -> Result<MailboxRecord, String> {
         permissions: Permissions { send: put.may_send, receive: put.may_receive, login: put.may_login },
         recipients_per_hour: put.recipients_per_hour,
         retention: crate::retention::from_proto(put.retention),
+        user_forwarding: put.user_forwarding,
         sieve: crate::sieve::checked_script(put.sieve)?,
         auto_reply: put.auto_reply.map(crate::sieve::auto_reply).transpose()?,
         send_as: put.send_as.iter().map(|sender| address(sender)).collect::<Result<_, _>>()?,
@@ -391,6 +393,7 @@ fn listed_revision(record: &MailboxRecord) -> String {
         || crate::sieve::was_dropped(fingerprint, record)
         || crate::shares::were_dropped(fingerprint, record)
         || crate::retention::was_dropped(fingerprint, record)
+        || crate::user_forwarding::was_dropped(fingerprint, record)
         || filter_policy::was_dropped(&record.revision, &record.filters)
     {
         format!("{}-", record.revision)

@@ -48,11 +48,14 @@ impl InspectService {
             },
             Resolution::Mailbox(record) => {
                 let is_owned = directory.owner(&address).or_else(|| directory.subaddress_owner(&address));
+                let own = directory.user_forwarding(&record);
                 AddressState {
                     owner: record.address.to_string(),
                     partition: record.partition.0,
                     mailbox: Some(settings(directory, &record)),
                     has_password: !record.password_hash.is_empty(),
+                    user_forward_to: own.iter().flat_map(|own| &own.to).map(ToString::to_string).collect(),
+                    user_keeps_forwarded: own.is_some_and(|own| own.keep_copy),
                     logins_throttled: self.auth.is_throttled(&record.address),
                     ..bare(if is_owned.is_some() { Kind::Mailbox } else { Kind::CatchAll })
                 }

@@ -27,6 +27,7 @@ pub mod sharing;
 mod sieve;
 mod status;
 pub mod trace;
+mod user_forwarding;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 

@@ -19,6 +19,7 @@ pub mod legacy;
 mod levels;
 mod limits;
 mod lists;
+mod mail_settings;
 pub mod mailbox_data;
 mod op;
 mod outcome;
@@ -67,6 +68,7 @@ pub use limits::{
     SUSPENDING_BOUNCES,
 };
 pub use lists::{ListPart, ListPost, PostState, Subscriber, SubscriberChange};
+pub use mail_settings::{MAX_USER_FORWARDED_TO, MAX_USER_SENDERS, MailSettings};
 pub use op::{FolderSource, MessageKey, Op, RestorePlace, StagedMessage, UploadedMessage};
 pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
 pub use quarantine::{

@@ -536,6 +536,18 @@ pub enum Op {
         /// Records that note the cancellation.
         commit: crate::RecordCommit,
     },
+
+    // ---- users' settings, in the directory, from level 3 ----
+    /// Replaces a mailbox's [`MailSettings`](crate::MailSettings). Refused with [`Refusal::Conflict`] unless their
+    /// version is that of the stored ones.
+    SetMailSettings {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// The new settings.
+        settings: crate::MailSettings,
+        /// From a backup: the version is ignored, and nothing happens if the mailbox has ever had settings.
+        restore: bool,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

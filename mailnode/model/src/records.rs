@@ -111,11 +111,20 @@ pub struct MailboxRecord {
     /// When old mail is deleted or archived. Stored from [`MAILBOX_DATA_LEVEL`](crate::MAILBOX_DATA_LEVEL) on.
     #[serde(skip)]
     pub retention: crate::Retention,
+    /// Whether the user may forward mail; `None` if no resource says so. Stored from
+    /// [`TAGGED_LEVEL`](crate::TAGGED_LEVEL) on.
+    #[serde(skip)]
+    pub user_forwarding: Option<bool>,
 }
 
 impl MailboxRecord {
     /// The `recipients_per_hour` of a mailbox that is exempt from the cluster's sending limit.
     pub const UNLIMITED: u32 = u32::MAX;
+
+    /// Whether the administrator has forbidden the user's forwarding and Sieve `redirect`.
+    pub fn forbids_user_forwarding(&self) -> bool {
+        self.user_forwarding == Some(false)
+    }
 }
 
 /// Where the mail of a mailbox is sent on to.

@@ -34,6 +34,8 @@ impl<'a> Revision<'a> {
     pub const SIEVE_MARK: &'static str = "+sieve";
     /// Part of the fingerprint of a mailbox with a retention, for the same reason.
     pub const RETENTION_MARK: &'static str = "+retention";
+    /// Part of the fingerprint of a mailbox that allows or forbids its user's forwarding, for the same reason.
+    pub const USER_FORWARDING_MARK: &'static str = "+forward";
 
     /// Any text is a revision.
     pub fn parse(text: &'a str) -> Self {

@@ -17,6 +17,8 @@ pub struct DeskRegistration {
     pub address: String,
     /// The name shown to users.
     pub name: String,
+    /// Whether it requires an approval for forwarding.
+    pub approves_forwarding: bool,
     /// When it was last renewed, in Unix milliseconds.
     pub renewed_at: i64,
 }

@@ -24,7 +24,9 @@ impl Pipeline {
             decisions.push(match directory.resolve_from(recipient, envelope.user.as_ref()) {
                 Resolution::Mailbox(mailbox) => {
                     let domain = directory.domain(mailbox.address.domain());
+                    let own = directory.mail_settings(mailbox.id);
                     may_allow |= !mailbox.filters.allow.is_empty()
+                        || own.is_some_and(|own| !own.allow.is_empty() || own.forwarding.is_some())
                         || domain.is_some_and(|domain| !domain.filters.allow.is_empty())
                         // The mailbox that it forwards to may have an allow list.
                         || (assessment.external && directory.forwarding(mailbox.id).is_some());

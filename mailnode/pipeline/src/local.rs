@@ -107,6 +107,7 @@ pub(crate) async fn deliver(
         && groups.consensus.level() >= MAILBOX_DATA_LEVEL;
     let has_script = may_filter
         && (!mailbox.sieve.is_empty()
+            || groups.directory().user_forwarding(mailbox).is_some()
             || mailbox.auto_reply.as_ref().is_some_and(|reply| reply.applies_at(delivery.received))
             || sieve::is_known_to_filter(groups, mailbox));
     if !has_script {

@@ -14,9 +14,9 @@ use quorumail_screening::{
     Assessment, Score, Verdict,
     attachments::BlockedTypes,
     policy::{Decision, Policy, Thresholds},
-    senders::{self, SenderLists, Senders},
+    senders::{self, Listed, SenderLists, Senders},
 };
-use quorumail_store::{Directory, FilterPolicy, MailboxRecord};
+use quorumail_store::{Directory, FilterPolicy, MailSettings, MailboxRecord};
 
 use crate::{metrics::VerdictMetrics, probe};
 
@@ -87,7 +87,7 @@ impl Verdicts {
 
     /// By the cluster's settings alone, as for a remote recipient.
     pub(crate) fn for_cluster(&self, message: &Assessed<'_>) -> Decision {
-        decide(self.policy, &[], message, false)
+        decide(self.policy, &[], None, message, false)
     }
 
     /// For a recipient that has no settings of its own, such as a mailing list.
@@ -98,7 +98,7 @@ impl Verdicts {
         message: &Assessed<'_>,
     ) -> Decision {
         let domain = directory.domain(domain);
-        decide(self.policy, domain.as_ref().map(|domain| &domain.filters).as_slice(), message, false)
+        decide(self.policy, domain.as_ref().map(|domain| &domain.filters).as_slice(), None, message, false)
     }
 
     /// The message with the mark that keeps lists from distributing it unmoderated; `None` if all of them deliver it.
@@ -123,20 +123,22 @@ impl Verdicts {
     ) -> Decision {
         if probe::is_mailbox(directory, &mailbox.address) {
             // A probe measures delivery, and must not fail because a filter dislikes its text.
-            return decide(Policy { thresholds: None, ..self.policy }, &[], message, false);
+            return decide(Policy { thresholds: None, ..self.policy }, &[], None, message, false);
         }
         let domain = directory.domain(mailbox.address.domain());
         let inherited = FilterPolicy::default();
         let overrides = [&mailbox.filters, domain.as_ref().map_or(&inherited, |domain| &domain.filters)];
         let borrows_name = self.mark_impersonation && borrows_name(directory, mailbox, message);
-        decide(self.policy, &overrides, message, borrows_name)
+        let own = directory.mail_settings(mailbox.id);
+        decide(self.policy, &overrides, own.as_deref(), message, borrows_name)
     }
 }
 
-/// `overrides` are in order of precedence.
+/// `overrides` are in order of precedence. The user's `own` lists take precedence over all but a denial in them.
 fn decide(
     cluster: Policy,
     overrides: &[&FilterPolicy],
+    own: Option<&MailSettings>,
     message: &Assessed<'_>,
     borrows_name: bool,
 ) -> Decision {
@@ -155,7 +157,11 @@ fn decide(
         let lists = SenderLists { allow: &policy.allow, deny: &policy.deny };
         lists.find(message.senders(), message.assessment.author_authenticated)
     });
-    Policy { thresholds, ..cluster }.decide(&message.assessment, listed, borrows_name)
+    let own = own.filter(|_| !matches!(listed, Some(Listed::Denied(_)))).and_then(|own| {
+        let lists = SenderLists { allow: &own.allow, deny: &own.deny };
+        lists.find(message.senders(), message.assessment.author_authenticated)
+    });
+    Policy { thresholds, ..cluster }.decide(&message.assessment, own.or(listed), borrows_name)
 }
 
 /// Whether a sender outside the mailbox's namespace displays the name of a user inside it.

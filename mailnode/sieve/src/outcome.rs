@@ -11,6 +11,8 @@ pub struct Outcome {
     pub copies: Vec<FileInto>,
     /// Each address once.
     pub redirects: Vec<Address>,
+    /// Whether a script ran a `redirect` that it was [denied](crate::Script::deny_redirects).
+    pub has_denied_redirect: bool,
     /// The reason for refusing the message. There are no other actions then.
     pub reject: Option<String>,
     /// A reply, which is subject to [`Vacation::addressee`] and to tracking.

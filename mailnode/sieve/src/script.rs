@@ -15,6 +15,7 @@ pub struct Script {
     pub(crate) includes: BTreeSet<String>,
     pub(crate) tests_folders: bool,
     pub(crate) redirects: bool,
+    pub(crate) denies_redirects: bool,
     pub(crate) has_variables: bool,
 }
 
@@ -32,6 +33,12 @@ impl Script {
     /// Whether it has a `redirect` command.
     pub fn redirects(&self) -> bool {
         self.redirects
+    }
+
+    /// Makes its `redirect` commands set [`Outcome::has_denied_redirect`](crate::Outcome::has_denied_redirect) and
+    /// send nothing.
+    pub fn deny_redirects(&mut self) {
+        self.denies_redirects = true;
     }
 }
 

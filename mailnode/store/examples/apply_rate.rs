@@ -98,6 +98,7 @@ fn directory(store: &Store) -> Result<(), Box<dyn std::error::Error>> {
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
             retention: Default::default(),
+            user_forwarding: None,
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

@@ -428,6 +428,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
     }
     credentials::everything(view, &mut all)?;
     security::everything(view, &mut all)?;
+    crate::mail_settings::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));

@@ -145,6 +145,7 @@ fn execute(
             | Op::SetPassword { .. }
             | Op::RecordLogins(_)
             | Op::ChangeSecurity { .. }
+            | Op::SetMailSettings { .. }
             | Op::ChangeAcl { .. }
             | Op::RetireList { .. }
             | Op::ForgetRetiredList { .. }
@@ -258,6 +259,9 @@ fn execute(
         }
         Op::RecordLogins(histories) => crate::credentials::record_logins(txn, histories),
         Op::ChangeSecurity { mailbox, by, change } => crate::security::change(txn, mailbox, by, change, at),
+        Op::SetMailSettings { mailbox, settings, restore } => {
+            crate::mail_settings::set(txn, mailbox, settings, restore)
+        }
         Op::ChangeAcl { mailbox, change } => crate::sharing::change_acl(txn, mailbox, change),
         Op::Found(founding) => accounts::found(txn, founding),
         Op::ExpectAccounts(until) => accounts::expect(txn, until),

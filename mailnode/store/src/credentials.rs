@@ -97,6 +97,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
     let changes = [
         (keys::PASSWORD, DirectoryChange::Password(mailbox, None)),
         (keys::LOGINS, DirectoryChange::Logins(mailbox, None)),
+        (keys::MAIL_SETTINGS, DirectoryChange::MailSettings(mailbox, None)),
         (keys::SECURITY, DirectoryChange::Security(mailbox, None)),
         (keys::SESSIONS, DirectoryChange::Sessions(mailbox, Vec::new())),
     ];

@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 
 use crate::{
     AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
-    ListId, ListPart, ListRecord, LoginHistory, MailboxId, MailboxRecord, PasswordOverride, SecretHash,
-    StoredMailbox, StsMode, Timestamp, display_names::DisplayNames, grants::GrantIndex,
+    ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord, PasswordOverride,
+    SecretHash, StoredMailbox, StsMode, Timestamp, display_names::DisplayNames, grants::GrantIndex,
     security::SecurityIndex,
 };
 
@@ -71,6 +71,7 @@ pub(crate) enum DirectoryChange {
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     Password(MailboxId, Option<Arc<PasswordOverride>>),
     Logins(MailboxId, Option<LoginHistory>),
+    MailSettings(MailboxId, Option<Arc<MailSettings>>),
     Security(MailboxId, Option<Arc<AccountSecurity>>),
     Sessions(MailboxId, Vec<BrowserSession>),
     Acl(MailboxId, Vec<AclEntry>),
@@ -101,6 +102,7 @@ struct Maps {
     /// Only those in force, also of deleted mailboxes.
     passwords: HashMap<MailboxId, Arc<PasswordOverride>>,
     security: SecurityIndex,
+    mail_settings: HashMap<MailboxId, Arc<MailSettings>>,
     logins: HashMap<MailboxId, LoginHistory>,
     /// Live mailboxes that are not in `logins`.
     without_logins: HashSet<MailboxId>,
@@ -238,6 +240,16 @@ impl Directory {
     /// Where the mail of a mailbox is sent on to; none: it is not.
     pub fn forwarding(&self, mailbox: MailboxId) -> Option<Arc<Forwarding>> {
         self.0.read().forwardings.get(&mailbox).cloned()
+    }
+
+    /// The forwarding and sender lists of a mailbox's user; `None` if the user never set any.
+    pub fn mail_settings(&self, mailbox: MailboxId) -> Option<Arc<MailSettings>> {
+        self.0.read().mail_settings.get(&mailbox).cloned()
+    }
+
+    /// The forwarding that the user has set, unless the administrator forbids it.
+    pub fn user_forwarding(&self, mailbox: &MailboxRecord) -> Option<Forwarding> {
+        self.mail_settings(mailbox.id)?.forwarding.clone().filter(|_| !mailbox.forbids_user_forwarding())
     }
 
     /// A mailing list by id.
@@ -483,6 +495,10 @@ impl Maps {
             DirectoryChange::Password(id, Some(password)) => drop(self.passwords.insert(id, password)),
             DirectoryChange::Security(id, security) => self.security.set_account(id, security),
             DirectoryChange::Sessions(id, sessions) => self.security.set_sessions(id, sessions),
+            DirectoryChange::MailSettings(id, None) => drop(self.mail_settings.remove(&id)),
+            DirectoryChange::MailSettings(id, Some(settings)) => {
+                drop(self.mail_settings.insert(id, settings))
+            }
             DirectoryChange::Logins(id, None) => drop(self.logins.remove(&id)),
             DirectoryChange::Logins(id, Some(history)) => {
                 self.without_logins.remove(&id);

@@ -155,6 +155,8 @@ pub(crate) const LOGINS: u8 = 111;
 pub(crate) const SECURITY: u8 = 170;
 /// Mailbox, in the directory: its browser sessions.
 pub(crate) const SESSIONS: u8 = 171;
+/// Mailbox, in the directory: its user's forwarding and sender lists (`mail_settings.rs`).
+pub(crate) const MAIL_SETTINGS: u8 = 175;
 
 /// Mailbox, in the directory: the ACL entries of its folders (`sharing.rs`).
 pub(crate) const ACL: u8 = 125;
@@ -187,6 +189,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | FLAG_BLOCK..=DIGEST_FAMILY
             | PASSWORD..=LOGINS
             | SECURITY..=SESSIONS
+            | MAIL_SETTINGS
             | ACL..=SHARE_BINDING
             | DESK_RECORD..=DESK_SPACE
     )

@@ -41,6 +41,7 @@ mod index;
 mod keys;
 mod lists;
 mod live;
+mod mail_settings;
 #[cfg(feature = "simulation")]
 mod memory;
 mod message_reader;

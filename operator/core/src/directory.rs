@@ -335,6 +335,8 @@ pub struct DesiredMailbox {
     pub forward_to: Vec<String>,
     /// Whether what is sent on stays as well.
     pub keep_forwarded: bool,
+    /// Whether its user may forward mail, if its resource or its domain says so.
+    pub user_forwarding: Option<bool>,
     /// Addresses that it may send as besides its own, in lower case.
     pub send_as: Vec<String>,
     /// What it grants to others. The plan resolves it from the resource's shares.
@@ -374,6 +376,7 @@ impl DesiredMailbox {
             may_login: spec.permissions.login,
             forward_to: spec.forwarding.as_ref().map(|forwarding| sorted(&forwarding.to)).unwrap_or_default(),
             keep_forwarded: spec.forwarding.as_ref().is_some_and(|forwarding| forwarding.keep_copy),
+            user_forwarding: spec.allow_user_forwarding,
             send_as: sorted(&spec.permissions.send_as),
             shares: BTreeSet::new(),
             sieve: spec.sieve.clone().unwrap_or_default(),
@@ -534,8 +537,11 @@ impl FingerprintKey {
             hash.list(&mailbox.forward_to);
             hash.number(u64::from(mailbox.keep_forwarded));
         }
-        let marks =
-            limit.to_owned() + hash.sieve(mailbox) + hash.shares(mailbox) + hash.retention(mailbox.retention);
+        let marks = limit.to_owned()
+            + hash.sieve(mailbox)
+            + hash.shares(mailbox)
+            + hash.retention(mailbox.retention)
+            + hash.user_forwarding(mailbox.user_forwarding);
         let filters = hash.filters(mailbox.filters.as_ref());
         if mailbox.send_as.is_empty() {
             return mailbox.owner.mark(&(hash.finish() + &marks + filters));
@@ -630,6 +636,14 @@ impl Fields {
         self.text("retention");
         [trash_seconds, junk_seconds, archive_seconds].into_iter().for_each(|seconds| self.number(seconds));
         quorumail_model::Revision::RETENTION_MARK
+    }
+
+    /// Adds whether the user may forward mail, if that is set, and returns the mark for the revision.
+    fn user_forwarding(&mut self, is_allowed: Option<bool>) -> &'static str {
+        let Some(is_allowed) = is_allowed else { return "" };
+        self.text("allowUserForwarding");
+        self.number(u64::from(is_allowed));
+        quorumail_model::Revision::USER_FORWARDING_MARK
     }
 
     /// Adds the settings, if there are any, and returns the mark that announces them in the fingerprint.
@@ -788,6 +802,7 @@ impl Step {
                 revision: key.mailbox(mailbox),
                 forward_to: mailbox.forward_to.clone(),
                 keep_forwarded: mailbox.keep_forwarded,
+                user_forwarding: mailbox.user_forwarding,
                 send_as: mailbox.send_as.clone(),
                 shares: mailbox.shares.iter().map(admin::Share::from).collect(),
                 sieve: mailbox.sieve.clone(),

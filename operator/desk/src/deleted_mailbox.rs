@@ -40,6 +40,7 @@ pub fn resource(was: &admin::Mailbox, name: &str, cluster: Option<Value>, defaul
     say("filters", json!(filters), filters.is_some());
     let retention = was.retention.as_ref().map(quorumail_core::retention::from_proto);
     say("retention", json!(retention), retention.is_some());
+    say("allowUserForwarding", json!(was.user_forwarding), was.user_forwarding.is_some());
     say("sieve", json!(was.sieve), !was.sieve.is_empty());
     say("autoReply", json!(was.auto_reply.as_ref().map(auto_reply)), was.auto_reply.is_some());
     say("suspended", true.into(), was.suspended);

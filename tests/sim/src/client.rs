@@ -608,6 +608,7 @@ impl Client {
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
             retention: Default::default(),
+            user_forwarding: None,
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

@@ -55,6 +55,7 @@ fn of_every_kind_at(level: u32) -> Node {
         permissions: Permissions { send: true, receive: false, login: true },
         recipients_per_hour: 0,
         retention: Default::default(),
+        user_forwarding: None,
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),

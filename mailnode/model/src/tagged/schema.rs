@@ -16,13 +16,13 @@ use crate::{
     AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BrowserSession, Command, CommandError,
     CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId, FolderSource,
     Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret, LoginHistory,
-    MailboxId, MailboxRecord, MessageKey, ModSeq, Op, PartitionId, PasswordChange, PasswordOverride,
-    Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage,
-    QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite,
-    RestorePlace, Retention, Rights, SecretHash, SecurityChange, Share, SharedBody, SpecialUse,
-    StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList,
-    StoredSessions, StsMode, SubscriberChange, Subscription, Timestamp, Totp, Uid, UidRange, UidValidity,
-    UploadId, UploadedMessage,
+    MailSettings, MailboxId, MailboxRecord, MessageKey, ModSeq, Op, PartitionId, PasswordChange,
+    PasswordOverride, Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason,
+    QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
+    RecordCondition, RecordWrite, RestorePlace, Retention, Rights, SecretHash, SecurityChange, Share,
+    SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport,
+    StoredRetiredList, StoredSessions, StsMode, SubscriberChange, Subscription, Timestamp, Totp, Uid,
+    UidRange, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -58,6 +58,7 @@ messages! {
         35 => sieve,
         36 => auto_reply,
         40 => retention,
+        48 => user_forwarding,
     }
     AutoReply { 1 => subject, 2 => text, 3 => start, 4 => end }
     FilterPolicy { 1 => junk, 2 => quarantine, 3 => reject, 4 => allow, 5 => deny }
@@ -93,6 +94,7 @@ messages! {
 messages! {
     PasswordOverride { 1 => hash, 2 => set_at, 3 => expires, 4 => restored_over }
     LoginHistory { 1 => mailbox, 2 => since, 3 => last }
+    MailSettings { 1 => version, 2 => forwarding, 3 => allow, 4 => deny }
     AccountSecurity { 1 => totp, 2 => app_passwords, 3 => restored_over }
     Totp { 1 => secret, 2 => enabled_at, 3 => last_step, 4 => recovery_codes, 5 => failures, 6 => failed_at }
     AppPassword { 1 => hash, 2 => name, 3 => created }
@@ -251,6 +253,7 @@ oneofs! {
         161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
         210 => ChangeSecurity { 1 => mailbox, 2 => by, 3 => change },
+        220 => SetMailSettings { 1 => mailbox, 2 => settings, 3 => restore },
     }
     SecurityChange {
         1 => EnableTotp(totp),

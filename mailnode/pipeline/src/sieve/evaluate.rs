@@ -127,8 +127,12 @@ async fn load(groups: &Groups, data: &MailboxData, mailbox: &MailboxRecord) -> R
     let own = active_script(data, super::known_active_script(groups, mailbox)).await?;
     let resource = (!mailbox.sieve.is_empty()).then(|| (RESOURCE_SCRIPT.to_owned(), mailbox.sieve.clone()));
     let mut program = Program::default();
-    for (name, text) in own.into_iter().chain(resource) {
-        program.scripts.push(compile(name, text).await?);
+    let may_redirect = !mailbox.forbids_user_forwarding();
+    if let Some((name, text)) = own {
+        program.scripts.push(compile(name, text, may_redirect).await?);
+    }
+    if let Some((name, text)) = resource {
+        program.scripts.push(compile(name, text, true).await?);
     }
     let mut requested = BTreeSet::new();
     loop {
@@ -142,7 +146,8 @@ async fn load(groups: &Groups, data: &MailboxData, mailbox: &MailboxRecord) -> R
         }
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
         for record in data.get(&keys).await.map_err(unavailable)? {
-            let (name, script) = compile(record.key[SCRIPT_PREFIX.len()..].to_owned(), text(&record)).await?;
+            let (name, script) =
+                compile(record.key[SCRIPT_PREFIX.len()..].to_owned(), text(&record), may_redirect).await?;
             program.included.insert(name, script);
         }
     }
@@ -166,9 +171,14 @@ async fn active_script(
     Err(unavailable("the active Sieve script keeps changing"))
 }
 
-async fn compile(name: String, text: String) -> Result<(String, Script), Failure> {
+async fn compile(name: String, text: String, may_redirect: bool) -> Result<(String, Script), Failure> {
     compute(move || match quorumail_sieve::compile(&text) {
-        Ok(script) => Ok((name, script)),
+        Ok(mut script) => {
+            if !may_redirect {
+                script.deny_redirects();
+            }
+            Ok((name, script))
+        }
         Err(error) => Err(format!("script {name:?}, {error}")),
     })
     .await

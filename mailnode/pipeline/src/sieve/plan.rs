@@ -11,7 +11,7 @@ use quorumail_authentication::suspect;
 use quorumail_message::{Address, headers};
 use quorumail_screening::{Verdict, policy::Cause};
 use quorumail_sieve::{DuplicateCheck, FileInto, Outcome, vacation::Vacation};
-use quorumail_store::{Directory, MailboxRecord};
+use quorumail_store::{Directory, Forwarding, MailboxRecord};
 
 use super::{
     Report,
@@ -65,12 +65,19 @@ impl Plan {
                 Outcome::keep()
             }
         };
-        let Outcome { copies, redirects, reject, vacation, duplicate_checks } = outcome;
+        let Outcome { copies, redirects, has_denied_redirect, reject, vacation, duplicate_checks } = outcome;
         let reject = reject.as_deref().map(reply_text);
-        let is_wanted = !copies.is_empty() || !redirects.is_empty();
+        let is_wanted = !copies.is_empty() || !redirects.is_empty() || has_denied_redirect;
         let mut plan = Self { copies, redirects, reject, reply: None, duplicate_checks, report };
-        plan.restrict(delivery, in_dialogue);
+        if has_denied_redirect {
+            plan.report.skipped("redirect", "the administrator forbids forwarding by this user");
+            plan.keep();
+        }
         let directory = groups.directory();
+        if is_wanted && let Some(forwarding) = directory.user_forwarding(delivery.mailbox) {
+            plan.forward(forwarding, delivery);
+        }
+        plan.restrict(delivery, in_dialogue);
         plan.reply = match vacation {
             Some(_) if !may_send(delivery.mailbox) => {
                 plan.report.skipped("vacation", MAY_NOT_SEND);
@@ -96,6 +103,18 @@ impl Plan {
         }
     }
 
+    /// Adds the user's forwarding as redirects. It can replace the copy in the INBOX, but none that a script has filed.
+    fn forward(&mut self, forwarding: Forwarding, delivery: &LocalDelivery<'_>) {
+        if let Some(reason) = forbids_redirect(delivery) {
+            return self.report.skipped("redirect", reason);
+        }
+        self.redirects.retain(|address| !forwarding.to.contains(address));
+        self.redirects.extend(forwarding.to);
+        if !forwarding.keep_copy {
+            self.copies.retain(|copy| copy.folder.is_some());
+        }
+    }
+
     fn restrict(&mut self, delivery: &LocalDelivery<'_>, in_dialogue: bool) {
         let is_forged_spam =
             delivery.decision.verdict != Verdict::Deliver && delivery.decision.cause == Cause::Dmarc;
@@ -105,8 +124,7 @@ impl Plan {
             self.copies = vec![FileInto::default()];
         }
         if !self.redirects.is_empty()
-            && let Some(reason) =
-                forbids_sending(delivery).or((!may_send(delivery.mailbox)).then_some(MAY_NOT_SEND))
+            && let Some(reason) = forbids_redirect(delivery)
         {
             self.report.skipped("redirect", reason);
             self.redirects.clear();
@@ -180,6 +198,11 @@ fn forbids_sending(delivery: &LocalDelivery<'_>) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+/// Why this mailbox must not send the message on.
+fn forbids_redirect(delivery: &LocalDelivery<'_>) -> Option<&'static str> {
+    forbids_sending(delivery).or((!may_send(delivery.mailbox)).then_some(MAY_NOT_SEND))
 }
 
 /// Why nothing must be sent to the reverse-path: it would be backscatter.

@@ -54,6 +54,10 @@ impl Run<'_> {
         self.require_no_reject("redirect")?;
         let (_, address) = addresses::parse_one(&self.expand(address)?)?;
         self.implicit_keep &= copy;
+        if self.frame.denies_redirects {
+            self.outcome.has_denied_redirect = true;
+            return Ok(());
+        }
         if !self.outcome.redirects.contains(&address) {
             self.outcome.redirects.push(address);
         }
@@ -64,8 +68,9 @@ impl Run<'_> {
     }
 
     pub(super) fn reject(&mut self, reason: &Text) -> Result<(), String> {
-        let Outcome { copies, redirects, reject, vacation, .. } = &self.outcome;
-        if !copies.is_empty() || !redirects.is_empty() || reject.is_some() || vacation.is_some() {
+        let Outcome { copies, redirects, has_denied_redirect, reject, vacation, .. } = &self.outcome;
+        let has_redirect = *has_denied_redirect || !redirects.is_empty();
+        if !copies.is_empty() || has_redirect || reject.is_some() || vacation.is_some() {
             return Err(
                 "reject cannot be combined with keep, fileinto, redirect, vacation or reject".to_owned()
             );

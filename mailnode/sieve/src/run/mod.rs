@@ -107,6 +107,7 @@ enum Flow {
 struct Frame<'a> {
     name: &'a str,
     has_variables: bool,
+    denies_redirects: bool,
     variables: HashMap<String, String>,
     captures: Vec<String>,
 }
@@ -129,7 +130,12 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn script(&mut self, name: &'a str, script: &'a Script) -> Result<Flow, RunError> {
-        let frame = Frame { name, has_variables: script.has_variables, ..Frame::default() };
+        let frame = Frame {
+            name,
+            has_variables: script.has_variables,
+            denies_redirects: script.denies_redirects,
+            ..Frame::default()
+        };
         let caller = std::mem::replace(&mut self.frame, frame);
         self.callers.push(name);
         self.included.insert(name);

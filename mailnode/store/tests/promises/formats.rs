@@ -41,6 +41,7 @@ pub fn every_kind() -> Vec<(Op, &'static [u8])> {
         permissions: Permissions { send: true, receive: false, login: true },
         recipients_per_hour: 0,
         retention: Default::default(),
+        user_forwarding: None,
         sieve: String::new(),
         auto_reply: None,
         send_as: Vec::new(),

@@ -411,6 +411,7 @@ pub fn mailbox(text: &str, aliases: &[&str]) -> Op {
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
             retention: Default::default(),
+            user_forwarding: None,
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

@@ -173,6 +173,7 @@ impl Fields {
             aliases: addresses(&self.aliases),
             forward_to: addresses(&self.forward_to),
             shares: Default::default(),
+            user_forwarding: None,
         };
         Ok(Draft::Rights(address, rights))
     }

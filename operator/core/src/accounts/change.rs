@@ -46,6 +46,28 @@ impl Topic {
     }
 }
 
+/// A mailbox's `allowUserForwarding`, from the fewest rights to the most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum UserForwarding {
+    /// `false`.
+    Forbidden,
+    /// Not set. Where forwarding needs approval, that leaves the user's own Sieve scripts.
+    Unset,
+    /// `true`.
+    Allowed,
+}
+
+impl UserForwarding {
+    fn of(setting: Option<bool>) -> Self {
+        setting.map_or(Self::Unset, |is_allowed| if is_allowed { Self::Allowed } else { Self::Forbidden })
+    }
+
+    fn setting(self) -> Option<bool> {
+        (self != Self::Unset).then_some(self == Self::Allowed)
+    }
+}
+
 /// What a mailbox may send and receive, and who else gets its mail. Addresses are in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -65,6 +87,10 @@ pub struct Rights {
     /// What it grants to others. Only a plan resolves shares, and a [`Change`] has only those that differ.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shares: BTreeSet<Grant>,
+    /// Whether its user may forward mail. Only a plan resolves the domain's default, and a [`Change`] has this only if
+    /// it differs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_forwarding: Option<UserForwarding>,
 }
 
 fn lower(addresses: &[String]) -> BTreeSet<String> {
@@ -82,6 +108,7 @@ impl Rights {
             aliases: lower(&spec.aliases),
             forward_to: spec.forwarding.as_ref().map(|forwarding| lower(&forwarding.to)).unwrap_or_default(),
             shares: BTreeSet::new(),
+            user_forwarding: None,
         }
     }
 
@@ -95,6 +122,7 @@ impl Rights {
             aliases: lower(&mailbox.aliases),
             forward_to: lower(&mailbox.forward_to),
             shares: mailbox.shares.clone(),
+            user_forwarding: Some(UserForwarding::of(mailbox.user_forwarding)),
         }
     }
 
@@ -107,6 +135,7 @@ impl Rights {
             aliases: lower(&mailbox.aliases),
             forward_to: lower(&mailbox.forward_to),
             shares: mailbox.shares.iter().map(Grant::from).collect(),
+            user_forwarding: Some(UserForwarding::of(mailbox.user_forwarding)),
         }
     }
 
@@ -118,16 +147,19 @@ impl Rights {
         mailbox.forward_to = self.forward_to.iter().cloned().collect();
         mailbox.keep_forwarded &= !self.forward_to.is_empty();
         mailbox.shares.clone_from(&self.shares);
+        mailbox.user_forwarding =
+            self.user_forwarding.map_or(mailbox.user_forwarding, UserForwarding::setting);
     }
 
-    /// The rights that apply while `asked` awaits approval. Removing an alias, a forwarding target or a share does not
-    /// wait: it frees the address for others, or ends a leak.
+    /// The rights that apply while `asked` awaits approval. Removing an alias, a forwarding target, a share or the
+    /// user's forwarding does not wait: it frees the address for others, or ends a leak.
     #[must_use]
     pub fn while_awaiting(&self, asked: &Self) -> Self {
         Self {
             aliases: &self.aliases & &asked.aliases,
             forward_to: &self.forward_to & &asked.forward_to,
             shares: already_granted(&self.shares, &asked.shares),
+            user_forwarding: self.user_forwarding.min(asked.user_forwarding),
             ..self.clone()
         }
     }
@@ -241,6 +273,9 @@ impl Change {
     pub fn rights(in_force: &Rights, asked: &Rights) -> Option<Self> {
         let (mut before, mut after) = (in_force.while_awaiting(asked), asked.clone());
         (before.shares, after.shares) = (&before.shares - &after.shares, &after.shares - &before.shares);
+        if before.user_forwarding.is_none() || before.user_forwarding == after.user_forwarding {
+            (before.user_forwarding, after.user_forwarding) = (None, None);
+        }
         (before != after).then_some(Self::Rights { before, after })
     }
 
@@ -268,7 +303,11 @@ impl Change {
             | (Self::NewList { .. }, Some(InForce::List(_))) => Progress::InForce,
             (Self::NewMailbox { .. } | Self::NewList { .. }, _) => Progress::Outstanding,
             (Self::Rights { before, after }, Some(InForce::Mailbox(now))) => {
-                let now = Rights { shares: already_granted(&now.shares, &after.shares), ..now.clone() };
+                let now = Rights {
+                    shares: already_granted(&now.shares, &after.shares),
+                    user_forwarding: now.user_forwarding.min(after.user_forwarding),
+                    ..now.clone()
+                };
                 if now == *after {
                     Progress::InForce
                 } else if now == *before || now.while_awaiting(after) == *before {

@@ -329,9 +329,10 @@ impl Round<'_> {
         if !covers_rights {
             (plain.send_as, plain.forward_to) = (BTreeSet::new(), BTreeSet::new());
         }
-        // The request for a new mailbox does not show who its selectors match.
+        // The request for a new mailbox shows neither who its selectors match nor the defaults of its domain.
         if policy.governs(&realm, Topic::Permissions) {
             plain.shares.clear();
+            plain.user_forwarding = plain.user_forwarding.min(Some(super::change::UserForwarding::Unset));
         }
         if plain == asked {
             return Ok(None);

@@ -62,6 +62,8 @@ pub struct Plan {
     default_quotas: BTreeMap<String, Quota>,
     /// Retention of mailboxes that have none of their own, by domain.
     default_retentions: BTreeMap<String, quorumail_crds::retention::Retention>,
+    /// `allowUserForwarding` of mailboxes that have none of their own, by domain.
+    default_user_forwarding: BTreeMap<String, bool>,
     /// Who has each domain and alias of a domain.
     domains: Claims,
     /// Who has each address of a mailbox or a mailing list.
@@ -310,6 +312,9 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
         if let Some(retention) = domain.spec.default_retention.as_ref().filter(|_| is_its_own) {
             plan.default_retentions.insert(wanted.domain.clone(), retention.clone());
         }
+        if let Some(is_allowed) = domain.spec.allow_user_forwarding.filter(|_| is_its_own) {
+            plan.default_user_forwarding.insert(wanted.domain.clone(), is_allowed);
+        }
         // Its keys cannot be told for now: it goes on with those that the mailnodes have.
         let is_unsigned = signing.is_none() && seen.listing.domains.contains_key(&wanted.domain);
         let is_asked = is_its_own && is_allowed && !is_paused(domain);
@@ -554,6 +559,8 @@ fn judge_mailbox(
     };
     let quota = plan.default_quota(&address);
     let mut wanted = DesiredMailbox::new(&mailbox.spec, owner.clone(), credential, quota);
+    wanted.user_forwarding =
+        wanted.user_forwarding.or(plan.default_user_forwarding.get(domain_of(&address)).copied());
     if mailbox.spec.retention.is_none() {
         wanted.retention = crate::retention::to_proto(plan.default_retentions.get(domain_of(&address)));
     }

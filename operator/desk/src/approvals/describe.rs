@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorumail_core::accounts::change::UserForwarding;
 use quorumail_crds::mailinglist::{ListMember, ListRole, Posting, Subscription};
 
 use super::{Change, Request, Rights};
@@ -51,11 +52,17 @@ pub(super) fn one_line(text: &str) -> String {
     text.chars().map(|c| if is_layout(c) { ' ' } else { c }).collect()
 }
 
-fn rights(rights: &Rights) -> [(&'static str, String); 7] {
+fn rights(rights: &Rights) -> [(&'static str, String); 8] {
     let flag = |allowed: bool| if allowed { "yes" } else { "no" }.to_owned();
     let all = |addresses: &BTreeSet<String>| match addresses.is_empty() {
         true => "none".to_owned(),
         false => addresses.iter().map(String::as_str).collect::<Vec<_>>().join(", "),
+    };
+    let user_forwarding = match rights.user_forwarding {
+        None => "none",
+        Some(UserForwarding::Forbidden) => "forbidden",
+        Some(UserForwarding::Unset) => "only by the user's Sieve scripts",
+        Some(UserForwarding::Allowed) => "allowed, to any address",
     };
     [
         ("May send", flag(rights.send)),
@@ -64,6 +71,7 @@ fn rights(rights: &Rights) -> [(&'static str, String); 7] {
         ("Aliases", all(&rights.aliases)),
         ("May also send as", all(&rights.send_as)),
         ("Forwards to", all(&rights.forward_to)),
+        ("Forwarding by the user", user_forwarding.to_owned()),
         ("Shared with", all(&rights.shares.iter().map(ToString::to_string).collect())),
     ]
 }

@@ -148,8 +148,9 @@ async fn propose(
             let InForce::Mailbox(mut before) = in_force(desk, &address).await? else {
                 return invalid(format!("{address} is a mailing list"));
             };
-            // The form leaves the shares as they are.
+            // The form leaves these as they are.
             before.shares.clear();
+            before.user_forwarding = None;
             if before == after {
                 return invalid(format!("{address} already has these rights"));
             }

@@ -292,9 +292,13 @@ fn of_mailbox(facts: &AddressFacts, state: &AddressState, mailbox: &admin::Mailb
             "Release a message that was filtered by mistake.",
         ));
     }
-    if !mailbox.forward_to.is_empty() {
-        let text = format!("mail for {owner} is forwarded to {}", mailbox.forward_to.join(", "));
-        found.push(match mailbox.keep_forwarded {
+    let forwardings = [
+        (&mailbox.forward_to, mailbox.keep_forwarded, ""),
+        (&state.user_forward_to, state.user_keeps_forwarded, " by the user's own setting"),
+    ];
+    for (to, keeps_copy, origin) in forwardings.into_iter().filter(|(to, ..)| !to.is_empty()) {
+        let text = format!("mail for {owner} is forwarded to {}{origin}", to.join(", "));
+        found.push(match keeps_copy {
             true => Finding::note(Cause::Forwarding, text),
             false => Finding::warning(
                 Cause::Forwarding,

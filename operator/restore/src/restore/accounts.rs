@@ -415,6 +415,7 @@ fn put_mailbox(
         may_receive: record.permissions.receive && !locked,
         may_login: record.permissions.login && !locked,
         recipients_per_hour: record.recipients_per_hour,
+        user_forwarding: record.user_forwarding,
         retention: (!locked && !record.retention.is_off()).then_some(admin::Retention {
             trash_seconds: record.retention.trash_seconds,
             junk_seconds: record.retention.junk_seconds,
@@ -468,6 +469,7 @@ mod tests {
             permissions: Permissions { send: true, receive: true, login: true },
             recipients_per_hour: 0,
             retention: Default::default(),
+            user_forwarding: None,
             sieve: String::new(),
             auto_reply: None,
             send_as: Vec::new(),

@@ -19,6 +19,7 @@ mod desk;
 pub mod files;
 mod incoming;
 mod lists;
+mod mail_settings;
 mod maildir;
 mod missing;
 mod pack_order;
@@ -481,6 +482,7 @@ pub async fn restore(
     let has_all = directory.loaded.damage().is_empty();
     accounts::restore(admin, &mut parts, request, was_lost, has_all, &tally).await?;
     passwords::restore(admin, &directory.store().directory(), &parts, request, was_lost, &tally).await?;
+    mail_settings::restore(admin, &directory.store().directory(), &parts, request, &tally).await?;
     if request.scope == Scope::Cluster {
         tally.add(|restored| {
             restored.dkim_keys.clone_from(&parts.keys);

@@ -30,6 +30,7 @@ pub(super) async fn restore(
             address: record.address.to_string(),
             declared_hash: record.password_hash.clone(),
             any_hash: was_lost,
+            mail_settings: Vec::new(),
             password_hash: password.as_ref().map(|password| password.hash.clone()).unwrap_or_default(),
             password_set: millis(password.as_ref().map(|password| password.set_at)),
             password_expires: millis(password.as_ref().and_then(|password| password.expires)),
