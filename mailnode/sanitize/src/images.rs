@@ -1,0 +1,80 @@
+//! Decides which image URLs stay in a document.
+
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+};
+
+use url::Url;
+
+/// Most references to the message's own images. Each becomes a URL that is longer than the reference.
+const MAX_INLINE_REFERENCES: usize = 2000;
+/// Longest URL of a remote image.
+const MAX_URL: usize = 8 * 1024;
+/// Raster formats only: SVG is a document format.
+const DATA_TYPES: [&str; 6] = ["png", "gif", "jpeg", "jpg", "webp", "bmp"];
+
+pub(crate) struct Images {
+    allow_remote: bool,
+    inline: HashMap<String, String>,
+    inline_references: AtomicUsize,
+    has_remote: AtomicBool,
+}
+
+impl Images {
+    pub(crate) fn new(allow_remote: bool, inline: HashMap<String, String>) -> Self {
+        Self {
+            allow_remote,
+            inline,
+            inline_references: AtomicUsize::new(0),
+            has_remote: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether [`Images::resolve`] has seen a remote URL.
+    pub(crate) fn has_remote(&self) -> bool {
+        self.has_remote.load(Ordering::Relaxed)
+    }
+
+    /// The URL to load in place of `source`, if any. It is safe in a quoted CSS string within `<style>`.
+    pub(crate) fn resolve(&self, source: &str) -> Option<String> {
+        let source = source.trim();
+        let (scheme, rest) = source.split_once(':')?;
+        let url = match scheme.to_ascii_lowercase().as_str() {
+            "cid" => {
+                let url = self.inline.get(rest).or_else(|| self.inline.get(&percent_decode(rest)))?;
+                let count = self.inline_references.fetch_add(1, Ordering::Relaxed);
+                (count < MAX_INLINE_REFERENCES).then(|| url.clone())?
+            }
+            "data" => return data_url(rest),
+            "http" | "https" if source.len() <= MAX_URL => {
+                let url = Url::parse(source).ok()?;
+                self.has_remote.store(true, Ordering::Relaxed);
+                self.allow_remote.then(|| url.into())?
+            }
+            _ => return None,
+        };
+        Some(url.replace('\\', "%5C").replace('"', "%22").replace('<', "%3C"))
+    }
+}
+
+/// RFC 2397.
+fn data_url(content: &str) -> Option<String> {
+    let (subtype, data) = content.strip_prefix("image/")?.split_once(";base64,")?;
+    let data: String = data.split_ascii_whitespace().collect();
+    let is_base64 = data.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte));
+    (is_base64 && DATA_TYPES.contains(&subtype)).then(|| format!("data:image/{subtype};base64,{data}"))
+}
+
+/// RFC 2392 2: a Content-ID is percent-encoded in its URL.
+fn percent_decode(text: &str) -> String {
+    let mut pieces = text.split('%');
+    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
+    for piece in pieces {
+        match piece.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
+            Some(byte) => bytes.extend([byte].iter().chain(&piece.as_bytes()[2..])),
+            None => bytes.extend(b"%".iter().chain(piece.as_bytes())),
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
