@@ -15,6 +15,8 @@ pub const AUTO_REPLY_ENABLED_KEY: &str = "autoreply/enabled";
 pub const DELIVERY_KEYS: [&str; 2] = [ACTIVE_SCRIPT_KEY, AUTO_REPLY_ENABLED_KEY];
 /// Written with every change of annotations.
 pub const METADATA_REVISION: &str = "state/metadata";
+/// The order in which a user's JMAP clients list folders.
+pub const FOLDER_ORDER_KEY: &str = "jmap/sort-order";
 /// Prefix of the keys of Sieve scripts; the script's name follows.
 pub const SCRIPT_PREFIX: &str = "sieve/script/";
 /// Prefix of the subscriptions to names.
@@ -24,7 +26,7 @@ const FOLDER_PREFIX: &str = "folder/";
 
 /// Whether a change of this key is announced to the watchers of its mailbox.
 pub fn is_announced(key: &str) -> bool {
-    key == METADATA_REVISION || key.starts_with(SUBSCRIPTION_PREFIX)
+    key == METADATA_REVISION || key == FOLDER_ORDER_KEY || key.starts_with(SUBSCRIPTION_PREFIX)
 }
 
 /// The name of a mailbox's record space. It has no `@`, so it is never the name of a support desk's space.

@@ -548,6 +548,16 @@ pub enum Op {
         /// From a backup: the version is ignored, and nothing happens if the mailbox has ever had settings.
         restore: bool,
     },
+
+    // ---- users' uploads, from level 3 ----
+    /// Keeps the one [`Op::Chunk`] of an upload for reading: [`Op::DropChunks`] treats it as if it had come at `until`,
+    /// and it no longer counts among the chunks that wait. Refused with [`Refusal::Incomplete`] if it is missing.
+    KeepUpload {
+        /// Which upload.
+        upload: UploadId,
+        /// The end of its use.
+        until: Timestamp,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

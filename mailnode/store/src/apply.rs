@@ -200,6 +200,7 @@ fn execute(
             discard(txn, &uploads)?;
             Ok(Applied::Done)
         }
+        Op::KeepUpload { upload, until } => chunks::keep(txn, upload, until),
         Op::DropChunks(before) => chunks::drop_before(txn, before),
         Op::PutDomain(record) => accounts::put_domain(txn, source.record(record)?, None),
         Op::PutSigningDomain { record, keys, sts } => {

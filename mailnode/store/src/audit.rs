@@ -127,7 +127,7 @@ impl Store {
                     table.insert(BodyId(number(1)), entry);
                 }
                 keys::CHUNK => {
-                    chunks += 1;
+                    chunks += u64::from(chunks::is_waiting(key));
                     *references.entry(records::decode::<Chunk>(value)?.body).or_default() += 1;
                 }
                 _ => {}

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BodyId, FolderId, MailboxId, Store, StoreError, Uid, body_table, keys,
+    BodyId, FolderId, MailboxId, Store, StoreError, Uid, UploadId, body_table, chunks, keys,
     records::{self, Message},
     txn::View,
 };
@@ -31,6 +31,8 @@ pub enum BodyQuery {
     Locate(MailboxId, FolderId, Uid),
     /// A range of bytes. Only the records that overlap it are read, or only blocks of them, and checksums are verified.
     Read(BodyId, Range<u32>),
+    /// The body of an upload that [`Op::KeepUpload`](crate::Op::KeepUpload) keeps.
+    LocateUpload(UploadId),
 }
 
 /// The reply to a [`BodyQuery`].
@@ -91,6 +93,9 @@ impl Store {
                         return Ok(None);
                     };
                     Ok(Some(reply(LOCATED, &records::decode::<Message>(&value)?.body.id.0.to_le_bytes())))
+                }
+                BodyQuery::LocateUpload(upload) => {
+                    Ok(chunks::kept_body(&view, *upload)?.map(|body| reply(LOCATED, &body.0.to_le_bytes())))
                 }
                 BodyQuery::Read(body, range) => self.read_range(&view, group, *body, range),
             }

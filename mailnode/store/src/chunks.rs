@@ -3,6 +3,8 @@
 //!
 //! A chunk is a body of its own, held by an entry of this table until the command that names the upload is applied: its
 //! body then consists of the chunks. What is never claimed is dropped an hour later by the janitor.
+//!
+//! A user's upload stays in this table for longer, under the number [`KEPT`].
 
 use std::ops::ControlFlow;
 
@@ -20,6 +22,9 @@ use crate::{
 pub(crate) const MAX_WAITING: u64 = 4096;
 /// Chunks of one upload at most.
 pub(crate) const MAX_CHUNKS: u32 = 1024;
+/// The number of a chunk that is kept for reading. Such chunks do not count towards [`MAX_WAITING`], so that users'
+/// uploads cannot keep large messages out.
+const KEPT: u32 = u32::MAX;
 /// Chunks that one command drops at most; the janitor comes again.
 const DROP_AT_ONCE: usize = 1024;
 
@@ -78,6 +83,25 @@ pub(crate) fn take_first(txn: &mut Txn<'_>, upload: UploadId) -> Result<Arrived,
     Ok(Arrived { id: chunk.body, len: chunk.len, content: Content::Entered })
 }
 
+/// Applies [`Op::KeepUpload`](crate::Op::KeepUpload).
+pub(crate) fn keep(txn: &mut Txn<'_>, upload: UploadId, until: Timestamp) -> Result<Applied, Stop> {
+    let chunk = claim(txn, upload, 0)?;
+    discard(txn, upload)?;
+    txn.put(keys::chunk(upload, KEPT), records::encode(&Chunk { at: until, ..chunk }));
+    Ok(Applied::Done)
+}
+
+/// The body of an upload that is kept.
+pub(crate) fn kept_body<V: View>(view: &V, upload: UploadId) -> Result<Option<BodyId>, StoreError> {
+    let Some(value) = view.get(&keys::chunk(upload, KEPT))? else { return Ok(None) };
+    Ok(Some(records::decode::<Chunk>(&value)?.body))
+}
+
+/// Whether the chunk with this key counts as waiting.
+pub(crate) fn is_waiting(key: &[u8]) -> bool {
+    !key.ends_with(&KEPT.to_be_bytes())
+}
+
 /// Takes a chunk out of the table; the reference to its body is the caller's.
 fn claim(txn: &mut Txn<'_>, upload: UploadId, number: u32) -> Result<Chunk, Stop> {
     let key = keys::chunk(upload, number);
@@ -113,8 +137,10 @@ fn drop_where(
         Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     for (key, body) in found {
+        if is_waiting(&key) {
+            count(txn, -1)?;
+        }
         txn.remove(key);
-        count(txn, -1)?;
         body_table::release(txn, body)?;
     }
     Ok(())

@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use quorumail_consensus::GroupId;
-use quorumail_store::{BodyId, BodyQuery, BodyReply, Octets, Rights, Uid};
+use quorumail_store::{BodyId, BodyQuery, BodyReply, Octets, Rights, Uid, UploadId};
 
 use super::{FolderKey, Mailbox, MailboxError, READ_TIMEOUT, unexpected};
 use crate::groups::Groups;
@@ -41,9 +41,24 @@ impl Mailbox {
         };
         Ok(source.map(Body))
     }
+
+    /// The content of an upload in the user's partition, without a check of its owner.
+    pub(super) async fn upload_body(&self, upload: UploadId) -> Result<Option<Body>, MailboxError> {
+        match query(&self.groups, self.group, BodyQuery::LocateUpload(upload)).await? {
+            Some(BodyReply::Located(id)) => {
+                Ok(Some(Body(Source::Stored { groups: Arc::clone(&self.groups), group: self.group, id })))
+            }
+            Some(BodyReply::Gone) => Ok(None),
+            _ => unexpected("LocateUpload"),
+        }
+    }
 }
 
 impl Body {
+    pub(super) fn empty() -> Self {
+        Self(Source::Loaded(Bytes::new()))
+    }
+
     /// The bytes of `range`, as far as the body reaches; `None` if the body has been purged. Large bodies are stored in
     /// chunks of [`CHUNK_BYTES`](crate::groups::CHUNK_BYTES), and the first read of a chunk verifies all of it.
     pub async fn read(&self, range: Range<u32>) -> Result<Option<Bytes>, MailboxError> {

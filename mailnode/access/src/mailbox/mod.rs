@@ -23,6 +23,7 @@ mod staging;
 mod subscriptions;
 mod transfer;
 mod types;
+mod uploads;
 mod waiting;
 
 use std::{sync::Arc, time::Duration};
@@ -46,6 +47,7 @@ pub use self::{
     quota::QuotaRoot,
     staging::{AppendTransaction, NewMessage},
     types::{Changes, Folder, FolderKey, MailboxError, Selection, Since, Stored},
+    uploads::{MAX_UPLOAD_BYTES, MAX_UPLOADS, UPLOAD_LIFETIME},
     waiting::AccountWatch,
 };
 use crate::{

@@ -254,6 +254,7 @@ oneofs! {
         170 => Unfiltered { 1 => mailbox, 2 => op },
         210 => ChangeSecurity { 1 => mailbox, 2 => by, 3 => change },
         220 => SetMailSettings { 1 => mailbox, 2 => settings, 3 => restore },
+        230 => KeepUpload { 1 => upload, 2 => until },
     }
     SecurityChange {
         1 => EnableTotp(totp),

@@ -86,3 +86,31 @@ fn a_mailbox_over_its_quota_can_replace_a_message_with_a_smaller_one() {
     assert_eq!(messages(&node.store), ["short"]);
     node.store.audit(GROUP).unwrap();
 }
+
+#[test]
+fn a_kept_upload_is_readable_after_compaction_and_a_snapshot_until_its_time_is_over() {
+    let read = |store: &Store| {
+        let ask = |query: BodyQuery| BodyReply::decode(&store.query_bytes(GROUP, query.encode())).unwrap();
+        let BodyReply::Located(body) = ask(BodyQuery::LocateUpload(UploadId(2))) else { return None };
+        Some(ask(BodyQuery::Read(body, 3..9)))
+    };
+    let (mut node, mut other) = (in_memory(), in_memory());
+    stage(&mut node);
+    assert_eq!(read(&node.store), None);
+    let keep = |upload| Op::KeepUpload { upload: UploadId(upload), until: Timestamp(100) };
+    assert_eq!(run(&mut node, keep(9), b""), Err(Refusal::Incomplete));
+    run(&mut node, keep(2), b"").unwrap();
+    run(&mut node, Op::DropChunks(Timestamp(100)), b"").unwrap();
+    node.bodies.set_floor(NO_LOG);
+    compact_all(&mut compactor(&node, EVERYTHING));
+    transfer(&node.store, &other.store, GROUP);
+    other.index = node.index;
+    for node in [&mut node, &mut other] {
+        assert_eq!(read(&node.store), Some(BodyReply::Range(Bytes::from_static(b"two ch"))));
+        node.store.audit(GROUP).unwrap();
+        run(node, Op::DropChunks(Timestamp(101)), b"").unwrap();
+        assert_eq!(read(&node.store), None);
+        assert!(node.store.backup(GROUP).unwrap().next_body().unwrap().is_none());
+        node.store.audit(GROUP).unwrap();
+    }
+}
