@@ -226,6 +226,22 @@ pub trait Backend: Send + Sync + 'static {
         remote: IpAddr,
     ) -> Result<Arc<dyn Mailbox>, LoginFailure>;
 
+    /// The discovery URL of the OpenID Connect provider whose tokens [`Backend::token_login`] accepts. OAUTHBEARER and
+    /// XOAUTH2 are offered only if there is one.
+    fn token_discovery_url(&self) -> Option<&str> {
+        None
+    }
+
+    /// As [`Backend::login`], with a bearer token. `user` is whom the client claims to be, if it says so.
+    async fn token_login(
+        &self,
+        _user: Option<&str>,
+        _token: &str,
+        _remote: IpAddr,
+    ) -> Result<Arc<dyn Mailbox>, LoginFailure> {
+        Err(LoginFailure::Denied)
+    }
+
     /// The memory that sessions may use for messages. By default one budget without a spool for the whole process.
     fn memory(&self) -> Arc<Budget> {
         static DEFAULT: LazyLock<Arc<Budget>> = LazyLock::new(Arc::default);

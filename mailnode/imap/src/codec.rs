@@ -78,6 +78,8 @@ pub struct Framer {
     /// Start of the line at hand within the frame.
     line_start: usize,
     max_message: u64,
+    /// Octets of the longest command or line before login.
+    max_before_login: usize,
     authenticated: bool,
     /// Whether APPEND and REPLACE are returned line by line.
     streams: bool,
@@ -95,6 +97,7 @@ impl Framer {
             message: 0,
             line_start: 0,
             max_message,
+            max_before_login: MAX_COMMAND_BEFORE_LOGIN,
             authenticated: false,
             streams: false,
             in_append: false,
@@ -105,6 +108,11 @@ impl Framer {
     /// the literal from the buffer and calls [`Framer::continue_append`], or calls [`Framer::skip`].
     pub(crate) fn streaming(max_message: u64) -> Self {
         Self { streams: true, ..Self::new(max_message) }
+    }
+
+    /// Raises the limit before login, so that a bearer token fits.
+    pub(crate) fn allow_tokens(&mut self) {
+        self.max_before_login = quorumail_listener::bearer::MAX_LINE;
     }
 
     /// Whether no part of a command has been received.
@@ -137,8 +145,8 @@ impl Framer {
 
     /// Throws away what was read but not used: what came in plain text before TLS must not count (RFC 9051 11.1).
     pub fn clear(&mut self) {
-        let Self { max_message, authenticated, streams, .. } = *self;
-        *self = Self { authenticated, streams, ..Self::new(max_message) };
+        let Self { max_message, max_before_login, authenticated, streams, .. } = *self;
+        *self = Self { max_before_login, authenticated, streams, ..Self::new(max_message) };
     }
 
     /// The next command, if the buffer holds all of it.
@@ -202,7 +210,7 @@ impl Framer {
     /// One line that is no command (an answer to a SASL challenge, DONE), without its CRLF. Err: too long or not
     /// ended properly.
     pub fn next_line(&mut self) -> Option<Result<Bytes, &'static str>> {
-        let limit = if self.authenticated { MAX_COMMAND } else { MAX_COMMAND_BEFORE_LOGIN };
+        let limit = self.max_command();
         let Some(at) = find_lf(&self.buffer) else {
             return (self.buffer.len() > limit).then_some(Err("line too long"));
         };
@@ -256,7 +264,7 @@ impl Framer {
     }
 
     fn max_command(&self) -> usize {
-        if self.authenticated { MAX_COMMAND } else { MAX_COMMAND_BEFORE_LOGIN }
+        if self.authenticated { MAX_COMMAND } else { self.max_before_login }
     }
 
     fn discard_limit(&self) -> u64 {

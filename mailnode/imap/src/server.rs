@@ -109,6 +109,9 @@ async fn session(stream: TcpStream, remote: IpAddr, shared: &Arc<Shared>, shutdo
     // Answers are written as a whole, so that waiting for more to send only delays them.
     let _ = stream.set_nodelay(true);
     let mut connection = Connection::new(stream, config.max_message_size, config.limits.write, shutdown);
+    if shared.backend.token_discovery_url().is_some() {
+        connection.framer.allow_tokens();
+    }
     let mut ready = Ok(());
     if let (true, Some(tls)) = (config.implicit_tls, &config.tls) {
         ready = connection.start_tls(tls.as_ref(), config.limits.handshake).await;

@@ -54,7 +54,9 @@ impl Mechanism {
             && discovery_url.bytes().all(|b| b.is_ascii_graphic() && !matches!(b, b'"' | b'\\'));
         match self {
             Self::OAuthBearer if fits => {
-                format!(r#"{{"status":"invalid_token","scope":"openid email","openid-configuration":"{discovery_url}"}}"#)
+                format!(
+                    r#"{{"status":"invalid_token","scope":"openid email","openid-configuration":"{discovery_url}"}}"#
+                )
             }
             Self::OAuthBearer => r#"{"status":"invalid_token","scope":"openid email"}"#.to_owned(),
             Self::XOAuth2 => r#"{"status":"401","schemes":"bearer","scope":"openid email"}"#.to_owned(),
@@ -82,7 +84,12 @@ mod tests {
     #[test]
     fn valid_responses_yield_the_user_and_the_token() {
         for (mechanism, response, user, token) in [
-            (OAuthBearer, "n,a=a@x.org,\x01host=x.org\x01port=143\x01auth=Bearer t.t==\x01\x01", Some("a@x.org"), "t.t=="),
+            (
+                OAuthBearer,
+                "n,a=a@x.org,\x01host=x.org\x01port=143\x01auth=Bearer t.t==\x01\x01",
+                Some("a@x.org"),
+                "t.t==",
+            ),
             (OAuthBearer, "n,,\x01auth=bearer t\x01\x01", None, "t"),
             (OAuthBearer, "y,a=a=3D2Cb@x.org,\x01auth=\x01\x01", Some("a=2Cb@x.org"), ""),
             (XOAuth2, "user=a@x.org\x01auth=Bearer t\x01\x01", Some("a@x.org"), "t"),

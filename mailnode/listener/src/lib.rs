@@ -5,6 +5,7 @@
 //! A [`Gate`] limits the connections, and [`session`] runs the sessions of POP3 and ManageSieve.
 
 mod accept;
+pub mod bearer;
 mod gate;
 mod proxy;
 pub mod sasl;

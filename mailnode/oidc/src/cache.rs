@@ -100,7 +100,11 @@ impl Cache {
         match result {
             Ok(metadata) => {
                 if state.fetched.is_none() || state.error.is_some() {
-                    tracing::info!(issuer, keys = metadata.keys.len(), "fetched the single sign-on provider's keys");
+                    tracing::info!(
+                        issuer,
+                        keys = metadata.keys.len(),
+                        "fetched the single sign-on provider's keys"
+                    );
                 }
                 *state = State { fetched: Some((Instant::now(), Arc::new(metadata))), error: None };
             }

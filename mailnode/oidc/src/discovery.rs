@@ -103,7 +103,10 @@ pub(crate) async fn fetch(settings: &Settings) -> Result<Metadata, String> {
     let document: Document = http::get(&client, location).await?;
     // Discovery 4.3.
     if document.issuer != settings.issuer {
-        return Err(format!("the provider calls itself {:?}; set exactly that as the issuer", document.issuer));
+        return Err(format!(
+            "the provider calls itself {:?}; set exactly that as the issuer",
+            document.issuer
+        ));
     }
     let authorization_endpoint = endpoint(&document.authorization_endpoint, is_local)?;
     let token_endpoint = endpoint(&document.token_endpoint, is_local)?;

@@ -68,7 +68,8 @@ impl Provider {
 
     /// Returns the user's address. `query` is the query string with which the browser returned to `redirect_uri`.
     pub async fn finish(&self, redirect_uri: &str, secret: &str, query: &str) -> Result<String, Error> {
-        let parameters: HashMap<String, String> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        let parameters: HashMap<String, String> =
+            form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         if secret.is_empty() || parameters.get("state") != Some(&derive("state", secret)) {
             return Err(Error::refused("the response belongs to another sign-in: its state differs"));
         }
@@ -97,10 +98,13 @@ impl Provider {
         ];
         match secret.as_deref() {
             None => form.push(("client_id", client_id)),
-            Some(secret) if metadata.posts_secret => form.extend([("client_id", client_id), ("client_secret", secret)]),
+            Some(secret) if metadata.posts_secret => {
+                form.extend([("client_id", client_id), ("client_secret", secret)])
+            }
             Some(secret) => {
                 // RFC 6749 2.3.1.
-                let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+                let encode =
+                    |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
                 request = request.basic_auth(encode(client_id), Some(encode(secret)));
             }
         }
@@ -110,7 +114,9 @@ impl Provider {
         let TokenResponse { id_token, error } = serde_json::from_slice(&body).unwrap_or_default();
         match (id_token, error_code(&error.unwrap_or_default())) {
             (Some(token), _) if status == StatusCode::OK => Ok(token),
-            (_, error) if error == "invalid_grant" => Err(Error::refused("the code is wrong, used or expired")),
+            (_, error) if error == "invalid_grant" => {
+                Err(Error::refused("the code is wrong, used or expired"))
+            }
             (_, error) => Err(Error::Unavailable(format!(
                 "the token endpoint returned {status} with the error {error:?} and no ID token; check the client's \
                  ID and secret"

@@ -34,7 +34,8 @@ pub(crate) fn client(issuer: &Url, ca_file: Option<&Path>) -> Result<Client, Str
         builder = builder.no_proxy();
     }
     if let Some(path) = ca_file {
-        let pem = std::fs::read(path).map_err(|error| format!("failed to read {}: {error}", path.display()))?;
+        let pem =
+            std::fs::read(path).map_err(|error| format!("failed to read {}: {error}", path.display()))?;
         let certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default();
         if certificates.is_empty() {
             return Err(format!("{} contains no certificate in PEM format", path.display()));

@@ -53,7 +53,8 @@ async fn document(State(issuer): State<Shared>) -> (StatusCode, Json<Value>) {
 }
 
 async fn key_set(State(issuer): State<Shared>) -> Json<Value> {
-    let mut keys = vec![json!({"kty": "oct", "kid": "1", "k": "c2VjcmV0"}), json!({"kty": "RSA", "alg": "RSA-OAEP"})];
+    let mut keys =
+        vec![json!({"kty": "oct", "kid": "1", "k": "c2VjcmV0"}), json!({"kty": "RSA", "alg": "RSA-OAEP"})];
     for seed in issuer.lock().keys.clone() {
         let x = URL_SAFE_NO_PAD.encode(key(seed).public_key());
         keys.push(json!({"kty": "OKP", "crv": "Ed25519", "kid": seed.to_string(), "x": x}));
@@ -125,7 +126,10 @@ fn assert_refused(result: Result<String, Error>, words: &str) {
 
 #[track_caller]
 fn assert_unavailable(result: Result<String, Error>, words: &str) {
-    assert!(matches!(&result, Err(Error::Unavailable(reason)) if reason.contains(words)), "{words}: {result:?}");
+    assert!(
+        matches!(&result, Err(Error::Unavailable(reason)) if reason.contains(words)),
+        "{words}: {result:?}"
+    );
 }
 
 #[tokio::test]
@@ -153,8 +157,11 @@ async fn a_token_is_accepted_only_with_valid_claims() {
         assert_refused(provider.verify_bearer(&token(&issuer, 1, changes)).await, words);
     }
 
-    let provider =
-        Provider::new(Settings { audiences: vec!["imap".to_owned()], address_claim: "upn".to_owned(), ..settings });
+    let provider = Provider::new(Settings {
+        audiences: vec!["imap".to_owned()],
+        address_claim: "upn".to_owned(),
+        ..settings
+    });
     let for_imap = token(&issuer, 1, json!({"aud": "imap", "upn": "bob@example.org"}));
     assert_eq!(provider.verify_bearer(&for_imap).await.unwrap(), "bob@example.org");
     assert_refused(provider.verify_bearer(&token(&issuer, 1, json!({}))).await, "another audience");
@@ -189,7 +196,10 @@ async fn a_rotated_key_is_fetched_but_unknown_keys_cannot_flood_the_provider() {
     let (issuer, settings) = start().await;
     let provider = Provider::with_timing(settings.clone(), Timing { pause: HOUR, ..Timing::default() });
     for seed in 2..20 {
-        assert_refused(provider.verify_bearer(&token(&issuer, seed, json!({}))).await, "not signed with a key");
+        assert_refused(
+            provider.verify_bearer(&token(&issuer, seed, json!({}))).await,
+            "not signed with a key",
+        );
     }
     assert_eq!(issuer.lock().fetches, 1);
 
@@ -249,7 +259,10 @@ async fn a_flow_finishes_on_another_node_with_pkce_and_the_clients_secret() {
     std::fs::write(file.path(), "s3:cret\n").unwrap();
     settings.client_secret_file = Some(file.path().to_owned());
     let (secret, asked) = authorize(&Provider::new(settings.clone())).await;
-    assert_eq!([&asked["tenant"], &asked["redirect_uri"], &asked["code_challenge_method"]], ["a", RETURN, "S256"]);
+    assert_eq!(
+        [&asked["tenant"], &asked["redirect_uri"], &asked["code_challenge_method"]],
+        ["a", RETURN, "S256"]
+    );
     let answer = json!({"id_token": token(&issuer, 1, json!({"nonce": asked["nonce"]}))});
     issuer.lock().answer = (StatusCode::OK, answer);
     let query = format!("code=c&state={}", asked["state"]);

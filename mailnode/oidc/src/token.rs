@@ -68,11 +68,15 @@ impl Provider {
     fn address(&self, claims: &Claims) -> Result<String, Error> {
         // Some providers send booleans as strings.
         if claims.get("email_verified").is_some_and(|verified| *verified == false || *verified == "false") {
-            return Err(Error::refused("the provider has not verified the address (email_verified is false)"));
+            return Err(Error::refused(
+                "the provider has not verified the address (email_verified is false)",
+            ));
         }
         let name = &self.settings.address_claim;
         let address = claims.get(name).and_then(Value::as_str);
-        address.map(ToOwned::to_owned).ok_or_else(|| Error::Refused(format!("the token has no claim {name:?}")))
+        address
+            .map(ToOwned::to_owned)
+            .ok_or_else(|| Error::Refused(format!("the token has no claim {name:?}")))
     }
 }
 

@@ -125,6 +125,22 @@ pub trait Backend: Send + Sync + 'static {
         Ok((self.authenticate(user, password, remote).await?, CancellationToken::new()))
     }
 
+    /// The discovery URL of the OpenID Connect provider whose tokens [`Backend::open_token_session`] accepts. OAUTHBEARER
+    /// and XOAUTH2 are offered only if there is one.
+    fn token_discovery_url(&self) -> Option<&str> {
+        None
+    }
+
+    /// As [`Backend::open_session`], with a bearer token. `user` is whom the client claims to be, if it says so.
+    async fn open_token_session(
+        &self,
+        _user: Option<&str>,
+        _token: &str,
+        _remote: IpAddr,
+    ) -> Result<(Identity, CancellationToken), AuthFailure> {
+        Err(AuthFailure::Denied)
+    }
+
     /// Whether `identity` (or anybody, without one) may send with this reverse-path.
     async fn sender(
         &self,

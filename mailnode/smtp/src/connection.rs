@@ -5,13 +5,13 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, error::Elapsed, timeout, timeout_at},
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    AuthFailure, Backend, Closed, Config, Event, Limit, Observer, Reject,
+    AuthFailure, Backend, Closed, Config, Event, Identity, Limit, Observer, Reject,
     machine::{Answer, Call, Machine, Step, Waiting},
 };
 
@@ -53,6 +53,7 @@ pub(crate) async fn run(context: &Context, stream: TcpStream) -> Closed {
     let ends = Instant::now() + context.config.limits.session;
     let mut machine = Machine::new(Arc::clone(&context.config), context.remote, context.config.implicit_tls);
     machine.offer_parameters(context.backend.keeps_parameters());
+    machine.offer_tokens(context.backend.token_discovery_url());
     if !context.config.implicit_tls {
         match drive(context, &mut machine, stream, ends).await {
             Exit::Closed(closed) => closed,
@@ -248,17 +249,23 @@ async fn ask(context: &Context, machine: &Machine, call: Call, revoked: &mut Can
         context.observer.observe(service, Event::Limited(Limit::Backend));
         Reject { code: 451, enhanced: "4.3.0", text: "Processing timed out; try again later".into() }
     };
+    let mut authenticated = |answer: Result<Result<(Identity, CancellationToken), AuthFailure>, Elapsed>| {
+        let answer = answer.unwrap_or_else(|_| {
+            late();
+            Err(AuthFailure::Unavailable)
+        });
+        Answer::Authenticate(answer.map(|(identity, token)| {
+            *revoked = token;
+            identity
+        }))
+    };
     match call {
         Call::Authenticate { user, password } => {
-            let answer = timeout(bound, backend.open_session(&user, &password, context.remote)).await;
-            let answer = answer.unwrap_or_else(|_| {
-                late();
-                Err(AuthFailure::Unavailable)
-            });
-            Answer::Authenticate(answer.map(|(identity, token)| {
-                *revoked = token;
-                identity
-            }))
+            authenticated(timeout(bound, backend.open_session(&user, &password, context.remote)).await)
+        }
+        Call::Token(bearer) => {
+            let opening = backend.open_token_session(bearer.user.as_deref(), &bearer.token, context.remote);
+            authenticated(timeout(bound, opening).await)
         }
         Call::Sender(sender) => {
             let answer = timeout(bound, backend.sender_from(machine.client(), sender.as_ref())).await;

@@ -17,6 +17,7 @@ use crate::{
 };
 
 mod auth;
+mod bearer;
 mod chunking;
 mod lines;
 mod refusals;
@@ -49,6 +50,7 @@ enum Phase {
 /// What is needed to go on after an answer.
 enum Pending {
     Authenticate,
+    Token(quorumail_listener::bearer::Mechanism),
     Sender(Option<Address>, MailParameters),
     Recipient(RecipientParameters),
     Accept { octets: usize, recipients: usize },
@@ -88,6 +90,8 @@ pub(crate) struct Machine {
     remote: IpAddr,
     tls: bool,
     offers_parameters: bool,
+    /// Set if bearer tokens are accepted.
+    token_discovery_url: Option<String>,
     /// Whether the next line comes directly after a chunk.
     follows_chunk: bool,
     phase: Phase,
@@ -111,6 +115,7 @@ impl Machine {
             remote,
             tls,
             offers_parameters: false,
+            token_discovery_url: None,
             follows_chunk: false,
             phase: Phase::Command,
             input: Vec::new(),
@@ -299,7 +304,9 @@ impl Machine {
             if self.may_start_tls() {
                 lines.push("STARTTLS".into());
             }
-            if self.may_authenticate() && self.identity.is_none() {
+            if self.offers_tokens() {
+                lines.push("AUTH PLAIN LOGIN OAUTHBEARER XOAUTH2".into());
+            } else if self.may_authenticate() && self.identity.is_none() {
                 lines.push("AUTH PLAIN LOGIN".into());
             }
         }
@@ -493,6 +500,9 @@ impl Machine {
         };
         match (pending, answer) {
             (Pending::Authenticate, Answer::Authenticate(result)) => self.authenticated(result),
+            (Pending::Token(mechanism), Answer::Authenticate(result)) => {
+                self.token_checked(mechanism, result)
+            }
             (Pending::Sender(reverse_path, parameters), Answer::Sender(result)) => match result {
                 Ok(()) => {
                     self.draft = Some(Draft {

@@ -1,10 +1,12 @@
 //! TLS and login. RFC 9051 6.2; RFC 4616 (PLAIN), RFC 4959 (SASL-IR).
 
+use std::sync::Arc;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorumail_listener::sasl::plain;
+use quorumail_listener::{bearer::Mechanism, sasl::plain};
 
 use super::{Done, Reply, Session};
-use crate::{Closed, Event, Limit, LoginFailure};
+use crate::{Closed, Event, Limit, LoginFailure, Mailbox};
 
 impl Session {
     pub(super) fn tls_offered(&self) -> bool {
@@ -49,7 +51,11 @@ impl Session {
         let (shared, remote) = (self.shared.clone(), self.remote);
         let limit = shared.config.limits.backend;
         let outcome = tokio::time::timeout(limit, shared.backend.login(user, password, remote)).await;
-        match outcome.unwrap_or(Err(LoginFailure::Unavailable)) {
+        self.conclude_login(outcome.unwrap_or(Err(LoginFailure::Unavailable))).await
+    }
+
+    pub(super) async fn conclude_login(&mut self, outcome: Result<Arc<dyn Mailbox>, LoginFailure>) -> Done {
+        match outcome {
             Ok(mailbox) => {
                 self.connection.revoked = mailbox.revocation().unwrap_or_default();
                 self.mailbox = Some(mailbox);
@@ -81,6 +87,11 @@ impl Session {
     }
 
     pub(super) async fn authenticate(&mut self, mechanism: &str, initial: Option<Vec<u8>>) -> Done {
+        if let Some(bearer) = Mechanism::named(mechanism)
+            && self.shared.backend.token_discovery_url().is_some()
+        {
+            return self.authenticate_token(bearer, initial).await;
+        }
         if mechanism != "PLAIN" {
             return Err(Reply::no("[CANNOT]", "unsupported authentication mechanism, use PLAIN").into());
         }
@@ -101,7 +112,7 @@ impl Session {
     }
 
     /// An empty challenge, and the decoded response.
-    async fn challenge(&mut self) -> Result<Vec<u8>, super::Stop> {
+    pub(super) async fn challenge(&mut self) -> Result<Vec<u8>, super::Stop> {
         self.connection.out.line("+ ");
         let until = self.until();
         let line = match self.connection.next_line(until).await? {

@@ -14,7 +14,11 @@ impl Session {
         self.connection.is_tls() && self.shared.backend.token_discovery_url().is_some()
     }
 
-    pub(super) async fn authenticate_token(&mut self, mechanism: Mechanism, initial: Option<Vec<u8>>) -> Done {
+    pub(super) async fn authenticate_token(
+        &mut self,
+        mechanism: Mechanism,
+        initial: Option<Vec<u8>>,
+    ) -> Done {
         if self.mailbox.is_some() {
             return Err(Reply::bad("already logged in").into());
         }
@@ -34,7 +38,8 @@ impl Session {
         let outcome = outcome.unwrap_or(Err(LoginFailure::Unavailable));
         if matches!(outcome, Err(LoginFailure::Denied)) {
             // RFC 7628 3.2.2: the reason comes as a challenge, and the failure after the client's dummy response.
-            let challenge = mechanism.error_challenge(shared.backend.token_discovery_url().unwrap_or_default());
+            let challenge =
+                mechanism.error_challenge(shared.backend.token_discovery_url().unwrap_or_default());
             self.connection.out.line(&format!("+ {}", STANDARD.encode(challenge)));
             let until = self.until();
             if let Err(why) = self.connection.next_line(until).await? {

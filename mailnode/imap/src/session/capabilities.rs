@@ -52,6 +52,9 @@ impl Session {
             out.push_str(" STARTTLS");
         }
         out.push_str(if self.may_log_in() { " AUTH=PLAIN" } else { " LOGINDISABLED" });
+        if self.offers_tokens() {
+            out.push_str(" AUTH=OAUTHBEARER AUTH=XOAUTH2");
+        }
         out
     }
 

@@ -6,6 +6,7 @@
 mod acl;
 mod appending;
 mod auth;
+mod bearer;
 mod capabilities;
 mod catenate;
 mod copy;

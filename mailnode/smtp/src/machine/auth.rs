@@ -1,6 +1,7 @@
 //! The AUTH command. RFC 4954, RFC 4616 (PLAIN); LOGIN was never standardised but Outlook still speaks it.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use quorumail_listener::bearer::Mechanism;
 
 use super::{Call, Machine, Pending, Phase, Step};
 use crate::{AuthFailure, Event, Identity, Limit, ProtocolError, reply::Reply};
@@ -17,6 +18,10 @@ pub(super) enum Exchange {
     LoginUser,
     /// The second response of LOGIN.
     LoginPassword { user: String },
+    /// The response with a bearer token.
+    Token(Mechanism),
+    /// The dummy response to the error challenge for a token.
+    TokenRefused,
 }
 
 impl Machine {
@@ -36,9 +41,10 @@ impl Machine {
             // RFC 4954 4: once a session, and not within a message.
             return self.out_of_sequence("AUTH not allowed in this state");
         }
-        let (exchange, challenge) = match mechanism {
-            "PLAIN" => (Exchange::Plain, ""),
-            "LOGIN" => (Exchange::LoginUser, ASK_USER),
+        let (exchange, challenge) = match (mechanism, Mechanism::named(mechanism)) {
+            ("PLAIN", _) => (Exchange::Plain, ""),
+            ("LOGIN", _) => (Exchange::LoginUser, ASK_USER),
+            (_, Some(bearer)) if self.offers_tokens() => (Exchange::Token(bearer), ""),
             _ => {
                 let reply =
                     Reply::new(504, "5.5.4", "Unsupported authentication mechanism; use PLAIN or LOGIN");
@@ -61,6 +67,8 @@ impl Machine {
         let Phase::Auth(exchange) = std::mem::replace(&mut self.phase, Phase::Command) else {
             unreachable!("only called in this phase");
         };
+        // Whatever follows a refused token, it counts as a failure.
+        let line: &[u8] = if matches!(exchange, Exchange::TokenRefused) { &[] } else { line };
         if line == b"*" {
             // RFC 4954 4: the client gives up.
             return self
@@ -99,6 +107,11 @@ impl Machine {
                 Step::Again
             }
             Exchange::LoginPassword { user } => self.check(user, decoded),
+            Exchange::Token(mechanism) => self.check_token(mechanism, &decoded),
+            Exchange::TokenRefused => {
+                self.authenticated(Err(AuthFailure::Denied));
+                Step::Again
+            }
         }
     }
 

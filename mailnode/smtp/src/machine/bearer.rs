@@ -19,7 +19,8 @@ impl Machine {
 
     pub(super) fn check_token(&mut self, mechanism: Mechanism, response: &str) -> Step {
         let Some(bearer) = mechanism.parse(response.as_bytes()) else {
-            return self.refuse((ProtocolError::Syntax, Reply::new(501, "5.5.2", "Invalid bearer token response")));
+            return self
+                .refuse((ProtocolError::Syntax, Reply::new(501, "5.5.2", "Invalid bearer token response")));
         };
         self.phase = Phase::Calling(Pending::Token(mechanism));
         Step::Call(Call::Token(bearer))
@@ -66,9 +67,11 @@ mod tests {
     #[test]
     fn tokens_are_offered_only_for_submission_under_tls_with_an_issuer() {
         assert!(offered().transcript.ends_with("250 AUTH PLAIN LOGIN OAUTHBEARER XOAUTH2\r\n"));
-        for (service, url, tls) in
-            [(Service::Submission, None, true), (Service::Submission, Some("x"), false), (Service::Mx, Some("x"), true)]
-        {
+        for (service, url, tls) in [
+            (Service::Submission, None, true),
+            (Service::Submission, Some("x"), false),
+            (Service::Mx, Some("x"), true),
+        ] {
             let mut play = play(service, url, tls);
             assert!(!play.transcript.contains("OAUTH"), "{}", play.transcript);
             assert!(reply(&mut play, &format!("AUTH OAUTHBEARER {}", response("valid"))).starts_with("50"));

@@ -1,5 +1,7 @@
 //! Splits the input into command lines. A bare LF ends one too, as scripts send it; message data is stricter.
 
+use quorumail_listener::bearer;
+
 use super::{Machine, Phase, Step, chunking, refusals::Attempt};
 use crate::{Closed, Limit, ProtocolError, command, reply::Reply};
 
@@ -12,7 +14,13 @@ impl Machine {
     /// The next line without its line end. `None` if it is incomplete, or too long, which changes the phase.
     pub(super) fn take_line(&mut self) -> Option<Vec<u8>> {
         let is_auth = matches!(self.phase, Phase::Auth(_));
-        let max = if is_auth { MAX_AUTH_LINE } else { self.config.limits.command_line };
+        // Clients send long tokens in the AUTH command itself, although RFC 4954 4 tells them not to.
+        let starts_auth = self.input.get(..5).is_some_and(|verb| verb.eq_ignore_ascii_case(b"AUTH "));
+        let max = match is_auth {
+            _ if (is_auth || starts_auth) && self.offers_tokens() => bearer::MAX_LINE,
+            true => MAX_AUTH_LINE,
+            false => self.config.limits.command_line,
+        };
         match self.input.iter().position(|b| *b == b'\n') {
             Some(end) if end < max => {
                 let mut line: Vec<u8> = self.input.drain(..=end).collect();

@@ -1,5 +1,6 @@
 //! What passes between a session and its driver.
 
+use quorumail_listener::bearer::Bearer;
 use quorumail_memory::Incoming;
 use quorumail_message::{Address, MailParameters};
 
@@ -22,7 +23,12 @@ pub(crate) enum Step {
 
 /// A question to the backend.
 pub(crate) enum Call {
-    Authenticate { user: String, password: String },
+    Authenticate {
+        user: String,
+        password: String,
+    },
+    /// Answered with [`Answer::Authenticate`].
+    Token(Bearer),
     Sender(Option<Address>),
     Recipient(Address),
     Accept(Box<Message>),
@@ -33,6 +39,7 @@ impl std::fmt::Debug for Call {
         // The password stays out of logs.
         f.write_str(match self {
             Self::Authenticate { .. } => "Authenticate",
+            Self::Token(_) => "Token",
             Self::Sender(_) => "Sender",
             Self::Recipient(_) => "Recipient",
             Self::Accept(_) => "Accept",

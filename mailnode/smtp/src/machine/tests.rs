@@ -67,6 +67,10 @@ impl Play {
                     false => Err(AuthFailure::Denied),
                 })
             }
+            Call::Token(bearer) => Answer::Authenticate(match bearer.token.starts_with("valid") {
+                true => Ok(Identity { address: bearer.user.unwrap().parse().unwrap() }),
+                false => Err(AuthFailure::Denied),
+            }),
             Call::Sender(sender) => {
                 self.calls.push(format!("sender {sender:?}"));
                 Answer::Sender(sender.as_ref().map_or(Ok(()), judge))
