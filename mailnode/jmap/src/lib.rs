@@ -8,6 +8,7 @@ mod api;
 mod args;
 mod blobs;
 mod call;
+mod display;
 mod error;
 mod http;
 mod limits;
@@ -74,6 +75,7 @@ pub fn routes(jmap: Arc<Jmap>) -> Router {
         .route("/jmap/upload/{account}", post(blobs::upload::post))
         .route("/jmap/download/{account}/{blob}/{*name}", get(blobs::download::get))
         .route("/jmap/events", get(push::get))
+        .merge(display::routes())
         .with_state(jmap)
 }
 

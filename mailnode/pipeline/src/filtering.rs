@@ -106,6 +106,10 @@ fn judge(outcomes: &[Outcome], assessment: &mut Assessment) -> Result<Dispositio
         if let Some(score) = finding.score {
             assessment.add_filter_score(filter, score);
         }
+        // Such rules also match the click tracking of newsletters, so they count only if the filter objects.
+        if let Some(rule) = phishing_rule(&finding.detail).filter(|_| finding.action != Action::Clean) {
+            assessment.add_phishing(rule);
+        }
         match &finding.action {
             Action::Clean | Action::Spam => {}
             Action::Malware => assessment.add_malware(&finding.detail),
@@ -117,6 +121,15 @@ fn judge(outcomes: &[Outcome], assessment: &mut Assessment) -> Result<Dispositio
         }
     }
     Ok(disposition)
+}
+
+/// The first rule that speaks of phishing and raises the score, in a list such as `A(1.0),PHISHING(4.0)`.
+fn phishing_rule(rules: &str) -> Option<&str> {
+    rules.split(',').find_map(|rule| {
+        let (name, score) = rule.split_once('(').unwrap_or((rule, ""));
+        let counts = !score.starts_with('-') && score != "0.0)";
+        (counts && name.to_ascii_lowercase().contains("phish")).then(|| name.trim())
+    })
 }
 
 fn rejection(reply: &SmtpReply) -> Rejection {
@@ -145,6 +158,14 @@ fn enhanced_status(is_permanent: bool, status: (u16, u16)) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn phishing_is_recognised_in_the_rules_of_each_filter() {
+        assert_eq!(phishing_rule("R_SPF_NA(1.0),PHISHED_OPENPHISH(7.0)"), Some("PHISHED_OPENPHISH"));
+        assert_eq!(phishing_rule("HTML_MESSAGE,URI_PHISH"), Some("URI_PHISH"));
+        assert_eq!(phishing_rule("Heuristics.Phishing.Email"), Some("Heuristics.Phishing.Email"));
+        assert_eq!(phishing_rule("PHISHED_WHITELISTED(0.0),PHISH_OK(-1.0),BAYES_SPAM(5.1)"), None);
+    }
 
     #[test]
     fn a_filter_chooses_the_reply_within_what_smtp_allows() {

@@ -96,6 +96,8 @@ pub struct Assessment {
     pub added_scores: Vec<Contribution>,
     /// The name of the malware that a scanner found.
     pub malware: Option<String>,
+    /// The rule of a filter that recognised the message as phishing. It changes no verdict; webmail shows a warning.
+    pub phishing: Option<String>,
     /// The file name or content type of an attachment that the cluster blocks.
     pub blocked_attachment: Option<String>,
     /// Whether the message fails DMARC and its domain asks for `p=quarantine`.
@@ -124,6 +126,11 @@ impl Assessment {
         self.malware.get_or_insert_with(|| one_line(name));
     }
 
+    /// Records the rule that recognised phishing. The first is kept.
+    pub fn add_phishing(&mut self, rule: &str) {
+        self.phishing.get_or_insert_with(|| one_line(rule));
+    }
+
     /// Records that `source` asks for at least `verdict`. Neither thresholds nor allow lists override it.
     pub fn add_demand(&mut self, source: &str, verdict: Verdict, reason: &str) {
         if verdict > self.demand.as_ref().map_or(Verdict::Deliver, |demand| demand.verdict) {
@@ -145,7 +152,11 @@ impl Assessment {
         for (key, scores) in [("filter", &self.filter_scores), ("added", &self.added_scores)] {
             items.extend(scores.iter().map(|part| format!("{key}={} {}", part.score, escape(&part.source))));
         }
-        for (key, text) in [("malware", &self.malware), ("attachment", &self.blocked_attachment)] {
+        for (key, text) in [
+            ("malware", &self.malware),
+            ("phishing", &self.phishing),
+            ("attachment", &self.blocked_attachment),
+        ] {
             items.extend(text.iter().map(|text| format!("{key}={}", escape(text))));
         }
         if let Some(Demand { verdict, reason }) = &self.demand {
@@ -175,6 +186,7 @@ impl Assessment {
                 ("filter", _) => assessment.add_filter_score(&unescape(rest), points()),
                 ("added", _) => assessment.add_score(&unescape(rest), points()),
                 ("malware", _) => assessment.malware = Some(unescape(value)),
+                ("phishing", _) => assessment.phishing = Some(unescape(value)),
                 ("attachment", _) => assessment.blocked_attachment = Some(unescape(value)),
                 ("demand", _) => {
                     let verdict = Verdict::ALL.into_iter().find(|verdict| verdict.as_str() == first);

@@ -24,7 +24,8 @@ pub(super) fn of_message(message: &[u8], hostname: &str) -> Authentication {
     });
     // Quoted strings hold text that the sender chose, such as the HELO name.
     let unquoted: String = own.unwrap_or_default().split('"').step_by(2).collect();
-    let results: Vec<&str> = unquoted.split(';').filter_map(|result| result.split_whitespace().next()).collect();
+    let results: Vec<&str> =
+        unquoted.split(';').filter_map(|result| result.split_whitespace().next()).collect();
     let has = |result: &str| results.contains(&result);
     // That of MAIL FROM follows that of HELO.
     let spf_failed = results.iter().rfind(|result| result.starts_with("spf=")) == Some(&"spf=fail");
@@ -55,7 +56,8 @@ mod tests {
             (&["other.example; dmarc=pass"], Unknown),
         ];
         for (fields, expected) in cases {
-            let header = format!("Authentication-Results: {}\r\n\r\n", fields.join("\r\nAuthentication-Results: "));
+            let header =
+                format!("Authentication-Results: {}\r\n\r\n", fields.join("\r\nAuthentication-Results: "));
             assert_eq!(of_message(header.as_bytes(), "mx.example.org"), expected, "{fields:?}");
         }
     }

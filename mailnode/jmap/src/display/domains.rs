@@ -82,13 +82,15 @@ pub(super) fn imitates(host: &str, genuine: &str) -> bool {
 /// Whether a label mixes Latin letters with Cyrillic or Greek ones. UTS 39 5.1.
 pub(super) fn mixes_scripts(host: &str) -> bool {
     idna::domain_to_unicode(host).0.split('.').any(|label| {
-        label.contains(|c: char| c.is_ascii_alphabetic()) && label.contains(|c| matches!(c, '\u{370}'..='\u{52f}'))
+        label.contains(|c: char| c.is_ascii_alphabetic())
+            && label.contains(|c| matches!(c, '\u{370}'..='\u{52f}'))
     })
 }
 
 /// The same text for all labels that look alike. UTS 39 4.
 fn skeleton(label: &str) -> String {
-    let latin = |c: char| CONFUSABLES.iter().find(|(_, others)| others.contains(c)).map_or(c, |(latin, _)| *latin);
+    let latin =
+        |c: char| CONFUSABLES.iter().find(|(_, others)| others.contains(c)).map_or(c, |(latin, _)| *latin);
     let folded = fold(&idna::domain_to_unicode(label).0);
     let letters = folded.chars().filter(|c| !matches!(c, '-' | '\u{300}'..='\u{36f}'));
     letters.map(latin).collect::<String>().replace("rn", "m").replace("vv", "w")
@@ -119,10 +121,13 @@ mod tests {
     #[test]
     fn look_alikes_are_found_and_relatives_are_not() {
         let cyrillic = idna::domain_to_ascii("ex\u{430}mple.org").unwrap();
-        for host in ["examp1e.org", "exarnple.com", "exmaple.org", "ex-ample.org", "example.org.evil.test", &cyrillic] {
+        for host in
+            ["examp1e.org", "exarnple.com", "exmaple.org", "ex-ample.org", "example.org.evil.test", &cyrillic]
+        {
             assert!(imitates(host, "example.org"), "{host}");
         }
-        for host in ["example.org", "mail.example.org", "example.com", "example.org.uk", "sample.org", "org"] {
+        for host in ["example.org", "mail.example.org", "example.com", "example.org.uk", "sample.org", "org"]
+        {
             assert!(!imitates(host, "example.org"), "{host}");
         }
         assert!(!imitates("acne.org", "acme.org"));

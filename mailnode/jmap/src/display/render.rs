@@ -7,7 +7,8 @@ use quorumail_text::decode_header;
 use crate::parts::{Part, Structure};
 
 /// Raster formats that every browser shows.
-const IMAGE_TYPES: [&str; 6] = ["image/png", "image/jpeg", "image/gif", "image/webp", "image/bmp", "image/avif"];
+const IMAGE_TYPES: [&str; 6] =
+    ["image/png", "image/jpeg", "image/gif", "image/webp", "image/bmp", "image/avif"];
 
 /// `account_id` and `blob_id` have been looked up, so they are safe in a URL.
 pub(super) fn render(message: &[u8], account_id: &str, blob_id: &str, remote_images: bool) -> Rendered {
@@ -18,7 +19,8 @@ pub(super) fn render(message: &[u8], account_id: &str, blob_id: &str, remote_ima
     };
     let inline_images =
         structure.leaves().into_iter().filter_map(|part| Some((part.cid.clone()?, url(part)?))).collect();
-    let mut document = Document::new(Options { remote_images, inline_images, collapse_quotes: is_reply(message) });
+    let mut document =
+        Document::new(Options { remote_images, inline_images, collapse_quotes: is_reply(message) });
     let parts = structure.bodies().html;
     let has_html = parts.iter().any(|part| part.media_type == "text/html");
     for part in parts {

@@ -80,7 +80,11 @@ async fn notify_desk(account: &Account, email: &Email) -> Result<bool, MailboxEr
         internal_date: groups::now(),
         quota: desk.quota,
     };
-    match jmap.groups.propose(Groups::group(desk.partition), CommandId(id), append, report, WRITE_TIMEOUT).await {
+    match jmap
+        .groups
+        .propose(Groups::group(desk.partition), CommandId(id), append, report, WRITE_TIMEOUT)
+        .await
+    {
         Ok(_) => Ok(true),
         Err(CommandFailure::Unavailable(_) | CommandFailure::Refused(Refusal::Incomplete)) => {
             Err(MailboxError::Unavailable)
@@ -96,9 +100,11 @@ async fn notify_desk(account: &Account, email: &Email) -> Result<bool, MailboxEr
 fn compose(reporter: &Address, desk: &Address, message_id: &str, message: &[u8]) -> Bytes {
     let author = from::authors(message).unwrap_or_default().into_iter().next().unwrap_or_default();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@.-_+".contains(c);
-    let author: String = author.chars().take(MAX_ADDRESS).map(|c| if is_plain(c) { c } else { '_' }).collect();
+    let author: String =
+        author.chars().take(MAX_ADDRESS).map(|c| if is_plain(c) { c } else { '_' }).collect();
     let author = if author.is_empty() { "an unknown sender" } else { &author };
-    let (date, boundary) = (rfc5322_date(groups::now().0), format!("report-{:032x}", groups::random_command().0));
+    let (date, boundary) =
+        (rfc5322_date(groups::now().0), format!("report-{:032x}", groups::random_command().0));
     let start = format!(
         "Return-Path: <{reporter}>\r\nFrom: <{reporter}>\r\nTo: <{desk}>\r\nDate: {date}\r\n\
          Subject: Phishing report: mail from {author}\r\nMessage-ID: <{message_id}>\r\nMIME-Version: 1.0\r\n\
@@ -116,7 +122,8 @@ fn compose(reporter: &Address, desk: &Address, message_id: &str, message: &[u8])
 async fn move_to_junk(account: &Account, email: &Email) -> Result<bool, MailboxError> {
     let keywords: Flags = ["$Phishing", "$Junk"].into_iter().map(|name| Flag(name.to_owned())).collect();
     for place in &email.places {
-        match account.mailbox.store(place.folder, &[place.uid], StoreFlags::Add, keywords.clone(), None).await {
+        match account.mailbox.store(place.folder, &[place.uid], StoreFlags::Add, keywords.clone(), None).await
+        {
             Ok(_) | Err(MailboxError::ReadOnly) => {}
             Err(error) => return Err(error),
         }

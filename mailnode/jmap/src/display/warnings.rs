@@ -103,7 +103,10 @@ impl Facts<'_> {
             ("lookAlikeDomain", self.look_alike().map(str::to_owned)),
             ("misleadingName", self.name_shows_other_address().then(|| self.address.clone())),
             ("impersonation", self.borrows_name.then(|| self.address.clone())),
-            ("misleadingLink", self.links.iter().find(|link| self.misleads(link)).map(|link| link.host.clone())),
+            (
+                "misleadingLink",
+                self.links.iter().find(|link| self.misleads(link)).map(|link| link.host.clone()),
+            ),
         ];
         let warning = |(kind, detail): (&'static str, Option<String>)| {
             Some(Warning { kind, detail: detail?.chars().take(MAX_DETAIL).collect() })
@@ -124,7 +127,8 @@ impl Facts<'_> {
         let author = (!self.is_internal).then(|| self.domain());
         author.into_iter().chain(self.links.iter().map(|link| link.host.as_str())).find(|host| {
             !self.is_own_site(host)
-                && (domains::mixes_scripts(host) || self.own_sites.iter().any(|own| domains::imitates(host, own)))
+                && (domains::mixes_scripts(host)
+                    || self.own_sites.iter().any(|own| domains::imitates(host, own)))
         })
     }
 
@@ -207,6 +211,9 @@ mod tests {
     #[test]
     fn a_look_alike_is_reported_in_the_address_and_in_links() {
         assert_eq!(kinds(&facts("", "it@examp1e.org", &[])), ["lookAlikeDomain"]);
-        assert_eq!(kinds(&facts("", "x@evil.test", &link("Sign in", "sso.exarnple.org"))), ["lookAlikeDomain"]);
+        assert_eq!(
+            kinds(&facts("", "x@evil.test", &link("Sign in", "sso.exarnple.org"))),
+            ["lookAlikeDomain"]
+        );
     }
 }
