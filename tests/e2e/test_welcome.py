@@ -6,8 +6,10 @@ import subprocess
 import pytest
 
 import mail
+from browser import Browser
 from console import Session
 from dev import ROOT, Dev, people
+from portal import sign_in, wait_for_level
 
 
 @pytest.mark.parametrize("resources", [
@@ -38,3 +40,16 @@ def test_the_printed_login_opens_the_console_of_the_quickstart(tmp_path):
         session = Session(url)
         assert session.log_in(address, password).status == 303
         assert "bob@example.org" in session.get("/mailboxes/").visible
+
+
+def test_the_printed_link_shows_the_welcome_message_in_a_browser(tmp_path):
+    def printed_login():
+        pattern = r"webmail +(https://\S+)/mail/\n +user name +(\S+)\n +password +(.+)\n"
+        return re.search(pattern, (tmp_path / "dev.log").read_text())
+
+    with Dev(tmp_path, {"resources.yaml": people(["alice"])}, nodes=1, extra=["--welcome"]) as dev:
+        wait_for_level(dev)
+        url, address, password = mail.wait_for(printed_login, within=60, what="the instructions").groups()
+        with Browser(url) as browser:
+            sign_in(browser, address, password, "/mail/")
+            browser.wait("return document.body.innerText.includes('Welcome to Quorumail')")
