@@ -3,6 +3,10 @@
 //! An attempt is checked at once while the [`Throttle`] admits it, and otherwise after a wait in the slow lane. No
 //! password is compared before that, not even with a cached one. Known and unknown users take the same work. Hashes
 //! are verified on blocking threads, at most one per processor, so that logins cannot starve mail.
+//!
+//! App passwords cannot be guessed, so they are accepted at once, whatever has failed before.
+
+mod second_factor;
 
 use std::{
     collections::HashMap,
@@ -12,18 +16,20 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorumail_events::Login;
 use quorumail_message::Address;
 use quorumail_store::{MailboxId, MailboxRecord};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+pub use self::second_factor::{CodeError, PasswordStep};
 use crate::{
-    credential::Credential,
+    credential::{Credential, Proof},
+    generated::APP_PASSWORD,
     groups::{self, Groups},
     login_cache::LoginCache,
     login_recorder::LoginRecorder,
     password,
+    recent_logins::RecentLogins,
     revocation::Revocations,
     slow_lane::SlowLane,
     throttle::Throttle,
@@ -67,13 +73,22 @@ pub enum Reader {
 }
 
 /// Where a login happens.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Service {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Service {
+    /// Submission.
     Smtp,
+    /// RFC 9051.
     Imap,
+    /// POP3 or ManageSieve.
     Reader(Reader),
+    /// A JMAP request with an `Authorization` header.
+    Jmap,
+    /// The sign-in page of webmail and the account pages.
+    Web,
+    /// The operator's console.
     Console,
-    /// The page for changing a password: the only one that a one-time password opens.
+    /// The password form, and the confirmation of a sensitive change.
     Account,
 }
 
@@ -84,10 +99,25 @@ impl Service {
             Self::Imap => "imap",
             Self::Reader(Reader::Pop3) => "pop3",
             Self::Reader(Reader::ManageSieve) => "managesieve",
+            Self::Jmap => "jmap",
+            Self::Web => "web",
             Self::Console => "console",
             Self::Account => "account",
         }
     }
+
+    /// Whether its clients are mail programs. They cannot ask for a code, so they may use app passwords.
+    fn is_for_programs(self) -> bool {
+        matches!(self, Self::Smtp | Self::Imap | Self::Reader(_) | Self::Jmap)
+    }
+}
+
+/// A successful login.
+pub struct Login {
+    /// The mailbox.
+    pub credential: Credential,
+    /// Cancelled when what the client logged in with is replaced or revoked.
+    pub revoked: CancellationToken,
 }
 
 /// Checks logins.
@@ -102,7 +132,9 @@ pub struct Authenticator {
     cache: Mutex<LoginCache>,
     last_logins: Mutex<HashMap<MailboxId, i64>>,
     recorder: LoginRecorder,
+    recent: RecentLogins,
     revocations: Revocations,
+    codes: second_factor::Codes,
 }
 
 /// The cause of a failure. The mail log shows it; the client gets only a [`Failure`].
@@ -113,6 +145,9 @@ enum Cause {
     Suspended,
     NotPermitted,
     OneTimePassword,
+    AppPasswordRequired,
+    CodeRequired,
+    WrongCode,
     Throttled,
     Unavailable,
 }
@@ -125,6 +160,9 @@ impl Cause {
             Self::Suspended => "suspended",
             Self::NotPermitted => "not_permitted",
             Self::OneTimePassword => "one_time_password",
+            Self::AppPasswordRequired => "app_password_required",
+            Self::CodeRequired => "code_required",
+            Self::WrongCode => "wrong_code",
             Self::Throttled => "throttled",
             Self::Unavailable => "unavailable",
         }
@@ -132,15 +170,31 @@ impl Cause {
 }
 
 /// Records the event when dropped, so that an attempt that is cancelled or times out is logged too.
-struct LogOnDrop(Login);
+struct LogOnDrop {
+    event: quorumail_events::Login,
+    is_repetition: bool,
+}
 
-impl Drop for LogOnDrop {
-    fn drop(&mut self) {
-        self.0.record();
+impl LogOnDrop {
+    fn new(service: Service, client: IpAddr, user: Option<&Address>) -> Self {
+        let (protocol, user, result) = (service.name(), user.map(ToString::to_string), Cause::Unavailable.name());
+        Self { event: quorumail_events::Login { protocol, client, user, result }, is_repetition: false }
+    }
+
+    fn refuse(&mut self, cause: Cause) {
+        self.event.result = cause.name();
     }
 }
 
-type Checked = Result<Credential, Cause>;
+impl Drop for LogOnDrop {
+    fn drop(&mut self) {
+        if !self.is_repetition {
+            self.event.record();
+        }
+    }
+}
+
+type Checked = Result<(Credential, Proof), Cause>;
 
 impl Authenticator {
     /// For the accounts of this directory.
@@ -156,7 +210,9 @@ impl Authenticator {
             cache: Mutex::new(LoginCache::new()),
             last_logins: Mutex::default(),
             recorder: LoginRecorder::default(),
+            recent: RecentLogins::default(),
             revocations: Revocations::default(),
+            codes: second_factor::Codes::default(),
         }
     }
 
@@ -167,6 +223,7 @@ impl Authenticator {
             () = stop.cancelled() => {}
             () = self.revocations.run(&directory) => {}
             () = self.recorder.run(&self.groups) => {}
+            () = self.recent.run(&self.groups) => {}
         }
     }
 
@@ -181,7 +238,7 @@ impl Authenticator {
         Ok(self.open_session(user, password, remote, purpose).await?.0)
     }
 
-    /// As [`Self::login`], with a token that is cancelled when the password is changed or reset.
+    /// As [`Self::login`], with a token that is cancelled when the password that was used is replaced or revoked.
     pub async fn open_session(
         &self,
         user: &str,
@@ -214,65 +271,118 @@ impl Authenticator {
         password: &str,
         remote: IpAddr,
     ) -> Result<(Arc<MailboxRecord>, CancellationToken), Failure> {
-        let login = self.login_to(service, user, password, remote).await?;
-        let revoked = self.revocations.token(&self.groups.directory(), &login);
-        Ok((login.record, revoked))
+        let login = self.program_login(service, user, password, remote).await?;
+        Ok((login.credential.record, login.revoked))
     }
 
-    /// As [`Self::login`], for the account page. Accepts one-time passwords, also expired ones.
-    pub(crate) async fn account_login(
+    /// Logs a mail program in with an app password or, unless two-step verification is on, with the main password.
+    pub async fn program_login(
+        &self,
+        service: Service,
+        user: &str,
+        password: &str,
+        remote: IpAddr,
+    ) -> Result<Login, Failure> {
+        debug_assert!(service.is_for_programs(), "browsers log in with browser_login");
+        let (credential, proof) = self.login_to(service, user, password, remote).await?;
+        Ok(self.watch(credential, proof))
+    }
+
+    /// Logs a JMAP client in with an app password as its bearer token. `None` if the token does not have that form.
+    pub async fn bearer_login(&self, token: &str, remote: IpAddr) -> Option<Result<Login, Failure>> {
+        let hash = APP_PASSWORD.hash(token)?;
+        let find = || self.credential(Some(&self.groups.directory().app_password_owner(hash)?.address));
+        Some(self.admit(Service::Jmap, find, None, Proof::AppPassword(hash), remote).await)
+    }
+
+    /// Logs in a user whom an identity provider vouched for. The provider is responsible for a second factor.
+    pub async fn vouched_login(
+        &self,
+        service: Service,
+        name: &Address,
+        remote: IpAddr,
+    ) -> Result<Login, Failure> {
+        self.admit(service, || self.credential(Some(name)), Some(name), Proof::Vouched, remote).await
+    }
+
+    /// Logs in with a proof that cannot be guessed, and so needs no throttle.
+    async fn admit(
+        &self,
+        service: Service,
+        find: impl Fn() -> Option<Credential>,
+        name: Option<&Address>,
+        proof: Proof,
+        remote: IpAddr,
+    ) -> Result<Login, Failure> {
+        let mut found = find();
+        let mut log = LogOnDrop::new(service, remote, found.as_ref().map(|found| &found.record.address).or(name));
+        if found.is_none() {
+            let is_current = self.groups.directory_is_current().await.is_ok() || service == Service::Console;
+            found = find();
+            let may_come = name.map_or_else(
+                || self.groups.directory().lacks_accounts(groups::now()),
+                |name| self.may_come(name),
+            );
+            if found.is_none() && (!is_current || may_come) {
+                return Err(Failure::Unavailable);
+            }
+        }
+        let Some(found) = found else {
+            log.refuse(Cause::UnknownUser);
+            return Err(Failure::Denied);
+        };
+        log.event.user = Some(found.record.address.to_string());
+        if let Some(cause) = refusal(service, &found, proof) {
+            log.refuse(cause);
+            return Err(Failure::Denied);
+        }
+        self.accept(&mut log, service, &found, proof, remote);
+        Ok(self.watch(found, proof))
+    }
+
+    fn watch(&self, credential: Credential, proof: Proof) -> Login {
+        Login { revoked: self.revocations.token(&self.groups.directory(), &credential, proof), credential }
+    }
+
+    /// Checks the main password alone, for the password form and to confirm a sensitive change. Accepts one-time
+    /// passwords, also expired ones.
+    pub async fn account_login(
         &self,
         user: &str,
         password: &str,
         remote: IpAddr,
     ) -> Result<Credential, Failure> {
-        self.login_to(Service::Account, user, password, remote).await
+        Ok(self.login_to(Service::Account, user, password, remote).await?.0)
     }
 
-    /// As [`Self::login`], for the console. Without a quorum, this node's copy of the directory decides.
-    pub async fn console_login(
-        &self,
-        user: &str,
-        password: &str,
-        remote: IpAddr,
-    ) -> Result<Credential, Failure> {
-        self.login_to(Service::Console, user, password, remote).await
-    }
-
+    /// Outside mail programs, the caller asks for the code and deals with one-time passwords.
     async fn login_to(
         &self,
         service: Service,
         user: &str,
         password: &str,
         remote: IpAddr,
-    ) -> Result<Credential, Failure> {
+    ) -> Result<(Credential, Proof), Failure> {
         let name: Option<Address> =
             Address::parse_foreign(user).ok().filter(|name| !name.needs_foreign_syntax());
         let hosted = name.as_ref().filter(|name| self.groups.directory().domain(name.domain()).is_some());
-        let mut log = LogOnDrop(Login {
-            protocol: service.name(),
-            client: remote,
-            user: hosted.map(ToString::to_string),
-            result: Cause::Unavailable.name(),
-        });
+        let mut log = LogOnDrop::new(service, remote, hosted);
         let (checked, was_slowed) =
             self.throttle_and_check(service, user, name.as_ref(), password, remote).await;
         let cause = match checked {
-            Ok(found) if found.record.suspended => Cause::Suspended,
-            Ok(found) if service != Service::Account && found.one_time_until().is_some() => {
-                Cause::OneTimePassword
-            }
-            Ok(found)
-                if matches!(service, Service::Imap | Service::Reader(_))
-                    && !found.record.permissions.login =>
-            {
-                Cause::NotPermitted
-            }
-            Ok(found) => {
-                log.0.result = "ok";
-                self.remember(found.record.id, remote);
-                return Ok(found);
-            }
+            Ok((found, proof)) => match refusal(service, &found, proof) {
+                Some(cause) => cause,
+                None => {
+                    if service == Service::Web && found.one_time_until().is_some() {
+                        log.refuse(Cause::OneTimePassword);
+                    } else if !service.is_for_programs() && found.totp().is_some() {
+                        log.refuse(Cause::CodeRequired);
+                    } else {
+                        self.accept(&mut log, service, &found, proof, remote);
+                    }
+                    return Ok((found, proof));
+                }
+            },
             // Users must not conclude that their password is wrong while their account is being restored.
             Err(Cause::UnknownUser | Cause::WrongPassword)
                 if name.as_ref().is_some_and(|name| self.may_come(name)) =>
@@ -281,7 +391,7 @@ impl Authenticator {
             }
             Err(cause) => cause,
         };
-        log.0.result = cause.name();
+        log.refuse(cause);
         Err(match cause {
             _ if was_slowed => Failure::Throttled,
             Cause::Unavailable => Failure::Unavailable,
@@ -301,7 +411,11 @@ impl Authenticator {
         password: &str,
         remote: IpAddr,
     ) -> (Checked, bool) {
-        let record = self.credential(name).map(|found| found.record);
+        let found = self.credential(name);
+        if let Some(accepted) = with_app_password(service, found.as_ref(), password) {
+            return (Ok(accepted), false);
+        }
+        let record = found.map(|found| found.record);
         // A mailbox has a name in each alias of its domain; they share one allowance.
         let canonical = record.as_ref().map(|record| &record.address).or(name);
         let key = canonical.map_or_else(|| user.to_lowercase(), Address::key);
@@ -330,16 +444,19 @@ impl Authenticator {
     ) -> Checked {
         let record = self.credential(name);
         if self.verify(record.as_ref(), password, limit).await? {
-            return record.ok_or(Cause::UnknownUser);
+            return Ok((record.ok_or(Cause::UnknownUser)?, Proof::Password));
         }
         // The replica here may not have a new account or password yet.
         if self.groups.directory_is_current().await.is_err() && service != Service::Console {
             return Err(Cause::Unavailable);
         }
         let current = self.credential(name);
+        if let Some(accepted) = with_app_password(service, current.as_ref(), password) {
+            return Ok(accepted);
+        }
         let has_changed = current.as_ref().map(Credential::hash) != record.as_ref().map(Credential::hash);
         if has_changed && self.verify(current.as_ref(), password, limit).await? {
-            return current.ok_or(Cause::UnknownUser);
+            return Ok((current.ok_or(Cause::UnknownUser)?, Proof::Password));
         }
         Err(if current.is_some() { Cause::WrongPassword } else { Cause::UnknownUser })
     }
@@ -359,7 +476,15 @@ impl Authenticator {
         self.last_logins.lock().get(&mailbox).copied().unwrap_or(0)
     }
 
-    fn remember(&self, mailbox: MailboxId, remote: IpAddr) {
+    /// Records a successful login.
+    fn accept(&self, log: &mut LogOnDrop, service: Service, found: &Credential, proof: Proof, remote: IpAddr) {
+        let (mailbox, is_vouched) = (found.record.id, proof == Proof::Vouched);
+        let app_password = if let Proof::AppPassword(hash) = proof { Some(hash) } else { None };
+        let is_new = service == Service::Account
+            || self.recent.note(mailbox, service.name(), remote, app_password, is_vouched, groups::now());
+        log.event.result = "ok";
+        // A JMAP client logs in with each request.
+        log.is_repetition = service == Service::Jmap && !is_new;
         self.cache.lock().add_client(mailbox, remote, Instant::now());
         self.recorder.note(&self.groups, mailbox, groups::now());
         let mut logins = self.last_logins.lock();
@@ -370,8 +495,9 @@ impl Authenticator {
 
     /// The mailbox with this login name and its password, from this node's copy of the directory.
     pub fn credential(&self, name: Option<&Address>) -> Option<Credential> {
-        let (record, password) = self.groups.directory().login_with_password(name?)?;
-        Some(Credential { record, password })
+        let directory = self.groups.directory();
+        let (record, password) = directory.login_with_password(name?)?;
+        Some(Credential { security: directory.security(record.id), record, password })
     }
 
     /// `limit` is acquired in addition to a thread, unless the password is cached.
@@ -434,4 +560,26 @@ impl Authenticator {
         });
         Ok(work.await.ok())
     }
+}
+
+/// Why the right proof does not open a service.
+fn refusal(service: Service, found: &Credential, proof: Proof) -> Option<Cause> {
+    let reads_mail = matches!(service, Service::Imap | Service::Reader(_) | Service::Jmap | Service::Web);
+    let is_one_time = proof == Proof::Password && found.one_time_until().is_some();
+    if found.record.suspended {
+        Some(Cause::Suspended)
+    } else if is_one_time {
+        (!matches!(service, Service::Account | Service::Web)).then_some(Cause::OneTimePassword)
+    } else if reads_mail && !found.record.permissions.login {
+        Some(Cause::NotPermitted)
+    } else if proof == Proof::Password && service.is_for_programs() && found.totp().is_some() {
+        Some(Cause::AppPasswordRequired)
+    } else {
+        None
+    }
+}
+
+fn with_app_password(service: Service, found: Option<&Credential>, typed: &str) -> Option<(Credential, Proof)> {
+    let found = found.filter(|_| service.is_for_programs())?;
+    found.app_password(typed).map(|proof| (found.clone(), proof))
 }

@@ -3,7 +3,18 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use quorumail_store::{MailboxRecord, PasswordOverride, Timestamp};
+use quorumail_store::{AccountSecurity, MailboxRecord, PasswordOverride, SecretHash, Timestamp, Totp};
+
+use crate::generated::APP_PASSWORD;
+
+/// What a client logged in with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Proof {
+    Password,
+    AppPassword(SecretHash),
+    /// The word of an identity provider.
+    Vouched,
+}
 
 /// A mailbox and its password, as read from the directory at one moment.
 #[derive(Clone)]
@@ -12,12 +23,25 @@ pub struct Credential {
     pub record: Arc<MailboxRecord>,
     /// Takes the place of the record's password.
     pub password: Option<Arc<PasswordOverride>>,
+    /// Its second factor and app passwords.
+    pub security: Option<Arc<AccountSecurity>>,
 }
 
 impl Credential {
     /// The hash that logins are checked against; empty if there is none.
-    pub(crate) fn hash(&self) -> &str {
+    pub fn hash(&self) -> &str {
         self.password.as_ref().map_or(&self.record.password_hash, |password| &password.hash)
+    }
+
+    /// The second factor, while two-step verification is on.
+    pub fn totp(&self) -> Option<&Totp> {
+        self.security.as_ref()?.totp.as_ref()
+    }
+
+    /// The proof that `typed` gives, if it is one of the mailbox's app passwords.
+    pub(crate) fn app_password(&self, typed: &str) -> Option<Proof> {
+        let (known, hash) = (&self.security.as_ref()?.app_passwords, APP_PASSWORD.hash(typed)?);
+        known.iter().any(|password| password.hash == hash).then_some(Proof::AppPassword(hash))
     }
 
     /// When the password expires, if it is a one-time password.
@@ -35,10 +59,14 @@ impl Credential {
         !self.record.suspended && !self.hash().is_empty() && self.one_time_until().is_none()
     }
 
-    /// Changes whenever the password does. Reveals nothing about it, because it covers the hash's salt.
+    /// Changes whenever the password or the second factor does. Reveals nothing about the password, because it covers
+    /// the hash's salt.
     pub fn fingerprint(&self) -> String {
         let mut hasher = blake3::Hasher::new_derive_key("quorumail credential fingerprint 1");
         hasher.update(&self.record.id.0.to_be_bytes()).update(self.hash().as_bytes());
+        if let Some(totp) = self.totp() {
+            hasher.update(&totp.enabled_at.0.to_be_bytes());
+        }
         hasher.finalize().to_hex()[..32].to_owned()
     }
 }

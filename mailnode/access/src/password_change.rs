@@ -14,7 +14,7 @@ use quorumail_store::{
 };
 
 use crate::{
-    auth::{Authenticator, Failure},
+    auth::{Authenticator, CodeError, Failure, Service},
     credential::normalize_one_time,
     groups::{self, CommandFailure, DIRECTORY, Groups, INBOX},
     throttle::Throttle,
@@ -55,6 +55,9 @@ pub enum ChangeError {
     /// The new password is not acceptable.
     #[error(transparent)]
     Weak(#[from] Weakness),
+    /// Two-step verification is on, and the code is missing or not accepted.
+    #[error(transparent)]
+    Code(#[from] CodeError),
     /// No such mailbox. For a change also: wrong current password, or suspended mailbox.
     #[error("unknown mailbox or wrong password")]
     Denied,
@@ -86,13 +89,13 @@ pub struct Reset<'a> {
     pub id: u128,
 }
 
-/// Changes and resets passwords.
+/// Changes and resets passwords, and makes the changes of [`crate::security`].
 pub struct Passwords {
-    groups: Arc<Groups>,
+    pub(crate) groups: Arc<Groups>,
     auth: Arc<Authenticator>,
     hostname: Domain,
     /// Counts successful changes, since each is a write to the directory.
-    changes: Throttle,
+    pub(crate) changes: Throttle,
 }
 
 impl Passwords {
@@ -101,12 +104,14 @@ impl Passwords {
         Self { groups, auth, hostname, changes: Throttle::default() }
     }
 
-    /// Replaces a user's password or one-time password with one that the user chose.
+    /// Replaces a user's password or one-time password with one that the user chose. `code` is needed while two-step
+    /// verification is on. App passwords keep working.
     pub async fn change(
         &self,
         user: &str,
         current: &str,
         new: &str,
+        code: &str,
         client: IpAddr,
     ) -> Result<(), ChangeError> {
         check_strength(user, new)?;
@@ -123,16 +128,27 @@ impl Passwords {
         if login.normalize(current) == login.normalize(new) {
             return Err(Weakness::Unchanged.into());
         }
+        if login.totp().is_some() {
+            self.auth.verify_code(Service::Account, &login, code, client, true).await?;
+        }
         let key = login.record.address.key();
         drop(self.changes.attempt(client, &key, Duration::ZERO).await.ok_or(ChangeError::Throttled)?);
         // Conditional, so that a one-time password works once and a reset is not undone with the old password.
         let change = PasswordChange::Replace(login.hash().to_owned());
         let id = rand::random();
         self.set(&login.record, new, None, change, id).await?;
+        let advice = if login.security.as_ref().is_some_and(|security| !security.app_passwords.is_empty()) {
+            "Your app passwords still work. Revoke any that you do not recognise\r\n\
+             on the security page of your account."
+        } else if login.totp().is_some() {
+            "Mail programs need an app password from the security page of your account."
+        } else {
+            "Enter the new password in each of your mail programs."
+        };
         let text = format!(
             "The password of your mailbox {} was changed on the account page\r\n\
              from the address {client}.\r\n\r\n\
-             Enter the new password in each of your mail programs.\r\n\r\n\
+             {advice}\r\n\r\n\
              If you did not change it, contact your mail administrator at once.\r\n",
             login.record.address,
         );
@@ -140,7 +156,8 @@ impl Passwords {
         Ok(())
     }
 
-    /// Replaces a mailbox's password with a one-time password. Returns whether the notice was delivered.
+    /// Replaces a mailbox's password with a one-time password and revokes its app passwords. Returns whether the
+    /// notice was delivered.
     pub async fn reset(&self, reset: Reset<'_>) -> Result<bool, ChangeError> {
         self.require_current_directory().await?;
         let record = self.groups.directory().login(reset.address).ok_or(ChangeError::Denied)?;
@@ -149,13 +166,11 @@ impl Passwords {
             return Err(Weakness::TooShort.into());
         }
         self.set(&record, &password, Some(reset.expires), PasswordChange::Reset, reset.id).await?;
-        let (by, contact) = match reset.contact {
-            Some(contact) => ("the support desk", contact.to_string()),
-            None => ("an administrator", "your mail administrator".to_owned()),
-        };
+        let (by, contact) = staff(reset.contact);
         let text = format!(
             "The password of your mailbox {} was reset by {by}.\r\n\
-             The old password no longer works, and your mail programs were disconnected.\r\n\r\n\
+             The old password and any app passwords no longer work,\r\n\
+             and your mail programs were disconnected.\r\n\r\n\
              The one-time password that was issued is only good for choosing a new password,\r\n\
              until {}.\r\n\r\n\
              If you did not ask for this, contact {contact} at once.\r\n",
@@ -165,7 +180,7 @@ impl Passwords {
         Ok(self.notify(&record, reset.id, "Your password was reset", &text, reset.contact).await)
     }
 
-    async fn require_current_directory(&self) -> Result<(), ChangeError> {
+    pub(crate) async fn require_current_directory(&self) -> Result<(), ChangeError> {
         if self.groups.consensus.level() < TAGGED_LEVEL {
             let text = "passwords can be set only after every mailnode runs this version; `quorumail status` \
                         shows which one does not";
@@ -199,7 +214,7 @@ impl Passwords {
     }
 
     /// Appends a notice to the INBOX, past filters and forwarding. Returns whether it is there.
-    async fn notify(
+    pub(crate) async fn notify(
         &self,
         record: &MailboxRecord,
         id: u128,
@@ -209,10 +224,11 @@ impl Passwords {
     ) -> bool {
         let (host, now, message_id) = (&self.hostname, groups::now(), QueueId(id));
         let reply_to = reply_to.map(|address| format!("Reply-To: <{address}>\r\n")).unwrap_or_default();
+        let encoding = if text.is_ascii() { "" } else { "Content-Transfer-Encoding: 8bit\r\n" };
         let message = format!(
             "Return-Path: <>\r\nFrom: Mail account <postmaster@{host}>\r\nTo: <{}>\r\n{reply_to}Subject: {subject}\r\n\
              Date: {}\r\nMessage-ID: <{message_id}@{host}>\r\nAuto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n\
-             Content-Type: text/plain; charset=utf-8\r\n\r\n{text}",
+             Content-Type: text/plain; charset=utf-8\r\n{encoding}\r\n{text}",
             record.address,
             rfc5322_date(now.0),
         );
@@ -230,13 +246,21 @@ impl Passwords {
         let group = Groups::group(record.partition);
         if let Err(error) = self.groups.propose(group, CommandId(id), op, message.into(), WRITE_TIMEOUT).await
         {
-            tracing::warn!(mailbox = %record.address, %error, "failed to deliver the notice of a new password");
+            tracing::warn!(mailbox = %record.address, %error, "failed to deliver a security notice");
             return false;
         }
         let (id, mailbox) = (message_id.to_string(), record.address.to_string());
         Generated { id: id.clone(), parent: None, cause: "password", to: vec![mailbox.clone()] }.record();
         Stored { id, mailbox, folder: INBOX.to_owned(), reason: String::new() }.record();
         true
+    }
+}
+
+/// Who made a reset, and whom the user should contact about it.
+pub(crate) fn staff(contact: Option<&Address>) -> (&'static str, String) {
+    match contact {
+        Some(contact) => ("the support desk", contact.to_string()),
+        None => ("an administrator", "your mail administrator".to_owned()),
     }
 }
 
