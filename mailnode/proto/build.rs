@@ -7,6 +7,7 @@ const SECRET: &[&str] = &[
     "DkimKey",
     "VerifyLoginRequest",
     "ResetPasswordRequest",
+    "RestoredAccount",
     "StartSignOnResponse",
     "FinishSignOnRequest",
 ];

@@ -177,7 +177,8 @@ struct LogOnDrop {
 
 impl LogOnDrop {
     fn new(service: Service, client: IpAddr, user: Option<&Address>) -> Self {
-        let (protocol, user, result) = (service.name(), user.map(ToString::to_string), Cause::Unavailable.name());
+        let (protocol, user, result) =
+            (service.name(), user.map(ToString::to_string), Cause::Unavailable.name());
         Self { event: quorumail_events::Login { protocol, client, user, result }, is_repetition: false }
     }
 
@@ -315,7 +316,8 @@ impl Authenticator {
         remote: IpAddr,
     ) -> Result<Login, Failure> {
         let mut found = find();
-        let mut log = LogOnDrop::new(service, remote, found.as_ref().map(|found| &found.record.address).or(name));
+        let mut log =
+            LogOnDrop::new(service, remote, found.as_ref().map(|found| &found.record.address).or(name));
         if found.is_none() {
             let is_current = self.groups.directory_is_current().await.is_ok() || service == Service::Console;
             found = find();
@@ -477,7 +479,14 @@ impl Authenticator {
     }
 
     /// Records a successful login.
-    fn accept(&self, log: &mut LogOnDrop, service: Service, found: &Credential, proof: Proof, remote: IpAddr) {
+    fn accept(
+        &self,
+        log: &mut LogOnDrop,
+        service: Service,
+        found: &Credential,
+        proof: Proof,
+        remote: IpAddr,
+    ) {
         let (mailbox, is_vouched) = (found.record.id, proof == Proof::Vouched);
         let app_password = if let Proof::AppPassword(hash) = proof { Some(hash) } else { None };
         let is_new = service == Service::Account
@@ -579,7 +588,11 @@ fn refusal(service: Service, found: &Credential, proof: Proof) -> Option<Cause> 
     }
 }
 
-fn with_app_password(service: Service, found: Option<&Credential>, typed: &str) -> Option<(Credential, Proof)> {
+fn with_app_password(
+    service: Service,
+    found: Option<&Credential>,
+    typed: &str,
+) -> Option<(Credential, Proof)> {
     let found = found.filter(|_| service.is_for_programs())?;
     found.app_password(typed).map(|proof| (found.clone(), proof))
 }

@@ -10,7 +10,7 @@ use quorumail_events::{Generated, Stored};
 use quorumail_message::{Address, Domain, rfc5322_date};
 use quorumail_store::{
     CommandId, Flags, MailboxRecord, Op, PasswordChange, PasswordOverride, QueueId, Quota, Refusal,
-    TAGGED_LEVEL, Timestamp,
+    SecurityChange, TAGGED_LEVEL, Timestamp,
 };
 
 use crate::{
@@ -85,6 +85,8 @@ pub struct Reset<'a> {
     pub expires: Timestamp,
     /// Where the user can object; named in the notice.
     pub contact: Option<&'a Address>,
+    /// Also turns off two-step verification, for a user who has lost the phone.
+    pub turn_off_totp: bool,
     /// Random. A reset that is repeated with the same id is applied once.
     pub id: u128,
 }
@@ -166,21 +168,42 @@ impl Passwords {
             return Err(Weakness::TooShort.into());
         }
         self.set(&record, &password, Some(reset.expires), PasswordChange::Reset, reset.id).await?;
-        let (by, contact) = staff(reset.contact);
+        // After the reset, so that the old password never opens the mailbox alone.
+        let second_factor = if reset.turn_off_totp && self.turn_off_totp(&record, reset.id).await? {
+            "Two-step verification was turned off too. Turn it on again\r\n\
+             on the security page of your account.\r\n\r\n"
+        } else {
+            ""
+        };
+        let (by, contact) = match reset.contact {
+            Some(contact) => ("the support desk", contact.to_string()),
+            None => ("an administrator", "your mail administrator".to_owned()),
+        };
         let text = format!(
             "The password of your mailbox {} was reset by {by}.\r\n\
              The old password and any app passwords no longer work,\r\n\
              and your mail programs were disconnected.\r\n\r\n\
              The one-time password that was issued is only good for choosing a new password,\r\n\
              until {}.\r\n\r\n\
-             If you did not ask for this, contact {contact} at once.\r\n",
+             {second_factor}If you did not ask for this, contact {contact} at once.\r\n",
             record.address,
             rfc5322_date(reset.expires.0),
         );
         Ok(self.notify(&record, reset.id, "Your password was reset", &text, reset.contact).await)
     }
 
-    pub(crate) async fn require_current_directory(&self) -> Result<(), ChangeError> {
+    /// Returns whether it was on.
+    async fn turn_off_totp(&self, record: &MailboxRecord, reset_id: u128) -> Result<bool, ChangeError> {
+        let op = Op::ChangeSecurity { mailbox: record.id, by: None, change: SecurityChange::DisableTotp };
+        // The reset's own id is taken by the new password.
+        match self.groups.propose(DIRECTORY, CommandId(!reset_id), op, Bytes::new(), WRITE_TIMEOUT).await {
+            Ok(_) => Ok(true),
+            Err(CommandFailure::Refused(_)) => Ok(false),
+            Err(CommandFailure::Unavailable(reason)) => Err(ChangeError::Unconfirmed(reason)),
+        }
+    }
+
+    async fn require_current_directory(&self) -> Result<(), ChangeError> {
         if self.groups.consensus.level() < TAGGED_LEVEL {
             let text = "passwords can be set only after every mailnode runs this version; `quorumail status` \
                         shows which one does not";
@@ -253,14 +276,6 @@ impl Passwords {
         Generated { id: id.clone(), parent: None, cause: "password", to: vec![mailbox.clone()] }.record();
         Stored { id, mailbox, folder: INBOX.to_owned(), reason: String::new() }.record();
         true
-    }
-}
-
-/// Who made a reset, and whom the user should contact about it.
-pub(crate) fn staff(contact: Option<&Address>) -> (&'static str, String) {
-    match contact {
-        Some(contact) => ("the support desk", contact.to_string()),
-        None => ("an administrator", "your mail administrator".to_owned()),
     }
 }
 

@@ -65,7 +65,8 @@ pub async fn list(data: &MailboxData) -> Result<Vec<RecentLogin>, MailboxError> 
 /// Also returns the record's version.
 async fn read(data: &MailboxData) -> Result<(Vec<RecentLogin>, u64), MailboxError> {
     let record = data.get(&[KEY]).await?.pop();
-    let parsed = record.map(|record| (serde_json::from_slice(&record.value).unwrap_or_default(), record.version));
+    let parsed =
+        record.map(|record| (serde_json::from_slice(&record.value).unwrap_or_default(), record.version));
     Ok(parsed.unwrap_or_default())
 }
 
@@ -131,7 +132,8 @@ async fn write(groups: &Arc<Groups>, mailbox: MailboxId, login: &RecentLogin) ->
     let Some(record) = directory.mailbox(mailbox) else { return Ok(()) };
     let data = MailboxData::new(Arc::clone(groups), &record);
     let security = directory.security(mailbox).unwrap_or_default();
-    let app_passwords: Vec<_> = security.app_passwords.iter().map(|each| crate::security::id(each.hash)).collect();
+    let app_passwords: Vec<_> =
+        security.app_passwords.iter().map(|each| crate::security::id(each.hash)).collect();
     for _ in 0..MAX_TRIES {
         let (logins, version) = read(&data).await?;
         // Nothing may be written for a mailbox that was purged meanwhile.
@@ -148,7 +150,11 @@ async fn write(groups: &Arc<Groups>, mailbox: MailboxId, login: &RecentLogin) ->
 }
 
 /// `None` if another node has recorded such a login within the hour.
-fn merge(mut logins: Vec<RecentLogin>, new: &RecentLogin, app_passwords: &[String]) -> Option<Vec<RecentLogin>> {
+fn merge(
+    mut logins: Vec<RecentLogin>,
+    new: &RecentLogin,
+    app_passwords: &[String],
+) -> Option<Vec<RecentLogin>> {
     if logins.iter().any(|old| old.is_like(new) && new.at < old.at.plus_millis(RESOLUTION_MILLIS)) {
         return None;
     }
@@ -202,7 +208,8 @@ mod tests {
 
     #[test]
     fn the_last_use_of_an_app_password_outlasts_newer_logins() {
-        let mut logins = vec![login(2, 1, Some("phone")), login(1, 2, Some("phone")), login(0, 1, Some("revoked"))];
+        let mut logins =
+            vec![login(2, 1, Some("phone")), login(1, 2, Some("phone")), login(0, 1, Some("revoked"))];
         for host in 10..100 {
             logins = merge(logins, &login(host.into(), host, None), &["phone".to_owned()]).unwrap();
         }

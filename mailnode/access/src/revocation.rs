@@ -60,7 +60,12 @@ impl Revocations {
 }
 
 /// Whether a proof that was accepted while `password` was in force is still good.
-fn holds(directory: &Directory, id: MailboxId, proof: Proof, password: Option<&Arc<PasswordOverride>>) -> bool {
+fn holds(
+    directory: &Directory,
+    id: MailboxId,
+    proof: Proof,
+    password: Option<&Arc<PasswordOverride>>,
+) -> bool {
     let is_unchanged = || directory.password(id).as_ref() == password;
     let security = directory.security(id);
     match proof {

@@ -5,16 +5,15 @@
 use std::{net::IpAddr, time::Duration};
 
 use bytes::Bytes;
-use quorumail_message::Address;
 use quorumail_store::{
-    AppPassword, CommandId, MAX_APP_PASSWORDS, MAX_RECOVERY_CODES, MailboxId, MailboxRecord, Op, Refusal,
-    SecretHash, SecurityChange, TAGGED_LEVEL, Timestamp, Totp,
+    AppPassword, MAX_APP_PASSWORDS, MAX_RECOVERY_CODES, MailboxId, MailboxRecord, Op, Refusal, SecretHash,
+    SecurityChange, TAGGED_LEVEL, Timestamp, Totp,
 };
 
 use crate::{
     generated::{APP_PASSWORD, RECOVERY_CODE},
     groups::{self, CommandFailure, DIRECTORY, Groups},
-    password_change::{ChangeError, Passwords},
+    password_change::Passwords,
     totp::TotpKey,
 };
 
@@ -32,7 +31,9 @@ pub enum SecurityError {
     #[error("Give the app password a name of at most {MAX_NAME_LENGTH} characters, such as \"Phone\".")]
     InvalidName,
     /// Another app password has the name.
-    #[error("You already have an app password with this name. Choose another name, or revoke that one first.")]
+    #[error(
+        "You already have an app password with this name. Choose another name, or revoke that one first."
+    )]
     NameTaken,
     /// The mailbox has [`MAX_APP_PASSWORDS`].
     #[error("You have {MAX_APP_PASSWORDS} app passwords, which is the limit. Revoke one first.")]
@@ -90,8 +91,14 @@ impl Passwords {
         let enabled_at = groups::now();
         let last_step = key.step_of(code, enabled_at).ok_or(SecurityError::WrongCode)?;
         let (shown, recovery_codes) = recovery_codes();
-        let totp =
-            Totp { secret: key.0, enabled_at, last_step, recovery_codes, failures: 0, failed_at: Timestamp(0) };
+        let totp = Totp {
+            secret: key.0,
+            enabled_at,
+            last_step,
+            recovery_codes,
+            failures: 0,
+            failed_at: Timestamp(0),
+        };
         let text = "From now on you need a code from your authenticator app to sign in,\r\n\
                     and each of your mail programs needs an app password.";
         self.apply(by, SecurityChange::EnableTotp(totp), "Two-step verification was turned on", text).await?;
@@ -120,42 +127,23 @@ impl Passwords {
         }
         let (shown, hash) = APP_PASSWORD.create();
         let password = AppPassword { hash, name: name.to_owned(), created: groups::now() };
-        let text = format!("Its name is \"{name}\".\r\nA mail program can use it to read and send your mail.");
-        self.apply(by, SecurityChange::AddAppPassword(password), "An app password was created", &text).await?;
+        let text =
+            format!("Its name is \"{name}\".\r\nA mail program can use it to read and send your mail.");
+        self.apply(by, SecurityChange::AddAppPassword(password), "An app password was created", &text)
+            .await?;
         Ok(shown)
     }
 
     /// Revokes an app password, which ends its connections on every node. Never throttled.
-    pub async fn revoke_app_password(&self, by: Requester<'_>, hash: SecretHash) -> Result<(), SecurityError> {
-        let change = SecurityChange::RevokeAppPassword(hash);
-        commit(&self.groups, by.account.id, Some(by.session), change).await.map_err(|failure| refused(failure, false))
-    }
-
-    /// Turns off two-step verification for a user who lost the phone. Returns whether it was on. `contact` and `id` are
-    /// as in [`Reset`](crate::password_change::Reset).
-    pub async fn reset_totp(
+    pub async fn revoke_app_password(
         &self,
-        address: &Address,
-        contact: Option<&Address>,
-        id: u128,
-    ) -> Result<bool, ChangeError> {
-        self.require_current_directory().await?;
-        let record = self.groups.directory().login(address).ok_or(ChangeError::Denied)?;
-        let op = Op::ChangeSecurity { mailbox: record.id, by: None, change: SecurityChange::DisableTotp };
-        match self.groups.propose(DIRECTORY, CommandId(id), op, Bytes::new(), WRITE_TIMEOUT).await {
-            Ok(_) => tracing::info!(mailbox = %record.address, "two-step verification reset"),
-            Err(CommandFailure::Refused(_)) => return Ok(false),
-            Err(CommandFailure::Unavailable(reason)) => return Err(ChangeError::Unavailable(reason)),
-        }
-        let (by, whom) = crate::password_change::staff(contact);
-        let text = format!(
-            "Two-step verification for your mailbox {} was turned off by {by}.\r\n\
-             You can turn it on again on the security page of your account.\r\n\r\n\
-             If you did not ask for this, contact {whom} at once.\r\n",
-            record.address,
-        );
-        self.notify(&record, id, "Two-step verification was turned off", &text, contact).await;
-        Ok(true)
+        by: Requester<'_>,
+        hash: SecretHash,
+    ) -> Result<(), SecurityError> {
+        let change = SecurityChange::RevokeAppPassword(hash);
+        commit(&self.groups, by.account.id, Some(by.session), change)
+            .await
+            .map_err(|failure| refused(failure, false))
     }
 
     async fn apply(
@@ -167,7 +155,12 @@ impl Passwords {
     ) -> Result<(), SecurityError> {
         let (address, client) = (&by.account.address, by.client);
         let key = address.key();
-        drop(self.changes.familiar_attempt(client, &key, Duration::ZERO).await.ok_or(SecurityError::Throttled)?);
+        drop(
+            self.changes
+                .familiar_attempt(client, &key, Duration::ZERO)
+                .await
+                .ok_or(SecurityError::Throttled)?,
+        );
         let adds = matches!(change, SecurityChange::AddAppPassword(_));
         let committed = commit(&self.groups, by.account.id, Some(by.session), change).await;
         committed.map_err(|failure| refused(failure, adds))?;

@@ -63,7 +63,8 @@ mod tests {
         let text = KEY.to_base32();
         assert_eq!(TotpKey::from_base32(&text).map(|key| key.0), Some(KEY.0));
         assert!(TotpKey::from_base32(&text[..16]).is_none());
-        let url = KEY.url(&"mail.example.org".parse().unwrap(), &"alice@example.org".parse().unwrap()).unwrap();
+        let url =
+            KEY.url(&"mail.example.org".parse().unwrap(), &"alice@example.org".parse().unwrap()).unwrap();
         assert!(url.starts_with("otpauth://totp/mail.example.org:alice%40example.org?"), "{url}");
         assert!(url.contains("secret=GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"), "{url}");
     }

@@ -8,7 +8,8 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorumail_access::{
-    auth::{Authenticator, Failure},
+    auth::{Authenticator, CodeError, Failure, PasswordStep, Service},
+    credential::Credential,
     groups::{self, DIRECTORY, Groups},
     password_change::{ChangeError, Passwords, Reset},
 };
@@ -22,8 +23,8 @@ use quorumail_proto::admin::{
     verify_login_response::Outcome,
 };
 use quorumail_store::{
-    Directory, LoginHistory, MailboxRecord, Op, PasswordChange, PasswordOverride, Resolution, TAGGED_LEVEL,
-    Timestamp,
+    AccountSecurity, Directory, LoginHistory, MailboxRecord, Op, PasswordChange, PasswordOverride,
+    Resolution, SecurityChange, TAGGED_LEVEL, Timestamp, tagged::Message,
 };
 use tonic::{Request, Response, Status};
 
@@ -71,23 +72,40 @@ impl Accounts for AccountService {
         request: Request<VerifyLoginRequest>,
     ) -> Result<Response<VerifyLoginResponse>, Status> {
         self.require_directory()?;
-        let VerifyLoginRequest { address, password, client_ip } = request.into_inner();
+        let VerifyLoginRequest { address, password, client_ip, challenge, code } = request.into_inner();
         let client =
             client_ip.parse().map_err(|_| Status::invalid_argument("client_ip is not an IP address"))?;
-        let refused =
+        let outcome =
             |outcome: Outcome| VerifyLoginResponse { outcome: outcome.into(), ..Default::default() };
-        Ok(Response::new(match self.auth.console_login(&address, &password, client).await {
-            Ok(login) => VerifyLoginResponse {
-                outcome: Outcome::Accepted.into(),
-                address: login.record.address.key(),
-                fingerprint: login.fingerprint(),
+        let accepted = |login: Credential| VerifyLoginResponse {
+            address: login.record.address.key(),
+            fingerprint: login.fingerprint(),
+            ..outcome(Outcome::Accepted)
+        };
+        let ask = |challenge: String, code_error: String| VerifyLoginResponse {
+            challenge,
+            code_error,
+            ..outcome(Outcome::CodeRequired)
+        };
+        if !challenge.is_empty() {
+            let login = self.auth.code_login(Service::Console, &challenge, &code, client).await;
+            return Ok(Response::new(match login {
+                Ok(login) => accepted(login),
+                Err(error @ CodeError::Expired) => ask(String::new(), error.to_string()),
+                Err(error) => ask(challenge, error.to_string()),
+            }));
+        }
+        Ok(Response::new(
+            match self.auth.browser_login(Service::Console, &address, &password, client).await {
+                Ok(PasswordStep::Done(login)) => accepted(login),
+                Ok(PasswordStep::CodeRequired(challenge)) => ask(challenge, String::new()),
+                Ok(PasswordStep::MustChange) | Err(Failure::Denied) => outcome(Outcome::Refused),
+                Err(Failure::Throttled) => outcome(Outcome::Throttled),
+                Err(Failure::Unavailable) => {
+                    return Err(Status::unavailable("logins cannot be checked right now"));
+                }
             },
-            Err(Failure::Denied) => refused(Outcome::Refused),
-            Err(Failure::Throttled) => refused(Outcome::Throttled),
-            Err(Failure::Unavailable) => {
-                return Err(Status::unavailable("logins cannot be checked right now"));
-            }
-        }))
+        ))
     }
 
     async fn get_credential_fingerprint(
@@ -105,7 +123,8 @@ impl Accounts for AccountService {
         &self,
         request: Request<ResetPasswordRequest>,
     ) -> Result<Response<ResetPasswordResponse>, Status> {
-        let ResetPasswordRequest { address, password, expires, contact, id } = request.into_inner();
+        let ResetPasswordRequest { address, password, expires, contact, id, turn_off_totp } =
+            request.into_inner();
         let id = id.try_into().map_err(|_| Status::invalid_argument("the id must have 16 bytes"))?;
         let contact = (!contact.is_empty()).then(|| parse_address(&contact)).transpose()?;
         let reset = Reset {
@@ -113,6 +132,7 @@ impl Accounts for AccountService {
             password: &password,
             expires: Timestamp(expires),
             contact: contact.as_ref(),
+            turn_off_totp,
             id: u128::from_be_bytes(id),
         };
         match self.passwords.reset(reset).await {
@@ -192,6 +212,7 @@ fn account(directory: &Directory, record: &MailboxRecord) -> Account {
         forwards: directory.forwarding(record.id).is_some() || directory.user_forwarding(record).is_some(),
         logins_since: millis(logins.map(|logins| logins.since)),
         last_login: millis(logins.and_then(|logins| logins.last)),
+        has_totp: directory.security(record.id).is_some_and(|security| security.totp.is_some()),
         password_set: millis(password.as_ref().map(|password| password.set_at)),
         password_expires: millis(password.and_then(|password| password.expires)),
     }
@@ -228,9 +249,19 @@ fn restore_ops(directory: &Directory, accounts: Vec<RestoredAccount>) -> Vec<Op>
             continue;
         }
         if !account.mail_settings.is_empty()
-            && let Ok(settings) = quorumail_store::tagged::Message::from_tagged(&account.mail_settings)
+            && let Ok(settings) = Message::from_tagged(&account.mail_settings)
         {
             ops.push(Op::SetMailSettings { mailbox: record.id, settings, restore: true });
+        }
+        if !account.security.is_empty()
+            && let Ok(security) = AccountSecurity::from_tagged(&account.security)
+        {
+            let security = AccountSecurity { restored_over: Some(account.declared_hash.clone()), ..security };
+            ops.push(Op::ChangeSecurity {
+                mailbox: record.id,
+                by: None,
+                change: SecurityChange::Restore(security),
+            });
         }
         if let Some(since) = time(account.logins_since) {
             histories.push(LoginHistory { mailbox: record.id, since, last: time(account.last_login) });

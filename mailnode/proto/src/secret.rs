@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::admin::{
-    BackupRepository, DkimKey, FinishSignOnRequest, ResetPasswordRequest, S3Location, StartSignOnResponse,
-    VerifyLoginRequest, backup_repository::Location,
+    BackupRepository, DkimKey, FinishSignOnRequest, ResetPasswordRequest, RestoredAccount, S3Location,
+    StartSignOnResponse, VerifyLoginRequest, backup_repository::Location,
 };
 
 impl fmt::Debug for BackupRepository {
@@ -58,6 +58,12 @@ impl fmt::Debug for StartSignOnResponse {
 impl fmt::Debug for FinishSignOnRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FinishSignOnRequest").field("client_ip", &self.client_ip).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for RestoredAccount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RestoredAccount").field("address", &self.address).finish_non_exhaustive()
     }
 }
 

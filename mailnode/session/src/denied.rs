@@ -47,16 +47,18 @@ impl IntoResponse for Denied {
     fn into_response(self) -> Response {
         let (status, text) = match &self {
             Self::SignIn { next } => {
-                return ([(header::CACHE_CONTROL, "no-store")], Redirect::to(&login_url(next))).into_response();
+                return ([(header::CACHE_CONTROL, "no-store")], Redirect::to(&login_url(next)))
+                    .into_response();
             }
             Self::Unauthenticated { .. } => (
                 StatusCode::UNAUTHORIZED,
                 "Log in with your mail address and password. With two-step verification, use an app password.\n",
             ),
             Self::Forbidden => (StatusCode::FORBIDDEN, "This request is not allowed.\n"),
-            Self::Throttled => {
-                (StatusCode::TOO_MANY_REQUESTS, "There were too many failed logins. Try again in a few minutes.\n")
-            }
+            Self::Throttled => (
+                StatusCode::TOO_MANY_REQUESTS,
+                "There were too many failed logins. Try again in a few minutes.\n",
+            ),
             Self::Unavailable => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "The mail service is temporarily unavailable. Try again in a few minutes.\n",

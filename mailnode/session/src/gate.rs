@@ -58,7 +58,8 @@ impl Gate {
     /// With the cookie, every method except GET and HEAD needs the header `X-Requested-With: quorumail`.
     pub async fn api(&self, request: &Parts) -> Result<User, Denied> {
         let is_ours = is_from_script(&request.headers);
-        let refused = Denied::Unauthenticated { offer_basic: !is_ours && !cookie::is_present(&request.headers) };
+        let refused =
+            Denied::Unauthenticated { offer_basic: !is_ours && !cookie::is_present(&request.headers) };
         let is_safe = matches!(request.method, http::Method::GET | http::Method::HEAD);
         let Some(field) = request.headers.get(header::AUTHORIZATION) else {
             let user = self.by_cookie(request).await?.ok_or(refused)?;
@@ -116,7 +117,11 @@ impl Gate {
 
     /// As [`Self::start_session`], for a user whom an identity provider vouched for. [`Denied::Forbidden`] if there is
     /// no such mailbox, or it may not log in.
-    pub async fn start_vouched_session(&self, request: &Parts, name: &Address) -> Result<HeaderValue, Denied> {
+    pub async fn start_vouched_session(
+        &self,
+        request: &Parts,
+        name: &Address,
+    ) -> Result<HeaderValue, Denied> {
         self.require_level()?;
         let login = self.auth.vouched_login(Service::Web, name, client_address(request)).await;
         let login = login.map_err(|failure| Denied::of(failure, Denied::Forbidden))?;
@@ -156,7 +161,8 @@ impl Gate {
     async fn by_cookie(&self, request: &Parts) -> Result<Option<User>, Denied> {
         let Some(token) = Token::of(&request.headers) else { return Ok(None) };
         let (directory, hash) = (self.groups.directory(), token.hash());
-        let find = || usable_mailbox(&directory, token.mailbox).zip(live_session(&directory, token.mailbox, hash));
+        let find =
+            || usable_mailbox(&directory, token.mailbox).zip(live_session(&directory, token.mailbox, hash));
         let mut found = find();
         if found.is_none() {
             // The replica here may not have a new session yet.
@@ -186,7 +192,8 @@ impl Gate {
     }
 
     async fn by_header(&self, field: &HeaderValue, client: IpAddr) -> Result<Login, Failure> {
-        let (scheme, value) = field.to_str().ok().and_then(|text| text.split_once(' ')).ok_or(Failure::Denied)?;
+        let (scheme, value) =
+            field.to_str().ok().and_then(|text| text.split_once(' ')).ok_or(Failure::Denied)?;
         if scheme.eq_ignore_ascii_case("bearer") {
             return self.bearer(value.trim(), client).await;
         }

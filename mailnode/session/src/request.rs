@@ -80,7 +80,9 @@ mod tests {
             assert_eq!(local_path(ours), ours);
         }
         let long = format!("/help/{}", "a".repeat(MAX_PATH_BYTES));
-        for other in ["", "https://example.net/", "//example.net", "/mail/\\x", "/mail/\r\nA: b", LOGIN_PATH, &long] {
+        for other in
+            ["", "https://example.net/", "//example.net", "/mail/\\x", "/mail/\r\nA: b", LOGIN_PATH, &long]
+        {
             assert_eq!(local_path(other), HOME, "{other:?}");
         }
         assert_eq!(login_url("/help/?a=b&c"), "/account/login?next=%2Fhelp%2F%3Fa%3Db%26c");

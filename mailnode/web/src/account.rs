@@ -128,8 +128,9 @@ async fn change(
     };
     // In a task of its own: a client that disconnects must not get a new password without the notice.
     let address = page.address.clone();
-    let change =
-        async move { passwords.change(&address, &form.current, &form.new, client.ip().to_canonical()).await };
+    let change = async move {
+        passwords.change(&address, &form.current, &form.new, "", client.ip().to_canonical()).await
+    };
     match tokio::spawn(change).await.unwrap_or_else(|error| Err(ChangeError::Unconfirmed(error.to_string())))
     {
         Ok(()) => Redirect::to(DONE_PATH).into_response(),
@@ -142,6 +143,7 @@ fn refusal(page: Page, error: &ChangeError) -> Response {
         ChangeError::Weak(weakness) => {
             return page.refuse(StatusCode::UNPROCESSABLE_ENTITY, &weakness.to_string());
         }
+        ChangeError::Code(error) => return page.refuse(StatusCode::FORBIDDEN, &error.to_string()),
         ChangeError::Denied => (StatusCode::FORBIDDEN, "The address or the current password is wrong."),
         ChangeError::Expired => (
             StatusCode::FORBIDDEN,

@@ -26,6 +26,9 @@ pub(super) struct ResetArgs {
     /// How the user was verified, for the audit trail.
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    /// Also turn off two-step verification, for a user who has lost the phone and the recovery codes.
+    #[arg(long)]
+    turn_off_totp: bool,
 }
 
 fn validity(text: &str) -> Result<SignedDuration, String> {
@@ -49,13 +52,15 @@ pub(super) async fn run(target: &Target, format: Format, args: &ResetArgs) -> Re
         Some(desk) => {
             let account = accounts::find(&desk, &args.address).await?;
             let method = format!("By command: {}", args.reason.as_deref().unwrap_or("no reason given"));
-            let issued = reset::issue(&desk, &crate::actor(), &account.address, &method, expires()).await?;
+            let (actor, turn_off_totp) = (crate::actor(), args.turn_off_totp && account.has_totp);
+            let issued =
+                reset::issue(&desk, &actor, &account.address, &method, expires(), turn_off_totp).await?;
             (account, issued)
         }
         None => {
             let admin = target.connect().await?;
             let account = accounts::lookup(&admin, &args.address).await?;
-            let issued = admin.reset_password(&account.address, expires(), None).await?;
+            let issued = admin.reset_password(&account.address, expires(), None, args.turn_off_totp).await?;
             (account, issued)
         }
     };
@@ -66,6 +71,14 @@ pub(super) async fn run(target: &Target, format: Format, args: &ResetArgs) -> Re
     );
     if account.suspended {
         eprintln!("warning: the mailbox is suspended; the password works only once the suspension is lifted");
+    }
+    match (account.has_totp, args.turn_off_totp) {
+        (true, true) => eprintln!("{address}: two-step verification is now off"),
+        (true, false) => eprintln!(
+            "note: two-step verification stays on, so the user also needs a code; if the phone and the recovery \
+             codes are lost, repeat this with --turn-off-totp"
+        ),
+        (false, _) => {}
     }
     if !notified {
         eprintln!("warning: the notice could not be put into the mailbox; it may be full");

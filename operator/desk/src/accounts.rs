@@ -37,6 +37,9 @@ pub struct Account {
     /// When the password expires, if it is a one-time password.
     #[serde(skip)]
     pub password_expires: Option<Timestamp>,
+    /// Whether two-step verification is on.
+    #[serde(skip)]
+    pub has_totp: bool,
     #[serde(skip)]
     owner: Option<Owner>,
 }
@@ -51,6 +54,7 @@ impl From<admin::Account> for Account {
             forwards: account.forwards,
             last_login: instant(account.last_login),
             recorded_since: instant(account.logins_since),
+            has_totp: account.has_totp,
             password_set: instant(account.password_set),
             password_expires: instant(account.password_expires),
         }

@@ -20,6 +20,7 @@ async fn verify(cluster: &Cluster, name: &str, password: &str) -> (Outcome, Stri
         address: format!("{name}@example.org"),
         password: password.to_owned(),
         client_ip: "192.0.2.1".to_owned(),
+        ..Default::default()
     };
     let answer = accounts(cluster).verify_login(request).await.unwrap().into_inner();
     (answer.outcome(), answer.fingerprint)
@@ -38,6 +39,7 @@ async fn reset(cluster: &Cluster, name: &str) -> Result<bool, Code> {
         expires: 4_000_000_000_000,
         contact: "support@example.org".to_owned(),
         id: vec![7; 16],
+        turn_off_totp: false,
     };
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {

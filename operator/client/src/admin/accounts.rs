@@ -35,6 +35,13 @@ pub enum Login {
     Refused,
     /// Refused after too many failures for this user or from this client.
     Throttled,
+    /// Two-step verification is on; [`AdminClient::verify_code`] must follow.
+    CodeRequired {
+        /// To be sent with the code. Empty if the password must be entered again.
+        challenge: String,
+        /// Why the last code was refused, for the user.
+        error: Option<String>,
+    },
 }
 
 /// The result of a reset. Not `Debug`, so that it cannot reach a log.
@@ -63,7 +70,23 @@ impl AdminClient {
             address: address.to_owned(),
             password: password.to_owned(),
             client_ip: client_ip.to_string(),
+            ..VerifyLoginRequest::default()
         };
+        self.verify(request).await
+    }
+
+    /// Checks the code or recovery code that [`Login::CodeRequired`] asked for. Only a recovery code needs a quorum.
+    pub async fn verify_code(
+        &self,
+        challenge: &str,
+        code: &str,
+        client_ip: IpAddr,
+    ) -> Result<Login, AdminError> {
+        let (challenge, code, client_ip) = (challenge.to_owned(), code.to_owned(), client_ip.to_string());
+        self.verify(VerifyLoginRequest { challenge, code, client_ip, ..VerifyLoginRequest::default() }).await
+    }
+
+    async fn verify(&self, request: VerifyLoginRequest) -> Result<Login, AdminError> {
         let (_, answer) = self
             .any_node(LOGIN_DEADLINE, |node, deadline| {
                 let (mut node, request) = (accounts(node), timed(request.clone(), deadline));
@@ -74,6 +97,10 @@ impl AdminClient {
             Outcome::Accepted => Login::Accepted { address: answer.address, fingerprint: answer.fingerprint },
             Outcome::Refused => Login::Refused,
             Outcome::Throttled => Login::Throttled,
+            Outcome::CodeRequired => Login::CodeRequired {
+                challenge: answer.challenge,
+                error: Some(answer.code_error).filter(|error| !error.is_empty()),
+            },
         })
     }
 
@@ -90,13 +117,14 @@ impl AdminClient {
         Ok(Some(answer.fingerprint).filter(|fingerprint| !fingerprint.is_empty()))
     }
 
-    /// Replaces a mailbox's password with a new one-time password, ends its sessions and notifies it. `contact` is the
-    /// support desk's address.
+    /// Replaces a mailbox's password with a new one-time password, revokes its app passwords, ends its sessions and
+    /// notifies it. `contact` is the support desk's address.
     pub async fn reset_password(
         &self,
         address: &str,
         expires: Timestamp,
         contact: Option<&str>,
+        turn_off_totp: bool,
     ) -> Result<OneTimePassword, AdminError> {
         let request = ResetPasswordRequest {
             address: address.to_owned(),
@@ -104,6 +132,7 @@ impl AdminClient {
             expires: expires.as_millisecond(),
             contact: contact.unwrap_or_default().to_owned(),
             id: rand::random::<[u8; 16]>().into(),
+            turn_off_totp,
         };
         let (_, answer) = self
             .any_node(WRITE_DEADLINE, |node, deadline| {

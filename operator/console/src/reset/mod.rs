@@ -45,6 +45,7 @@ struct DonePage {
     case: Case,
     issued: OneTimePassword,
     account_url: String,
+    turned_off_totp: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -59,6 +60,7 @@ struct ResetForm {
     member_number: String,
     confirmed: Option<String>,
     how: String,
+    turn_off_totp: Option<String>,
 }
 
 impl ResetForm {
@@ -116,11 +118,14 @@ async fn reset(staff: Staff, Form(form): Form<ResetForm>) -> PageResult {
         ));
     }
     // First, so that nothing can fail between the reset and showing its password.
-    let account_url = format!("{}/account/", staff.desk.platform.endpoints().await?.public_url);
-    let issued = async { case.reset(&staff.desk, &staff.address, form.verification()?).await };
+    let account_url = format!("{}/account/password", staff.desk.platform.endpoints().await?.public_url);
+    let turned_off_totp = form.turn_off_totp.is_some() && case.account.has_totp;
+    let issued =
+        async { case.reset(&staff.desk, &staff.address, form.verification()?, turned_off_totp).await };
     match issued.await {
         Ok(issued) => {
-            render(DonePage { page: staff.page.titled("The password was reset"), case, issued, account_url })
+            let page = staff.page.titled("The password was reset");
+            render(DonePage { page, case, issued, account_url, turned_off_totp })
         }
         Err(DeskError::Invalid(error)) => {
             refused(VerifyPage { page: staff.page.titled(TITLE), case, form, error: Some(error) })

@@ -1,4 +1,4 @@
-//! Login with a staff member's mailbox password, and logout.
+//! Login with a staff member's mailbox password and, with two-step verification, a code; and logout.
 //!
 //! The desk is the one that lists the address, whatever the host. If several do, the user chooses before the password
 //! is sent to any cluster, so that no tenant can collect passwords by listing other desks' staff.
@@ -50,6 +50,17 @@ struct LoginPage {
 }
 
 #[derive(Template)]
+#[template(path = "shell/code.html")]
+struct CodePage {
+    page: Page,
+    address: String,
+    next: String,
+    desk: String,
+    challenge: String,
+    error: Option<String>,
+}
+
+#[derive(Template)]
 #[template(path = "shell/continue.html")]
 struct ContinuePage {
     page: Page,
@@ -89,10 +100,16 @@ async fn show(context: Context, headers: HeaderMap) -> PageResult {
 #[derive(Deserialize)]
 struct Credentials {
     address: String,
+    #[serde(default)]
     password: String,
     #[serde(default)]
     next: String,
     choice: Option<String>,
+    /// Set in the second step, which has a code instead of the password.
+    #[serde(default)]
+    challenge: String,
+    #[serde(default)]
+    code: String,
 }
 
 async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
@@ -119,6 +136,9 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
     desks.retain(|desk| form.choice.as_ref().is_none_or(|id| desk.id() == *id));
     let outcome = match desks[..] {
         [] => Ok(Login::Refused),
+        [desk] if !form.challenge.is_empty() => {
+            desk.admin.verify_code(&form.challenge, &form.code, client).await
+        }
         [desk] => desk.admin.verify_login(address, &form.password, client).await,
         _ => return again(StatusCode::UNPROCESSABLE_ENTITY, "Choose a desk, and enter your password again."),
     };
@@ -139,21 +159,35 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
             );
             Ok(response)
         }
+        (Ok(Login::CodeRequired { challenge, error }), _) if challenge.is_empty() => {
+            again(StatusCode::FORBIDDEN, &error.unwrap_or_default())
+        }
+        (Ok(Login::CodeRequired { challenge, error }), Some(desk)) => {
+            let status = if error.is_some() {
+                audit_refusal(&context, desk, address, format!("from {client}, at the code")).await;
+                StatusCode::FORBIDDEN
+            } else {
+                console.logins.refund(client);
+                StatusCode::OK
+            };
+            let page = CodePage {
+                page: context.page.titled("Enter your code"),
+                address: address.to_owned(),
+                next: local_path(&form.next).to_owned(),
+                desk: desk.id(),
+                challenge,
+                error,
+            };
+            Ok((status, Html(page.render()?)).into_response())
+        }
         (Ok(Login::Throttled), _) => again(
             StatusCode::TOO_MANY_REQUESTS,
             "There were too many failed logins. Wait a few minutes and try again.",
         ),
         (Ok(_), desk) => {
             tracing::info!(%client, "console login refused");
-            if let Some(desk) = desk
-                && console.audited_refusals.take(Ipv4Addr::UNSPECIFIED.into(), started).is_ok()
-            {
-                let entry = Entry::new("anonymous", "login.refused", address.to_lowercase());
-                let _ = tokio::time::timeout(
-                    REFUSAL_TIME,
-                    audit::log(desk, entry.detail(format!("from {client}"))),
-                )
-                .await;
+            if let Some(desk) = desk {
+                audit_refusal(&context, desk, address, format!("from {client}")).await;
             }
             tokio::time::sleep_until((started + REFUSAL_TIME).into()).await;
             again(
@@ -169,6 +203,14 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
                 "No mail server can check your password at the moment. Staff who are logged in can keep working.",
             )
         }
+    }
+}
+
+/// Records a refused login, unless too many were recorded recently.
+async fn audit_refusal(context: &Context, desk: &Desk, address: &str, detail: String) {
+    if context.console.audited_refusals.take(Ipv4Addr::UNSPECIFIED.into(), Instant::now()).is_ok() {
+        let entry = Entry::new("anonymous", "login.refused", address.to_lowercase());
+        let _ = tokio::time::timeout(REFUSAL_TIME, audit::log(desk, entry.detail(detail))).await;
     }
 }
 

@@ -64,12 +64,13 @@ impl Case {
         Fact::Phone.of(&self.identity)
     }
 
-    /// Resets the password. `Invalid` if the verification fails.
+    /// Resets the password and, if asked, turns off two-step verification. `Invalid` if the verification fails.
     pub async fn reset(
         &self,
         desk: &Desk,
         actor: &str,
         verification: Verification,
+        turn_off_totp: bool,
     ) -> Result<OneTimePassword, DeskError> {
         let address = &self.account.address;
         if let Some(refusal) = self.refusal {
@@ -93,7 +94,15 @@ impl Case {
             }
             Verification::Other(how) => format!("Verified another way: {}", how.trim()),
         };
-        issue(desk, actor, address, &method, Timestamp::now() + VALIDITY).await
+        issue(
+            desk,
+            actor,
+            address,
+            &method,
+            Timestamp::now() + VALIDITY,
+            turn_off_totp && self.account.has_totp,
+        )
+        .await
     }
 
     /// Never says which answer was wrong, and records no answer.
@@ -126,12 +135,16 @@ pub async fn issue(
     address: &str,
     method: &str,
     expires: Timestamp,
+    turn_off_totp: bool,
 ) -> Result<OneTimePassword, DeskError> {
     let mut batch = Batch::new();
     batch.delete(attempts::key(address));
     audit::record(&mut batch, Entry::new(actor, "password.reset", address).detail(method));
+    if turn_off_totp {
+        audit::record(&mut batch, Entry::new(actor, "totp.reset", address).detail(method));
+    }
     desk.records().commit(batch).await?;
-    match desk.admin.reset_password(address, expires, Some(desk.address())).await {
+    match desk.admin.reset_password(address, expires, Some(desk.address()), turn_off_totp).await {
         Ok(password) => Ok(password),
         Err(error) => {
             let error = DeskError::from(error);

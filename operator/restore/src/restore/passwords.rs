@@ -1,13 +1,17 @@
-//! Restores the passwords that users or the support desk had set, and the login histories.
+//! Restores the passwords that users or the support desk had set, second factors, app passwords and the login
+//! histories. Browser sessions are not restored.
 //!
 //! A restore never undoes a later change: the mailnodes ignore the password of a mailbox that has had one set since.
 
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin::RestoredAccount;
-use quorumail_store::{Directory, MAX_RECORDED_LOGINS, Timestamp};
+use quorumail_store::{Directory, Timestamp, tagged::Message};
 use tonic::Code;
 
 use super::{RestoreError, RestoreRequest, Tally, retry::with_retries, scope::Parts};
+
+/// Mailboxes in one request. With all their app passwords, that is below the 4 MiB that a mailnode accepts.
+const BATCH: usize = 400;
 
 /// In a cluster that `was_lost`, the operator may have created the mailboxes first, with other salts. Elsewhere another
 /// hash means that the Secret has changed.
@@ -26,10 +30,12 @@ pub(super) async fn restore(
     let accounts = parts.mailboxes.iter().filter_map(|part| {
         let record = part.record.as_ref()?;
         let (password, logins) = (backup.password(record.id), backup.logins(record.id));
-        (password.is_some() || logins.is_some()).then(|| RestoredAccount {
+        let security = backup.security(record.id).map(|security| security.to_tagged()).unwrap_or_default();
+        (password.is_some() || logins.is_some() || !security.is_empty()).then(|| RestoredAccount {
             address: record.address.to_string(),
             declared_hash: record.password_hash.clone(),
             any_hash: was_lost,
+            security,
             mail_settings: Vec::new(),
             password_hash: password.as_ref().map(|password| password.hash.clone()).unwrap_or_default(),
             password_set: millis(password.as_ref().map(|password| password.set_at)),
@@ -39,9 +45,12 @@ pub(super) async fn restore(
         })
     });
     let accounts: Vec<_> = accounts.collect();
-    for batch in accounts.chunks(MAX_RECORDED_LOGINS) {
+    for batch in accounts.chunks(BATCH) {
         if !with_retries("the passwords", || send(admin, batch)).await? {
-            if accounts.iter().any(|account| !account.password_hash.is_empty()) {
+            if accounts
+                .iter()
+                .any(|account| !account.password_hash.is_empty() || !account.security.is_empty())
+            {
                 let text = "passwords that users or the support desk had set were not restored: finish the upgrade \
                             of the mailnodes and restore again";
                 tally.problem(text.to_owned());
