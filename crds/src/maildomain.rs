@@ -117,6 +117,11 @@ pub struct MailDomainSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_rpt: Option<TlsRpt>,
 
+    /// The SRV records by which Outlook (`_autodiscover._tcp`) and JMAP clients (`_jmap._tcp`) find the mailnodes. No
+    /// records if unset; leave it so while Exchange or Microsoft 365 serves some of the domain's users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autodiscover: Option<Autodiscover>,
+
     /// What happens when this MailDomain is deleted while mailboxes use the domain. Retain: it is served until its last
     /// mailbox is gone. Delete: its mailboxes are removed with it, each under its own deletionPolicy.
     #[serde(default)]
@@ -230,6 +235,17 @@ pub enum DmarcPolicy {
     Quarantine,
     /// Reject the message.
     Reject,
+}
+
+/// The records for Outlook's autodiscover and for JMAP clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Autodiscover {
+    /// Also list a CNAME record at `autodiscover.<domain>`, for versions of Outlook that do not look up SRV records.
+    /// The MailCluster's certificate must cover that name; one from `tls.issuerRef` does once the record is published,
+    /// except for a tenant's domain.
+    #[serde(default)]
+    pub host: bool,
 }
 
 /// The MTA-STS record. RFC 8461.

@@ -52,7 +52,17 @@ impl Public {
             .route("/.well-known/mta-sts.txt", get(sts_policy))
             .route("/mail/config-v1.1.xml", get(settings))
             .route("/.well-known/autoconfig/mail/config-v1.1.xml", get(settings))
+            .merge(crate::autodiscover::routes())
             .with_state(Arc::clone(self))
+    }
+
+    pub(crate) fn hostname(&self) -> &Domain {
+        &self.hostname
+    }
+
+    /// Whether the domain is served here; `None` while the node starts.
+    pub(crate) fn serves(&self, domain: &Domain) -> Option<bool> {
+        Some(self.directory.get()?.domain(domain).is_some())
     }
 
     fn sts_policy(&self, host: &str) -> Option<String> {
@@ -102,7 +112,7 @@ fn settings_of(domain: &str, host: &str, offers_pop3: bool) -> String {
 }
 
 /// The name that was asked, in lower case and without a port.
-fn host_of(headers: &HeaderMap) -> String {
+pub(crate) fn host_of(headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     name.trim_end_matches('.').to_ascii_lowercase()

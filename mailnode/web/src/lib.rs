@@ -4,6 +4,7 @@
 //! Probes and metrics are internal and are served by `quorumail-server`.
 
 pub mod account;
+mod autodiscover;
 pub mod discovery;
 mod help;
 pub mod listener;

@@ -22,6 +22,8 @@ pub const TTL: u32 = 3600;
 pub const STS_HOST: &str = "mta-sts.";
 /// What the name of a host of settings for mail programs begins with.
 pub const SETTINGS_HOST: &str = "autoconfig.";
+/// The prefix of the host that Outlook asks for settings.
+pub const AUTODISCOVER_HOST: &str = "autodiscover.";
 /// What a domain says that takes DMARC reports on another one. RFC 7489 7.1.
 const TAKES_REPORTS: &str = "v=DMARC1";
 /// Longest text of what was found, in characters.
@@ -84,6 +86,14 @@ pub fn records(spec: &MailDomainSpec, hostname: Option<&str>, keys: &[StoredKey]
         }
         // Thunderbird and others ask this host for settings over HTTP.
         add(format!("{SETTINGS_HOST}{domain}"), "CNAME", host.clone());
+        let Some(autodiscover) = &spec.autodiscover else { continue };
+        // The latter: RFC 8620 2.2.
+        for service in ["_autodiscover", "_jmap"] {
+            add(format!("{service}._tcp.{domain}"), "SRV", format!("0 1 443 {host}"));
+        }
+        if autodiscover.host {
+            add(format!("{AUTODISCOVER_HOST}{domain}"), "CNAME", host.clone());
+        }
     }
     all
 }
@@ -133,6 +143,12 @@ fn may_be_needless(record: &DnsRecord) -> bool {
     let Some((domain, receiver)) = record.name.split_once("._report._dmarc.") else { return false };
     let common = domain.rsplit('.').zip(receiver.rsplit('.')).take_while(|(one, other)| one == other);
     common.count() > 1
+}
+
+/// Whether a record is the alias at which mail programs ask for settings.
+pub fn is_settings_host(record: &DnsRecord) -> bool {
+    record.type_ == "CNAME"
+        && [SETTINGS_HOST, AUTODISCOVER_HOST].iter().any(|host| record.name.starts_with(host))
 }
 
 /// Whether a name is this domain or lies within it.

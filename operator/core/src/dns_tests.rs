@@ -34,6 +34,19 @@ fn the_least_domain_has_these_records() {
 }
 
 #[test]
+fn records_for_outlook_and_jmap_are_listed_on_request() {
+    let added = |autodiscover: &str| {
+        let all = golden(&spec(&format!("{{domain: example.org, autodiscover: {autodiscover}}}")), &[]);
+        all.strip_prefix(&golden(&spec("{domain: example.org}"), &[])).unwrap().to_owned()
+    };
+    let services = "_autodiscover._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n\
+                    _jmap._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n";
+    assert_eq!(added("{}"), services);
+    let host = "autodiscover.example.org. 3600 IN CNAME mail.example.org.\n";
+    assert_eq!(added("{host: true}"), format!("{services}{host}"));
+}
+
+#[test]
 fn all_that_can_be_asked_for_is_in_the_records_of_aliases_as_well() {
     let spec = spec(
         "{domain: example.org, aliases: [example.net], \

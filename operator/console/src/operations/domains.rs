@@ -128,9 +128,7 @@ impl<'a> Record<'a> {
             "dmarc" => "Forged mail (DMARC)",
             _ if record.name.starts_with("_smtp._tls.") => "TLS reports",
             _ if record.name.trim_start_matches('_').starts_with(dns::STS_HOST) => "Encryption (MTA-STS)",
-            _ if record.type_ == "SRV" || record.name.starts_with(dns::SETTINGS_HOST) => {
-                "Setup of mail programs"
-            }
+            _ if record.type_ == "SRV" || dns::is_settings_host(record) => "Setup of mail programs",
             _ => "Other",
         };
         let badge = match record.state {

@@ -156,7 +156,7 @@ pub async fn look_up(resolver: &TokioResolver, records: Vec<DnsRecord>, now: Tim
             found.sort();
         }
         let mut judged = dns::judge(&record, &answer);
-        if judged.0 == DnsState::Present && record.name.starts_with(dns::SETTINGS_HOST) {
+        if judged.0 == DnsState::Present && dns::is_settings_host(&record) {
             judged = dns::judge_alias(&record, &ask(resolver, &record.name, Kind::Cname).await);
         }
         (record.state, record.found) = judged;

@@ -13,7 +13,7 @@ use kube::{
 use quorumail_client::pki;
 use quorumail_core::{
     accounts::plan::age,
-    dns::{SETTINGS_HOST, STS_HOST},
+    dns::{AUTODISCOVER_HOST, SETTINGS_HOST, STS_HOST},
     maildomain::is_served,
     names::{CLUSTER_LABEL, FIELD_MANAGER, Names},
     secret_keys::{CERT_KEY, KEY_KEY, text},
@@ -65,12 +65,11 @@ fn api(cluster: &MailCluster, context: &Context) -> Api<DynamicObject> {
 /// The hosts beside the hostname that the certificate is to name: those of MTA-STS policies (RFC 8461 3.3), and after them those that mail
 /// programs ask for settings. Of domains that are served and have a policy, once the hosts are in DNS: an issuer that cannot vouch for one
 /// name refuses all of them, and only with a policy does it have to know the domain. Where DNS does not answer it stays as it was
-/// `before`. Older domains first.
+/// `before`. Older domains first. Last come the hosts of `spec.autodiscover.host`, which need no policy.
 pub fn web_hosts(domains: &[impl AsRef<MailDomain>], before: &[&str]) -> Vec<String> {
     let has_hosts = |domain: &&MailDomain| {
         let conditions = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
         domain.metadata.deletion_timestamp.is_none()
-            && domain.spec.mta_sts.is_some()
             && (is_served(domain)
                 || find(conditions, kind::READY).is_some_and(|ready| ready.status == "Unknown"))
     };
@@ -87,8 +86,10 @@ pub fn web_hosts(domains: &[impl AsRef<MailDomain>], before: &[&str]) -> Vec<Str
         let wanted = records.filter(|record| record.type_ == "CNAME" && record.name.starts_with(prefix));
         wanted.filter(leads_here).map(|record| record.name.clone()).collect()
     };
-    let of_all = |prefix| served.iter().flat_map(move |domain| hosts(domain, prefix));
-    of_all(STS_HOST).chain(of_all(SETTINGS_HOST)).collect()
+    let with_policy = served.iter().filter(|domain| domain.spec.mta_sts.is_some());
+    let of_all = |prefix| with_policy.clone().flat_map(move |domain| hosts(domain, prefix));
+    let for_outlook = served.iter().flat_map(|domain| hosts(domain, AUTODISCOVER_HOST));
+    of_all(STS_HOST).chain(of_all(SETTINGS_HOST)).chain(for_outlook).collect()
 }
 
 /// The Certificate, where an issuer is named. It goes with its MailCluster. `hosts`: see [`web_hosts`]; it names the first of them,

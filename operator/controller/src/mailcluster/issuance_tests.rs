@@ -76,6 +76,16 @@ fn hosts_of_policies_are_named_once_dns_leads_here() {
     assert_eq!(certificate.data["spec"]["dnsNames"], json!(["mail.example.org", "mta-sts.younger.org"]));
 }
 
+#[test]
+fn the_host_for_outlook_is_named_once_it_is_listed_and_leads_here() {
+    let mut plain = MailDomain::clone(&domain("plain.org", 0, "True", "Present"));
+    plain.spec.mta_sts = None;
+    plain.status.as_mut().unwrap().dns_records[1].name = "autodiscover.plain.org".to_owned();
+    assert_eq!(web_hosts(&[Arc::new(plain.clone())], &[]), ["autodiscover.plain.org"]);
+    plain.status.as_mut().unwrap().dns_records[1].found = Some("autodiscover.example.net".to_owned());
+    assert_eq!(web_hosts(&[Arc::new(plain)], &[]), [""; 0]);
+}
+
 fn sorted(names: &[String]) -> Vec<&String> {
     let mut names: Vec<_> = names.iter().collect();
     names.sort();
