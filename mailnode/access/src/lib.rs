@@ -14,6 +14,7 @@ mod generated;
 pub mod groups;
 mod login_cache;
 mod login_recorder;
+pub mod mail_settings;
 pub mod mailbox;
 pub mod membership;
 pub mod metrics;

@@ -124,16 +124,37 @@ impl Scripts {
 
     /// Adds or replaces a script, if it compiles.
     pub async fn put(&self, name: &str, script: &str) -> Result<(), ScriptError> {
-        check_name(name)?;
-        check_size(script.len() as u64)?;
-        let source = script.to_owned();
-        let compiled = tokio::task::spawn_blocking(move || quorumail_sieve::compile(&source).map(drop)).await;
-        compiled.map_err(|_| ScriptError::Unavailable)??;
+        check(name, script).await?;
         self.change(|catalogue| {
             catalogue.require_room_for(name)?;
             Ok(vec![write(script_key(name), Some(script))])
         })
         .await
+    }
+
+    /// Puts a script if its text is still `expected` (`None`: absent), and returns whether it was. The script becomes
+    /// active unless another one is.
+    pub async fn put_if_unchanged(
+        &self,
+        name: &str,
+        expected: Option<&str>,
+        script: &str,
+    ) -> Result<bool, ScriptError> {
+        check(name, script).await?;
+        let changed = self.change(|catalogue| {
+            if catalogue.script(name).ok() != expected {
+                return Err(ScriptError::AlreadyExists);
+            }
+            catalogue.require_room_for(name)?;
+            let mut writes = vec![write(script_key(name), Some(script))];
+            writes
+                .extend(catalogue.active.is_none().then(|| write(ACTIVE_SCRIPT_KEY.to_owned(), Some(name))));
+            Ok(writes)
+        });
+        match changed.await {
+            Err(ScriptError::AlreadyExists) => Ok(false),
+            changed => changed.map(|()| true),
+        }
     }
 
     /// Makes this script the active one, or none. It applies to all mail that arrives after the call.
@@ -215,6 +236,14 @@ fn text(record: &StoredRecord) -> String {
 
 fn write(key: String, value: Option<&str>) -> RecordWrite {
     RecordWrite { key, value: value.map(|value| Bytes::copy_from_slice(value.as_bytes())), version: 0 }
+}
+
+async fn check(name: &str, script: &str) -> Result<(), ScriptError> {
+    check_name(name)?;
+    check_size(script.len() as u64)?;
+    let source = script.to_owned();
+    let compiled = tokio::task::spawn_blocking(move || quorumail_sieve::compile(&source).map(drop)).await;
+    Ok(compiled.map_err(|_| ScriptError::Unavailable)??)
 }
 
 fn check_size(size: u64) -> Result<(), ScriptError> {

@@ -10,6 +10,7 @@ pub mod link;
 mod mail_log;
 mod manage;
 pub mod metrics;
+mod own;
 mod queries;
 mod text;
 pub mod worker;

@@ -49,7 +49,7 @@ impl FromStr for MessageId {
 /// Who releases a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Releaser {
-    /// Its recipient, with a link.
+    /// Its recipient, with a link or on the account page.
     User,
     /// An administrator.
     Administrator {
@@ -108,6 +108,19 @@ impl Quarantine {
         by: Releaser,
         command: Option<CommandId>,
     ) -> Result<(), QuarantineError> {
+        let reason = if by == Releaser::User { "by link" } else { "by an administrator" };
+        self.release_because(mailbox, number, by, command, reason).await
+    }
+
+    /// `reason` is for the mail log.
+    pub(crate) async fn release_because(
+        &self,
+        mailbox: &MailboxRecord,
+        number: u64,
+        by: Releaser,
+        command: Option<CommandId>,
+        reason: &'static str,
+    ) -> Result<(), QuarantineError> {
         let force = by == Releaser::Administrator { force: true };
         let change = QuarantineChange::Release { number, force, quota: mailbox.quota };
         let released = match self.change(location(mailbox), command, change, Bytes::new()).await {
@@ -116,7 +129,6 @@ impl Quarantine {
         };
         self.metrics.count_release(by);
         let address = mailbox.address.to_string();
-        let reason = if by == Releaser::User { "by link" } else { "by an administrator" };
         mail_log::record(&released, &address, Action::Released, reason);
         for id in released.into_iter().filter_map(|(_, id)| id) {
             let (id, folder) = (id.to_string(), INBOX.to_owned());
@@ -132,13 +144,24 @@ impl Quarantine {
         numbers: Vec<u64>,
         command: Option<CommandId>,
     ) -> Result<Vec<u64>, QuarantineError> {
+        self.delete_because(mailbox, numbers, command, "by an administrator").await
+    }
+
+    /// `reason` is for the mail log.
+    pub(crate) async fn delete_because(
+        &self,
+        mailbox: &MailboxRecord,
+        numbers: Vec<u64>,
+        command: Option<CommandId>,
+        reason: &'static str,
+    ) -> Result<Vec<u64>, QuarantineError> {
         let change = QuarantineChange::Delete { numbers };
         let deleted = match self.change(location(mailbox), command, change, Bytes::new()).await {
             Err(QuarantineError::NotFound) => Vec::new(),
             applied => mail_log::departed(applied?),
         };
         self.metrics.count_deleted(deleted.len());
-        mail_log::record(&deleted, &mailbox.address.to_string(), Action::Deleted, "by an administrator");
+        mail_log::record(&deleted, &mailbox.address.to_string(), Action::Deleted, reason);
         Ok(deleted.into_iter().map(|(number, _)| number).collect())
     }
 

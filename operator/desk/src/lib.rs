@@ -23,6 +23,7 @@ pub mod outbox;
 pub mod platform;
 pub mod preview;
 pub mod records;
+mod registration;
 pub mod reset;
 pub mod routine;
 pub mod syntax;

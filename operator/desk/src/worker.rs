@@ -46,10 +46,12 @@ const JOBS: &[Job] = &[
     job!("incident-notices", 2, crate::incidents::notices::tick),
     job!("monitor", 5, crate::incidents::monitor::tick),
     job!("outbox", 1, crate::outbox::tick),
+    job!("registration", 3, crate::registration::tick),
     job!("routine", 10, crate::routine::tick),
     job!("samples", 5, crate::routine::samples::tick),
     job!("resources", 60, check_resources),
     job!("ticket intake", 1, crate::tickets::intake::tick),
+    job!("ticket requests", 1, crate::tickets::requests::tick),
     job!("ticket warnings", 5, crate::tickets::warnings::tick),
 ];
 
@@ -63,6 +65,7 @@ async fn check_resources(desk: &Desk, _: Timestamp) -> Result<(), DeskError> {
 pub async fn run(desks: Arc<dyn Desks>) {
     let mut tasks = JoinSet::new();
     let mut running: HashMap<(Identity, usize), AbortHandle> = HashMap::new();
+    let mut previous: Vec<Desk> = Vec::new();
     loop {
         while let Some(ended) = tasks.try_join_next() {
             if let Err(error) = ended
@@ -71,13 +74,19 @@ pub async fn run(desks: Arc<dyn Desks>) {
                 tracing::error!(%error, "a desk job panicked and is restarted");
             }
         }
-        let current: Vec<_> = desks.all().await.iter().map(identity).collect();
+        let all = desks.all().await;
+        let current: Vec<_> = all.iter().map(identity).collect();
         running.retain(|(desk, _), task| {
             if !current.contains(desk) {
                 task.abort();
             }
             !task.is_finished()
         });
+        for desk in std::mem::replace(&mut previous, all) {
+            if !current.contains(&identity(&desk)) {
+                tasks.spawn(crate::registration::remove(desk));
+            }
+        }
         for desk in current {
             for (index, job) in JOBS.iter().enumerate() {
                 running

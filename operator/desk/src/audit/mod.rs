@@ -75,8 +75,17 @@ fn shortened(mut text: String, limit: usize) -> String {
     text
 }
 
-/// Adds an entry to the batch that makes the change, so that neither exists without the other.
+/// Adds an entry to the batch that makes the change, so that neither exists without the other. What was done to an
+/// account is stored a second time under its address, where its user's account page finds it.
 pub fn record(batch: &mut Batch, entry: Entry) {
+    let is_routine = ["login", "logout", "approval.mail", "approval.resend"]
+        .iter()
+        .any(|name| entry.action.starts_with(name));
+    if let Some(prefix) =
+        quorumail_model::support::account_audit_prefix(&entry.target).filter(|_| !is_routine)
+    {
+        batch.put(format!("{prefix}{}", entry.id), &entry);
+    }
     batch.put(format!("{PREFIX}{}", entry.id), &entry);
 }
 

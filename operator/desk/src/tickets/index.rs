@@ -11,8 +11,8 @@ use crate::{Desk, DeskError, records::Scan};
 
 /// Searchable words of one ticket.
 const MAX_WORDS: usize = 40;
-/// Index keys of one ticket: its words, five fields and a warning.
-pub(super) const MAX_KEYS: usize = MAX_WORDS + 6;
+/// Index keys of one ticket: its words, five fields, a warning and its requester.
+pub(super) const MAX_KEYS: usize = MAX_WORDS + 7;
 /// Words of a search that are used.
 const MAX_SEARCH_WORDS: usize = 6;
 /// Entries of each index that one page of a combined filter reads.
@@ -112,7 +112,8 @@ pub(super) fn warning_key(ticket: &Ticket) -> Option<String> {
 /// All index keys of a ticket. Their value is its number.
 pub(super) fn keys_of(ticket: &Ticket) -> BTreeSet<String> {
     let position = position(ticket);
-    indexes(ticket).into_iter().map(|index| index + &position).chain(warning_key(ticket)).collect()
+    let others = warning_key(ticket).into_iter().chain(keys::requested(&ticket.requester, ticket.number));
+    indexes(ticket).into_iter().map(|index| index + &position).chain(others).collect()
 }
 
 impl Filter {

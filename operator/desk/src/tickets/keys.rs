@@ -1,6 +1,7 @@
 //! The keys of all ticket records. Numbers are padded so that keys sort as the numbers do.
 
 use jiff::Timestamp;
+use quorumail_model::support;
 
 /// `ticket/NUMBER`: a [`Ticket`](super::Ticket).
 pub(super) const TICKETS: &str = "ticket/";
@@ -14,11 +15,11 @@ pub(super) const COUNTS: &str = "ticket-counts";
 pub(super) const IGNORED: &str = "ticket-ignored";
 
 pub(super) fn ticket(number: u64) -> String {
-    format!("{TICKETS}{number:010}")
+    support::ticket_key(number)
 }
 
 pub(super) fn events(number: u64) -> String {
-    format!("ticket-event/{number:010}/")
+    support::ticket_events_prefix(number)
 }
 
 pub(super) fn event(number: u64, id: u32) -> String {
@@ -37,6 +38,11 @@ pub(super) fn time(at: Timestamp) -> String {
 /// The prefix of the index of tickets whose `field` has `value`.
 pub(super) fn index(field: &str, value: &str) -> String {
     format!("ticket-index/{}/", &digest(&[field, value])[..16])
+}
+
+/// Lists a ticket on its requester's account page.
+pub(super) fn requested(requester: &str, number: u64) -> Option<String> {
+    support::requester_prefix(requester).map(|prefix| format!("{prefix}{number:010}"))
 }
 
 /// The ticket of a message that the desk sent.

@@ -19,6 +19,7 @@ mod links;
 mod model;
 mod opening;
 mod redact;
+pub mod requests;
 mod text;
 mod totals;
 pub mod warnings;

@@ -34,6 +34,10 @@ pub(super) async fn restore(
         let reader = store.clone();
         let spaces = tokio::task::spawn_blocking(move || reader.record_spaces(group));
         for (name, version) in spaces.await.expect("a read does not panic")? {
+            // The desks that are in service register themselves.
+            if name == quorumail_store::support::DESK_REGISTRY {
+                continue;
+            }
             let space = Space { client, name: &name, tally };
             match space.restore(store, group, format!("{RESTORED}{source}"), version).await {
                 Err(RestoreError::Admin(AdminError::Refused { message, .. })) => {

@@ -1,0 +1,34 @@
+//! What a signed-in user does with their own quarantine.
+
+use quorumail_store::{MailboxRecord, QuarantinedMessage};
+
+use crate::{Quarantine, QuarantineError, Releaser, text::Summary};
+
+/// The reason in the mail log.
+const BY_USER: &str = "by the user";
+
+impl Quarantine {
+    /// The number of messages that are held for a mailbox.
+    pub async fn count(&self, mailbox: &MailboxRecord) -> Result<u64, QuarantineError> {
+        Ok(self.state(mailbox).await?.map_or(0, |state| state.messages))
+    }
+
+    /// A message as its recipient sees it.
+    pub fn summary(&self, mailbox: &MailboxRecord, message: &QuarantinedMessage) -> Summary {
+        Summary::new(mailbox, message, self.expiry(message))
+    }
+
+    /// Moves a message into the INBOX, unless it is [dangerous](QuarantineError::Dangerous).
+    pub async fn release_own(&self, mailbox: &MailboxRecord, number: u64) -> Result<(), QuarantineError> {
+        self.release_because(mailbox, number, Releaser::User, None, BY_USER).await
+    }
+
+    /// Like [`Quarantine::delete`].
+    pub async fn delete_own(
+        &self,
+        mailbox: &MailboxRecord,
+        numbers: Vec<u64>,
+    ) -> Result<Vec<u64>, QuarantineError> {
+        self.delete_because(mailbox, numbers, None, BY_USER).await
+    }
+}
