@@ -32,3 +32,5 @@ pub mod support;
 pub mod throttle;
 pub mod totp;
 pub mod watch;
+
+pub use self::mailbox::emails;

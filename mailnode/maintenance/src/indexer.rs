@@ -1,7 +1,7 @@
-//! Keeps the full-text index up to date in the background, within a share of one CPU.
+//! Keeps the full-text index and the email index up to date in the background, within a share of one CPU.
 //!
-//! Searches are correct without it. It spares them the wait for indexing large folders, and removes the index of mail
-//! that is gone.
+//! Queries are correct without it. It spares them the wait for indexing large folders, also after a failover, and removes
+//! the index of mail that is gone.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -32,6 +32,10 @@ enum Task {
     Mailbox(FolderAddress),
     /// All indexed folders, from this one on.
     Sweep(FolderAddress),
+    /// The email index of a mailbox in a group.
+    Emails(u32, MailboxId),
+    /// All email indexes, from this one on.
+    EmailSweep(u32, MailboxId),
 }
 
 /// Tasks in turn, each once.
@@ -48,6 +52,11 @@ impl Queue {
         }
     }
 
+    fn sweep(&mut self) {
+        self.push(Task::SWEEP);
+        self.push(Task::EmailSweep(0, MailboxId(0)));
+    }
+
     /// Queues the work that changes call for. Returns whether there were any changes.
     fn follow(&mut self, changes: &mut Receiver<Change>) -> bool {
         let waiting = changes.len();
@@ -55,11 +64,13 @@ impl Queue {
             match changes.try_recv() {
                 Ok(Change::Folder { group, mailbox, folder }) => {
                     self.push(Task::Folder(FolderAddress { group, mailbox, folder }));
+                    self.push(Task::Emails(group, mailbox));
                 }
                 Ok(Change::FolderList { group, mailbox }) => {
                     self.push(Task::Mailbox(FolderAddress { group, mailbox, folder: FolderId(0) }));
+                    self.push(Task::Emails(group, mailbox));
                 }
-                Ok(Change::Group { .. }) => self.push(Task::SWEEP),
+                Ok(Change::Group { .. }) => self.sweep(),
                 Ok(_) | Err(TryRecvError::Lagged(_)) => {}
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
@@ -77,7 +88,7 @@ impl Queue {
             match task.step(store) {
                 Ok(Some(next)) => self.push(next),
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, "failed to update the full-text index"),
+                Err(error) => tracing::warn!(%error, "failed to update a search index"),
             }
         }
         began.elapsed().as_secs_f64()
@@ -91,6 +102,16 @@ impl Task {
     fn step(self, store: &Store) -> Result<Option<Self>, StoreError> {
         let (found, resume): (_, fn(FolderAddress) -> Self) = match self {
             Self::Folder(address) => return Ok(store.maintain_search_index(address)?.then_some(self)),
+            Self::Emails(group, mailbox) => {
+                return Ok(store.maintain_email_index(group, mailbox)?.then_some(self));
+            }
+            Self::EmailSweep(group, mailbox) => {
+                let Some((group, mailbox)) = store.next_email_index((group, mailbox))? else {
+                    return Ok(None);
+                };
+                let is_done = !store.maintain_email_index(group, mailbox)?;
+                return Ok(Some(Self::EmailSweep(group, MailboxId(mailbox.0 + u64::from(is_done)))));
+            }
             Self::Sweep(from) => (store.next_indexed_folder(from)?, Self::Sweep),
             Self::Mailbox(from) => {
                 let is_same =
@@ -111,7 +132,7 @@ pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
     while stop.run_until_cancelled(tokio::time::sleep(TICK_INTERVAL)).await.is_some() {
         store.pause_search_indexing(disk.is_nearly_full());
         if Instant::now() >= next_sweep {
-            queue.push(Task::SWEEP);
+            queue.sweep();
             next_sweep = Instant::now() + SWEEP_INTERVAL;
         }
         let share = if queue.follow(&mut changes) { BUSY_SHARE } else { IDLE_SHARE };

@@ -558,6 +558,16 @@ pub enum Op {
         /// The end of its use.
         until: Timestamp,
     },
+
+    // ---- JMAP, from level 3 ----
+    /// Starts the history from which JMAP's changes are calculated, and has the replicas index the mailbox's emails. Does
+    /// nothing if the mailbox is tracked already.
+    TrackEmails {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Random; authenticates the mailbox's state strings.
+        secret: u128,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.

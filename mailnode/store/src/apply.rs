@@ -280,6 +280,7 @@ fn execute(
             Ok(Applied::Done)
         }
         Op::OpenMailbox(mailbox)
+        | Op::TrackEmails { mailbox, .. }
         | Op::Append { mailbox, .. }
         | Op::AppendMessages { mailbox, .. }
         | Op::CreateFolder { mailbox, .. }
@@ -329,6 +330,7 @@ fn in_mailbox(open: &mut Mailbox<'_, '_>, op: Op, arrived: Arrived) -> Result<Ap
             open.store_flag_ranges(folder, &ranges, mode, &flags, unchanged_since)
         }
         Op::Copy { folder, uids, to, remove, quota, .. } => open.copy(folder, uids, &to, remove, quota),
+        Op::TrackEmails { secret, .. } => open.track_emails(secret),
         Op::Expunge { folder, uids, .. } => open.expunge(folder, uids),
         Op::RestoreFolder { folder, special_use, subscribed, source, .. } => {
             open.restore_folder(&folder, special_use, subscribed, source, false)

@@ -25,8 +25,8 @@ const FAMILIES: u8 = 4;
 /// Octets of messages that are read for the digests of one answer before it ends, unless it is empty.
 pub(crate) const READ_AT_ONCE: u64 = 8 * 1024 * 1024;
 /// Digests that take more bytes than this of a message are computed one at a time, to bound the memory.
-const LARGE_READ: u32 = 1024 * 1024;
-static LARGE_READS: Mutex<()> = Mutex::new(());
+pub(crate) const LARGE_READ: u32 = 1024 * 1024;
+pub(crate) static LARGE_READS: Mutex<()> = Mutex::new(());
 
 /// Computes digests. Which kinds there are, and what the bytes mean, is between this and who asks.
 pub trait Digests: Send + Sync {

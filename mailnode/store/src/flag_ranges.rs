@@ -130,7 +130,7 @@ impl Mailbox<'_, '_> {
                 continue;
             }
             let mod_seq = *mod_seq.get_or_insert_with(|| self.next_mod_seq());
-            self.recount_flags(&mut folder, uid, &message.flags, &flags);
+            self.recount_flags(&mut folder, uid, &message, &flags)?;
             if keyword_bytes(&flags) <= MAX_PACKED_KEYWORD_BYTES {
                 packed.push((uid, table.push(uid, mod_seq, flags)));
             } else {

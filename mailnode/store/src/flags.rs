@@ -89,6 +89,14 @@ impl FlagSet {
         &self.keywords
     }
 
+    /// Whether it has a system flag or a keyword, in any case.
+    pub(crate) fn contains(&self, flag: &str) -> bool {
+        match SYSTEM.iter().position(|name| name.eq_ignore_ascii_case(flag)) {
+            Some(bit) => self.system & (1 << bit) != 0,
+            None => self.find(flag).is_ok(),
+        }
+    }
+
     pub(crate) fn seen(&self) -> bool {
         self.system & SEEN != 0
     }

@@ -277,6 +277,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         let messages = self.first_messages(folder.id, MAX_EXPUNGED)?;
         assert_eq!(messages.len(), folder.state.messages as usize, "a folder counts its messages");
         self.let_go(folder, &messages, Fate::Deleted)?;
+        self.record_folder_removal(folder.id, &messages)?;
         for (uid, _) in messages {
             self.txn.remove(keys::message(self.id, folder.id, uid));
         }
@@ -369,7 +370,9 @@ pub(crate) fn purge(
 ) -> Result<Applied, Stop> {
     txn.remove(keys::mailbox(keys::SENT, mailbox));
     txn.effects.changes.push(Change::FolderList { group, mailbox });
-    if data_cleanup::drop_mailbox(txn, mailbox)? == Applied::More {
+    if data_cleanup::drop_mailbox(txn, mailbox)? == Applied::More
+        || crate::email_history::purge(txn, mailbox)? == Applied::More
+    {
         return Ok(Applied::More);
     }
     if mailbox_head(txn, mailbox)?.is_none() {

@@ -171,6 +171,13 @@ pub(crate) const FLAG_BLOCK: u8 = 135;
 /// Digests of a message, by folder, family and UID, for families other than 0 (`digests.rs`). Of this replica alone.
 pub(crate) const DIGEST_FAMILY: u8 = 136;
 
+/// Mailbox that is used through JMAP: the head of its history (`email_history.rs`).
+pub(crate) const EMAIL_HISTORY: u8 = 160;
+/// Event of that history, by mailbox, MODSEQ, folder and UID.
+pub(crate) const EMAIL_EVENT: u8 = 161;
+/// The email index of a mailbox (`emails/layout.rs`). Of this replica alone.
+pub(crate) const EMAIL_INDEX: u8 = 162;
+
 /// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
@@ -187,6 +194,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | REPORT
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY
+            | EMAIL_HISTORY..=EMAIL_INDEX
             | PASSWORD..=LOGINS
             | SECURITY..=SESSIONS
             | MAIL_SETTINGS
@@ -197,7 +205,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
 
 /// Whether a key is this replica's own: not compared with other replicas, and not in snapshots.
 pub(crate) fn is_local(key: &[u8]) -> bool {
-    key == [POSITION] || matches!(key.first(), Some(&(DIGESTS | DIGEST_FAMILY)))
+    key == [POSITION] || matches!(key.first(), Some(&(DIGESTS | DIGEST_FAMILY | EMAIL_INDEX)))
 }
 
 /// The key as it stands in the keyspace.

@@ -25,6 +25,8 @@ mod desk;
 mod digests;
 mod directory;
 mod display_names;
+mod email_history;
+pub mod emails;
 mod entries;
 mod error;
 mod export;

@@ -78,7 +78,7 @@ impl Mailbox<'_, '_> {
                 continue;
             }
             let mod_seq = *mod_seq.get_or_insert_with(|| self.next_mod_seq());
-            self.recount_flags(&mut folder, uid, &message.flags, &new);
+            self.recount_flags(&mut folder, uid, &message, &new)?;
             self.list_keywords(folder.id, &new)?;
             changed.push((uid, mod_seq, new.to_flags()));
             rewritten.push((uid, message.mod_seq, Message { mod_seq, flags: new, ..message }));
@@ -193,6 +193,9 @@ impl Mailbox<'_, '_> {
         self.head.messages += 1;
         self.head.bytes += u64::from(message.body.len);
         self.count_flags(folder, uid, &message.flags, true);
+        if !message.flags.deleted() {
+            self.record_emails(folder.id, true, [(uid, message)])?;
+        }
         self.list_keywords(folder.id, &message.flags)
     }
 
@@ -211,6 +214,7 @@ impl Mailbox<'_, '_> {
         flag_blocks::unpack(self.txn, self.id, folder.id, uids.iter().copied())?;
         digests::remove(self.txn, self.id, folder.id, &uids)?;
         let mod_seq = self.next_mod_seq();
+        self.record_removal(folder.id, messages)?;
         for (uid, message) in messages {
             let bytes = u64::from(message.body.len);
             assert!(
@@ -375,12 +379,23 @@ impl Mailbox<'_, '_> {
         Ok(())
     }
 
-    /// Updates the counters and the mark of a message whose flags change.
-    pub(crate) fn recount_flags(&mut self, folder: &mut Folder, uid: Uid, old: &FlagSet, new: &FlagSet) {
+    /// Updates the counters, the mark and the email history of a message whose flags change.
+    pub(crate) fn recount_flags(
+        &mut self,
+        folder: &mut Folder,
+        uid: Uid,
+        message: &Message,
+        new: &FlagSet,
+    ) -> Result<(), StoreError> {
+        let old = &message.flags;
         if (old.seen(), old.deleted()) != (new.seen(), new.deleted()) {
             self.count_flags(folder, uid, old, false);
             self.count_flags(folder, uid, new, true);
         }
+        if old.deleted() != new.deleted() {
+            self.record_emails(folder.id, old.deleted(), [(uid, message)])?;
+        }
+        Ok(())
     }
 
     /// Counts a message's flags in or out, and marks it when it has `\Deleted`.

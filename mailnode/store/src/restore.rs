@@ -143,6 +143,10 @@ impl Mailbox<'_, '_> {
             }
             folder.state.vanished = 0;
             folder.state.vanished_floor = folder.state.highest_mod_seq;
+            if !unused {
+                // The folder's id follows from its UIDVALIDITY, so all its emails have changed.
+                self.forget_email_history()?;
+            }
         }
         for (block, first, last) in uids::blocks(Uid(1), source.uid_next) {
             let reserved = Holes::of_range(first, last).encode();

@@ -112,6 +112,7 @@ pub(crate) struct Inner {
     pub(crate) readers: Readers,
     pub(crate) pins: Pins,
     pub(crate) search: crate::search::SearchState,
+    pub(crate) emails: crate::emails::EmailLocks,
     /// See [`Store::take_dropped_early`].
     pub(crate) dropped_early: Mutex<BTreeMap<(u32, MailboxId), u64>>,
     groups: RwLock<HashMap<u32, Arc<Group>>>,
@@ -156,6 +157,7 @@ impl Store {
             readers: Readers::default(),
             pins: Pins::default(),
             search: Default::default(),
+            emails: Default::default(),
             dropped_early: Mutex::default(),
             groups: RwLock::default(),
             last_space: Mutex::new(keys::ROOT),
@@ -311,6 +313,9 @@ impl Store {
         }
         if let Some(query) = crate::SearchQuery::decode(&query) {
             return crate::SearchQuery::encode_reply(self.search(group, &query));
+        }
+        if let Some(query) = crate::emails::EmailQuery::decode(&query) {
+            return crate::emails::EmailQuery::encode_reply(&self.query_emails(group, &query));
         }
         let reply = match Query::decode(&query) {
             Ok(query) => self.query(group, &query),

@@ -8,6 +8,7 @@ mod acl;
 mod archives;
 mod body;
 mod copies;
+pub mod emails;
 mod flag_ranges;
 mod flags;
 mod ids;

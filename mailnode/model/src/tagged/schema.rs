@@ -252,6 +252,7 @@ oneofs! {
         160 => AppendMessages { 1 => mailbox, 2 => folder, 3 => messages, 4 => replaces, 5 => quota },
         161 => DropUploads(uploads),
         170 => Unfiltered { 1 => mailbox, 2 => op },
+        200 => TrackEmails { 1 => mailbox, 2 => secret },
         210 => ChangeSecurity { 1 => mailbox, 2 => by, 3 => change },
         220 => SetMailSettings { 1 => mailbox, 2 => settings, 3 => restore },
         230 => KeepUpload { 1 => upload, 2 => until },

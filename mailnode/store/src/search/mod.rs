@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 
 use self::folder::FolderIndex;
 pub use self::query::SearchQuery;
+pub(crate) use self::query::bitmap;
 use crate::{FolderId, MailboxId, Store, StoreError, index::Batch, keys};
 
 /// Unindexed messages from which a folder is indexed without anybody searching it.
@@ -114,6 +115,10 @@ impl Store {
     /// While paused, the full-text index does not grow, and searches scan what it lacks.
     pub fn pause_search_indexing(&self, paused: bool) {
         self.0.search.paused.store(paused, Relaxed);
+    }
+
+    pub(crate) fn is_indexing_paused(&self) -> bool {
+        self.0.search.paused.load(Relaxed)
     }
 
     /// Counters for metrics.

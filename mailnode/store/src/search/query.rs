@@ -59,7 +59,7 @@ impl SearchQuery {
 }
 
 /// A bitmap in the portable format of Roaring.
-pub(super) mod bitmap {
+pub(crate) mod bitmap {
     use roaring::RoaringBitmap;
     use serde::{Deserialize, Deserializer, Serializer, de, ser};
 

@@ -1,0 +1,170 @@
+//! Finds texts in the messages of a folder: in the full-text index, and by reading what it leaves undecided.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorumail_message::mime;
+use quorumail_store::{Octets, Uid};
+use quorumail_text::{Searchable, TextHits, TextKey};
+use roaring::RoaringBitmap;
+
+use crate::{
+    groups::WHOLE_READ_COPIES,
+    mailbox::{FolderKey, Mailbox, MailboxError},
+};
+
+/// Header fields are looked for in this many bytes at the start of a message.
+const HEADER_BYTES: u32 = 64 * 1024;
+/// Most headers that are asked for at a time.
+const HEADERS_AT_ONCE: usize = 256;
+
+/// A message has the text if it matches any of these keys.
+pub type Text = Vec<TextKey>;
+
+/// Splits what a user searches for into terms, all of which must be found. Words in double or single quotes are one
+/// term, in which a backslash escapes the next character. RFC 8621 4.4.1.
+pub fn search_terms(text: &str) -> Vec<String> {
+    let (mut terms, mut rest) = (Vec::new(), text.trim_start());
+    // Once a quote is not closed, no later one is.
+    let mut quotes = vec!['"', '\''];
+    while let Some(first) = rest.chars().next() {
+        let phrase = if quotes.contains(&first) { split_phrase(&rest[1..], first) } else { None };
+        let (term, after) = phrase.unwrap_or_else(|| {
+            quotes.retain(|quote| *quote != first);
+            let (word, after) = rest.split_at(rest.find(char::is_whitespace).unwrap_or(rest.len()));
+            (word.trim_start_matches('"').to_owned(), after)
+        });
+        terms.extend((!term.trim().is_empty()).then_some(term));
+        rest = after.trim_start();
+    }
+    terms
+}
+
+/// The phrase up to the closing quote, and the text after it.
+fn split_phrase(text: &str, quote: char) -> Option<(String, &str)> {
+    let (mut phrase, mut characters) = (String::new(), text.chars());
+    loop {
+        match characters.next()? {
+            '\\' => phrase.push(characters.next()?),
+            end if end == quote => return Some((phrase, characters.as_str())),
+            other => phrase.push(other),
+        }
+    }
+}
+
+impl Mailbox {
+    /// For each text, the messages among `uids` that have it. A corrupt message has none.
+    pub(super) async fn find_texts(
+        &self,
+        folder: FolderKey,
+        texts: &[Text],
+        uids: RoaringBitmap,
+    ) -> Result<Vec<RoaringBitmap>, MailboxError> {
+        let mut found = vec![RoaringBitmap::new(); texts.len()];
+        // Apart, because a single key that the index cannot answer would have every message read whole.
+        for is_indexed in [true, false] {
+            let (mut owners, mut keys) = (Vec::new(), Vec::new());
+            for (owner, text) in texts.iter().enumerate() {
+                for key in text.iter().filter(|key| key.is_indexed() == is_indexed) {
+                    owners.push(owner);
+                    keys.push(key.clone());
+                }
+            }
+            if keys.is_empty() {
+                continue;
+            }
+            let keys: Arc<[TextKey]> = keys.into();
+            let mut hits = TextHits::all_undecided(keys.len(), uids.clone());
+            if is_indexed {
+                std::mem::swap(&mut hits.undecided, &mut hits.remaining);
+            }
+            while !hits.remaining.is_empty() {
+                let step = self.search_text(folder, &keys, &hits.remaining).await?;
+                hits.extend(step);
+            }
+            self.decide(folder, &keys, &mut hits).await?;
+            for (owner, matching) in owners.into_iter().zip(hits.matching) {
+                found[owner] |= matching;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads the undecided messages.
+    async fn decide(
+        &self,
+        folder: FolderKey,
+        keys: &Arc<[TextKey]>,
+        hits: &mut TextHits,
+    ) -> Result<(), MailboxError> {
+        let needs_body = keys.iter().any(TextKey::needs_body);
+        let undecided: Vec<Uid> = hits.undecided.iter().map(Uid).collect();
+        // Up to this position messages are read one by one.
+        let (mut next, mut singly) = (0, if needs_body { undecided.len() } else { 0 });
+        while next < undecided.len() {
+            let end = if next < singly { next + 1 } else { undecided.len().min(next + HEADERS_AT_ONCE) };
+            match self.match_first(folder, keys, &undecided[next..end], needs_body, &mut hits.matching).await
+            {
+                Ok(read) => next += read.max(1),
+                Err(MailboxError::Unreadable) if end == next + 1 => next = end,
+                Err(MailboxError::Unreadable) => singly = end,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Matches the headers of the first of `uids`, or the `whole` of a single message. Returns how many it read.
+    async fn match_first(
+        &self,
+        folder: FolderKey,
+        keys: &Arc<[TextKey]>,
+        uids: &[Uid],
+        whole: bool,
+        matching: &mut [RoaringBitmap],
+    ) -> Result<usize, MailboxError> {
+        let memory = self.groups.memory();
+        let (reserved, octets) = if whole {
+            let found = self.messages(folder, uids, Octets::Nothing, Vec::new()).await?.pop().flatten();
+            let size = found.map_or(0, |found| found.meta.size as usize);
+            (memory.load(size, WHOLE_READ_COPIES).await, Octets::Whole)
+        } else {
+            (memory.read().await, Octets::Prefix(HEADER_BYTES))
+        };
+        let reserved = reserved.map_err(|_| MailboxError::Unavailable)?;
+        let found = self.messages(folder, uids, octets, Vec::new()).await?;
+        let (read, keys) = (found.len(), Arc::clone(keys));
+        let matched = tokio::task::spawn_blocking(move || {
+            let _reserved = reserved;
+            let messages = found.into_iter().flatten();
+            messages
+                .map(|message| (message.meta.uid, matches(&keys, &message.octets, whole)))
+                .collect::<Vec<_>>()
+        });
+        for (uid, positions) in matched.await.map_err(|_| MailboxError::Unavailable)? {
+            for position in positions {
+                matching[position].insert(uid.0);
+            }
+        }
+        Ok(read)
+    }
+}
+
+/// The positions of the keys that a message matches.
+fn matches(keys: &[TextKey], octets: &Bytes, whole: bool) -> Vec<usize> {
+    let header = &octets[..mime::header_end(octets).unwrap_or(octets.len())];
+    let text = whole.then(|| Searchable::of(octets));
+    (0..keys.len()).filter(|position| keys[*position].matches(header, text.as_ref()) == Some(true)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quoted_words_are_one_term() {
+        assert_eq!(search_terms(r#" a "b c"  'd \' e' don't"#), ["a", "b c", "d ' e", "don't"]);
+        assert_eq!(search_terms(r#"'tis "open end"#), ["'tis", "open", "end"]);
+        assert!(search_terms(r#" "" " " "#).is_empty());
+    }
+}
