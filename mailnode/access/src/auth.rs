@@ -7,6 +7,7 @@
 //! App passwords cannot be guessed, so they are accepted at once, whatever has failed before.
 
 mod second_factor;
+mod sso;
 
 use std::{
     collections::HashMap,
@@ -135,6 +136,7 @@ pub struct Authenticator {
     recent: RecentLogins,
     revocations: Revocations,
     codes: second_factor::Codes,
+    sso: Option<sso::SingleSignOn>,
 }
 
 /// The cause of a failure. The mail log shows it; the client gets only a [`Failure`].
@@ -148,6 +150,7 @@ enum Cause {
     AppPasswordRequired,
     CodeRequired,
     WrongCode,
+    InvalidToken,
     Throttled,
     Unavailable,
 }
@@ -163,6 +166,7 @@ impl Cause {
             Self::AppPasswordRequired => "app_password_required",
             Self::CodeRequired => "code_required",
             Self::WrongCode => "wrong_code",
+            Self::InvalidToken => "invalid_token",
             Self::Throttled => "throttled",
             Self::Unavailable => "unavailable",
         }
@@ -214,6 +218,7 @@ impl Authenticator {
             recent: RecentLogins::default(),
             revocations: Revocations::default(),
             codes: second_factor::Codes::default(),
+            sso: None,
         }
     }
 
@@ -225,6 +230,7 @@ impl Authenticator {
             () = self.revocations.run(&directory) => {}
             () = self.recorder.run(&self.groups) => {}
             () = self.recent.run(&self.groups) => {}
+            () = self.prefetch_keys() => {}
         }
     }
 

@@ -25,6 +25,7 @@ mod retention;
 mod shares;
 pub mod sharing;
 mod sieve;
+pub mod sso;
 mod status;
 pub mod trace;
 mod user_forwarding;

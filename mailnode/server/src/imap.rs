@@ -73,6 +73,23 @@ impl Backend for ImapAdapter {
         Ok(Arc::new(OpenMailbox(mailbox, revoked)))
     }
 
+    fn token_discovery_url(&self) -> Option<&str> {
+        Some(self.auth.provider()?.discovery_url())
+    }
+
+    async fn token_login(
+        &self,
+        user: Option<&str>,
+        token: &str,
+        remote: IpAddr,
+    ) -> Result<Arc<dyn Mailbox>, LoginFailure> {
+        let login =
+            self.auth.token_login(auth::Service::Imap, user, token, remote).await.map_err(login_failure)?;
+        let mailbox =
+            self.mailboxes.open(&login.credential.record).await.map_err(|_| LoginFailure::Unavailable)?;
+        Ok(Arc::new(OpenMailbox(mailbox, login.revoked)))
+    }
+
     fn memory(&self) -> Arc<Budget> {
         Arc::clone(self.mailboxes.groups.memory())
     }

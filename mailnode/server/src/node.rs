@@ -36,6 +36,7 @@ use quorumail_admin::{
     quarantine::QuarantineService,
     reports::ReportService,
     sharing::SharingService,
+    sso::SignOnService,
     trace::TraceService,
 };
 use quorumail_authentication::Checker;
@@ -275,7 +276,7 @@ impl Node {
         tokio::spawn(repairs.run(rest.clone()));
         tokio::spawn(scrubbing.run(rest.clone()));
         tokio::spawn(archiver.clone().run(rest.clone()));
-        let auth = Arc::new(Authenticator::new(Arc::clone(&groups)));
+        let auth = Arc::new(Authenticator::new(Arc::clone(&groups)).with_sso(config.sso.as_ref()));
         tokio::spawn(Arc::clone(&auth).run(rest.clone()));
         let passwords =
             Arc::new(Passwords::new(Arc::clone(&groups), Arc::clone(&auth), config.hostname.clone()));
@@ -328,6 +329,7 @@ impl Node {
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
+        let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let service = service.add_service(ChangeService::server(Arc::clone(&groups), rest.clone()));
         let watchers = Watchers::start(&groups.store, rest.clone());

@@ -36,12 +36,24 @@ impl Backend for SmtpAdapter {
         password: &str,
         remote: IpAddr,
     ) -> Result<(Identity, CancellationToken), AuthFailure> {
-        match self.auth.open_session(user, password, remote, Purpose::Send).await {
-            Ok((record, revoked)) => Ok((Identity { address: record.address.clone() }, revoked)),
-            Err(auth::Failure::Denied) => Err(AuthFailure::Denied),
-            Err(auth::Failure::Throttled) => Err(AuthFailure::Throttled),
-            Err(auth::Failure::Unavailable) => Err(AuthFailure::Unavailable),
-        }
+        let (record, revoked) =
+            self.auth.open_session(user, password, remote, Purpose::Send).await.map_err(auth_failure)?;
+        Ok((Identity { address: record.address.clone() }, revoked))
+    }
+
+    fn token_discovery_url(&self) -> Option<&str> {
+        Some(self.auth.provider()?.discovery_url())
+    }
+
+    async fn open_token_session(
+        &self,
+        user: Option<&str>,
+        token: &str,
+        remote: IpAddr,
+    ) -> Result<(Identity, CancellationToken), AuthFailure> {
+        let login =
+            self.auth.token_login(auth::Service::Smtp, user, token, remote).await.map_err(auth_failure)?;
+        Ok((Identity { address: login.credential.record.address.clone() }, login.revoked))
     }
 
     async fn sender(
@@ -122,6 +134,14 @@ impl Backend for SmtpAdapter {
             reply: refusal.reply,
         };
         event.record();
+    }
+}
+
+fn auth_failure(failure: auth::Failure) -> AuthFailure {
+    match failure {
+        auth::Failure::Denied => AuthFailure::Denied,
+        auth::Failure::Throttled => AuthFailure::Throttled,
+        auth::Failure::Unavailable => AuthFailure::Unavailable,
     }
 }
 

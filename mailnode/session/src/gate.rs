@@ -204,7 +204,10 @@ impl Gate {
     }
 
     async fn bearer(&self, token: &str, client: IpAddr) -> Result<Login, Failure> {
-        self.auth.bearer_login(token, client).await.unwrap_or(Err(Failure::Denied))
+        match self.auth.bearer_login(token, client).await {
+            Some(outcome) => outcome,
+            None => self.auth.token_login(Service::Jmap, None, token, client).await,
+        }
     }
 }
 

@@ -5,10 +5,13 @@
 
 pub mod account;
 mod autodiscover;
+mod devices;
 pub mod discovery;
 mod help;
 pub mod listener;
+mod origin;
 mod page;
 pub mod portal;
 pub mod quarantine;
+mod sso;
 pub mod unsubscribe;

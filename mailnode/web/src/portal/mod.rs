@@ -59,7 +59,9 @@ pub fn routes(portal: Arc<Portal>) -> Router {
     let not_found = || get(async || PageError::not_found("There is no page at this address."));
     Router::new()
         // One line for each module.
+        .merge(crate::devices::routes())
         .merge(crate::help::routes())
+        .merge(crate::sso::routes())
         .route("/account", get(async || Redirect::permanent("/account/")))
         .route("/account/portal.css", asset("text/css; charset=utf-8", STYLE))
         .route("/account/icon.svg", asset("image/svg+xml", ICON))

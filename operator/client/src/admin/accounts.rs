@@ -19,7 +19,7 @@ const ONE_TIME_ALPHABET: &[u8] = b"abcdefghjkmnpqrtuvwxyz2346789";
 /// A throttled login waits up to 20 s for its turn, and then for a thread.
 const LOGIN_DEADLINE: Duration = Duration::from_secs(35);
 /// For a call that a node answers from memory while a page waits.
-const MEMORY_DEADLINE: Duration = Duration::from_secs(4);
+pub(super) const MEMORY_DEADLINE: Duration = Duration::from_secs(4);
 
 /// The result of checking a password.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,6 +13,7 @@ mod mailbox_data;
 mod quarantine;
 mod reports;
 mod sharing;
+mod sso;
 mod trace;
 
 use std::{

@@ -15,6 +15,8 @@ pub(super) const CSRF: &str = "__Host-csrf";
 pub(super) const FLASH: &str = "__Host-flash";
 /// The desk of the last page, where the console serves several.
 pub(super) const DESK: &str = "__Host-desk";
+/// The secret of a single sign-on that is under way.
+pub(super) const SIGN_ON: &str = "__Host-sign-on";
 
 /// Longest flash message in characters; browsers drop cookies over 4 KiB.
 const MAX_FLASH: usize = 600;
@@ -49,7 +51,7 @@ pub(super) fn flash(headers: &HeaderMap) -> Option<String> {
 }
 
 fn append(response: &mut Response, name: &str, value: &str, lifetime: Option<Duration>) {
-    // The other cookies grant nothing. If a link in a mail arrived without the CSRF cookie, it would be replaced, and
+    // The other cookies grant nothing by themselves. If a link in a mail arrived without the CSRF cookie, it would be replaced, and
     // the forms in other tabs would stop working.
     let same_site = if name == SESSION { SameSite::Strict } else { SameSite::Lax };
     let mut cookie =

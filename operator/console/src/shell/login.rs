@@ -23,7 +23,7 @@ use quorumail_desk::{
 };
 use serde::Deserialize;
 
-use super::{cookies, guard::Context, page::local_path, session};
+use super::{cookies, guard::Context, page::local_path, session, sso};
 use crate::{Access, Page, PageError, PageResult, Route, Staff, render};
 
 pub(super) const PATH: &str = "/login";
@@ -40,12 +40,13 @@ pub(super) fn routes() -> Vec<Route> {
 
 #[derive(Template)]
 #[template(path = "shell/login.html")]
-struct LoginPage {
+struct LoginPage<'a> {
     page: Page,
     address: String,
     next: String,
     /// Id and name of the desks to choose from.
     choices: Vec<(String, String)>,
+    providers: &'a [sso::Provider],
     error: Option<String>,
 }
 
@@ -83,9 +84,28 @@ pub(super) fn required(page: &Page, request: &Parts) -> PageResult {
     // Browsers withhold a SameSite=Strict cookie from a link on another site, such as in webmail, and from the
     // redirects that follow. They send it with a navigation that starts on our own page.
     if request.headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site") {
-        return render(ContinuePage { page: page.titled("Opening the console"), target });
+        return continue_to(page, &target);
     }
     Ok(Redirect::to(&target).into_response())
+}
+
+/// A page that leads on to `target`, so that the next request counts as one from our own site.
+pub(super) fn continue_to(page: &Page, target: &str) -> PageResult {
+    render(ContinuePage { page: page.titled("Opening the console"), target: target.to_owned() })
+}
+
+/// The login page with an error.
+pub(super) async fn refuse(context: &Context, status: StatusCode, error: &str, next: &str) -> PageResult {
+    let providers = sso::providers(&context.desks).await;
+    let page = LoginPage {
+        page: context.page.titled("Log in"),
+        address: String::new(),
+        next: local_path(next).to_owned(),
+        choices: Vec::new(),
+        providers: &providers,
+        error: Some(error.to_owned()),
+    };
+    Ok((status, Html(page.render()?)).into_response())
 }
 
 async fn show(context: Context, headers: HeaderMap) -> PageResult {
@@ -93,8 +113,15 @@ async fn show(context: Context, headers: HeaderMap) -> PageResult {
     if context.console.sessions.authenticate(&context.desks, &headers).await.is_some() {
         return Ok(context.page.redirect(next, ""));
     }
-    let page = context.page.titled("Log in");
-    render(LoginPage { page, address: String::new(), next, choices: Vec::new(), error: None })
+    let (page, providers) = (context.page.titled("Log in"), sso::providers(&context.desks).await);
+    render(LoginPage {
+        page,
+        address: String::new(),
+        next,
+        choices: Vec::new(),
+        providers: &providers,
+        error: None,
+    })
 }
 
 #[derive(Deserialize)]
@@ -120,12 +147,14 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
         0 | 1 => Vec::new(),
         _ => desks.iter().map(|desk| (desk.id(), desk.name().to_owned())).collect(),
     };
+    let providers = sso::providers(&context.desks).await;
     let again = |status: StatusCode, error: &str| {
         let page = LoginPage {
             page: context.page.titled("Log in"),
             address: address.to_owned(),
             next: local_path(&form.next).to_owned(),
             choices: choices.clone(),
+            providers: &providers,
             error: Some(error.to_owned()),
         };
         Ok((status, Html(page.render()?)).into_response())
@@ -207,7 +236,7 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
 }
 
 /// Records a refused login, unless too many were recorded recently.
-async fn audit_refusal(context: &Context, desk: &Desk, address: &str, detail: String) {
+pub(super) async fn audit_refusal(context: &Context, desk: &Desk, address: &str, detail: String) {
     if context.console.audited_refusals.take(Ipv4Addr::UNSPECIFIED.into(), Instant::now()).is_ok() {
         let entry = Entry::new("anonymous", "login.refused", address.to_lowercase());
         let _ = tokio::time::timeout(REFUSAL_TIME, audit::log(desk, entry.detail(detail))).await;

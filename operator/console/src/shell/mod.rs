@@ -19,8 +19,9 @@ mod router;
 mod selection;
 pub(crate) mod server;
 mod session;
+mod sso;
 mod throttle;
 
 pub(crate) fn routes() -> Vec<route::Route> {
-    [login::routes(), access_page::routes(), assets::routes()].into_iter().flatten().collect()
+    [login::routes(), sso::routes(), access_page::routes(), assets::routes()].into_iter().flatten().collect()
 }

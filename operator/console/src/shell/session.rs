@@ -39,6 +39,9 @@ struct Session {
     fingerprint: String,
     /// Unix time.
     expires: i64,
+    /// Whether it began with single sign-on, so that the mailbox need not have a password.
+    #[serde(default)]
+    signed_on: bool,
 }
 
 impl Session {
@@ -58,8 +61,18 @@ impl Session {
 
 /// Returns the cookie of a new session.
 pub(super) fn start(desk: &Desk, address: String, fingerprint: String, now: Timestamp) -> String {
+    cookie(desk, address, fingerprint, false, now)
+}
+
+/// The same after single sign-on.
+pub(super) fn start_signed_on(desk: &Desk, address: String, fingerprint: String, now: Timestamp) -> String {
+    cookie(desk, address, fingerprint, true, now)
+}
+
+fn cookie(desk: &Desk, address: String, fingerprint: String, signed_on: bool, now: Timestamp) -> String {
     let expires = now + LIFETIME;
-    let session = Session { id: cookies::random_id(), address, fingerprint, expires: expires.as_second() };
+    let session =
+        Session { id: cookies::random_id(), address, fingerprint, expires: expires.as_second(), signed_on };
     let payload = serde_json::to_string(&session).unwrap_or_default();
     format!("{}~{}", desk.id(), link::sign(desk, PURPOSE, &payload, expires))
 }
@@ -87,8 +100,14 @@ impl Sessions {
             return None;
         }
         let records = desk.records();
+        let current = async {
+            match session.signed_on {
+                true => desk.admin.sign_on_fingerprint(&session.address).await,
+                false => desk.admin.credential_fingerprint(&session.address).await,
+            }
+        };
         let (fingerprint, logout) = tokio::join!(
-            self.ask(desk, Check::Password, desk.admin.credential_fingerprint(&session.address)),
+            self.ask(desk, Check::Password, current),
             self.ask(desk, Check::Logout, records.get::<bool>(&key)),
         );
         if fingerprint.is_some_and(|current| current != Some(session.fingerprint))

@@ -1,0 +1,143 @@
+//! Logins that the cluster's OpenID Connect provider vouches for (docs/how-to/single-sign-on.md).
+//!
+//! Failures have a throttle of their own, so that expired tokens or a provider that hangs never slow passwords down.
+
+use std::net::IpAddr;
+
+use quorumail_config::sso::Sso;
+use quorumail_message::Address;
+use quorumail_oidc::{Error, Provider, Settings};
+
+use super::{Authenticator, Cause, Failure, LogOnDrop, Login, QUEUE_TIMEOUT, Service};
+use crate::{
+    slow_lane::SlowLane,
+    throttle::{Throttle, network},
+};
+
+pub(super) struct SingleSignOn {
+    provider: Provider,
+    throttle: Throttle,
+    slow_lane: SlowLane,
+}
+
+/// A name that a mailbox can have.
+fn login_name(text: &str) -> Option<Address> {
+    Address::parse_foreign(text).ok().filter(|name| !name.needs_foreign_syntax())
+}
+
+fn vouched_name(claim: Result<String, Error>) -> Result<Address, Error> {
+    login_name(&claim?)
+        .ok_or_else(|| Error::Refused("the token's address claim is not a mail address".to_owned()))
+}
+
+/// Logs why the provider did not vouch for a client.
+fn log_error(log: &mut LogOnDrop, error: &Error) {
+    let (protocol, client) = (log.event.protocol, log.event.client);
+    tracing::info!(protocol, %client, reason = %error, "single sign-on failed");
+    if matches!(error, Error::Refused(_)) {
+        log.refuse(Cause::InvalidToken);
+    }
+}
+
+impl Authenticator {
+    /// Accepts the tokens of this provider too.
+    #[must_use]
+    pub fn with_sso(mut self, config: Option<&Sso>) -> Self {
+        self.sso = config.cloned().map(|config| SingleSignOn {
+            provider: Provider::new(Settings {
+                issuer: config.issuer,
+                client_id: config.client_id,
+                client_secret_file: config.client_secret_file,
+                address_claim: config.address_claim,
+                audiences: config.audiences,
+                ca_file: config.ca_file,
+                display_name: config.display_name,
+            }),
+            throttle: Throttle::default(),
+            slow_lane: SlowLane::default(),
+        });
+        self
+    }
+
+    /// The identity provider, if there is one.
+    pub fn provider(&self) -> Option<&Provider> {
+        self.sso.as_ref().map(|sso| &sso.provider)
+    }
+
+    /// Fetches the provider's keys at startup, so that a wrong setting is logged at once. Never returns.
+    pub(super) async fn prefetch_keys(&self) {
+        if let Some(provider) = self.provider() {
+            let _ = provider.prefetch().await;
+        }
+        std::future::pending().await
+    }
+
+    /// Logs in with a bearer token of the provider. `user`, if the client names one, must be the token's own mailbox.
+    ///
+    /// A token cannot be guessed and is cheap to verify, so a valid one is accepted at once. Refusals are slowed down.
+    pub async fn token_login(
+        &self,
+        service: Service,
+        user: Option<&str>,
+        token: &str,
+        remote: IpAddr,
+    ) -> Result<Login, Failure> {
+        let sso = self.sso.as_ref().ok_or(Failure::Denied)?;
+        let claimed = user.and_then(login_name);
+        let error = match vouched_name(sso.provider.verify_bearer(token).await) {
+            Ok(name)
+                if user.is_none()
+                    || claimed.as_ref().is_some_and(|user| self.is_same_mailbox(user, &name)) =>
+            {
+                return self.vouched_login(service, &name, remote).await;
+            }
+            Ok(_) => Error::Refused("the token is for another user".to_owned()),
+            Err(error) => error,
+        };
+        let hosted = claimed.filter(|name| self.groups.directory().domain(name.domain()).is_some());
+        log_error(&mut LogOnDrop::new(service, remote, hosted.as_ref()), &error);
+        if matches!(error, Error::Unavailable(_)) {
+            return Err(Failure::Unavailable);
+        }
+        // An attempt or a turn that is dropped counts as a failure.
+        let key = format!("token {}", network(remote));
+        if sso.throttle.attempt(remote, &key, QUEUE_TIMEOUT).await.is_some() {
+            return Err(Failure::Denied);
+        }
+        drop(sso.slow_lane.turn(remote, &key, false).await);
+        Err(Failure::Throttled)
+    }
+
+    /// Finishes a browser's sign-in; see [`Provider::finish`]. Returns the name for [`Self::vouched_login`].
+    ///
+    /// Each attempt may cost a request to the provider, so the throttle comes first.
+    pub async fn finish_sign_on(
+        &self,
+        service: Service,
+        redirect_uri: &str,
+        secret: &str,
+        query: &str,
+        remote: IpAddr,
+    ) -> Result<Address, Failure> {
+        let sso = self.sso.as_ref().ok_or(Failure::Unavailable)?;
+        let key = format!("code {}", network(remote));
+        let Some(attempt) = sso.throttle.attempt(remote, &key, QUEUE_TIMEOUT).await else {
+            LogOnDrop::new(service, remote, None).refuse(Cause::Throttled);
+            return Err(Failure::Throttled);
+        };
+        let name = vouched_name(sso.provider.finish(redirect_uri, secret, query).await);
+        name.inspect(|_| attempt.forgive()).map_err(|error| {
+            log_error(&mut LogOnDrop::new(service, remote, None), &error);
+            match error {
+                Error::Refused(_) => Failure::Denied,
+                Error::Unavailable(_) => Failure::Unavailable,
+            }
+        })
+    }
+
+    /// A mailbox has a name in each alias of its domain.
+    fn is_same_mailbox(&self, one: &Address, other: &Address) -> bool {
+        let mailbox = |name: &Address| self.credential(Some(name)).map(|found| found.record.id);
+        one == other || mailbox(one).is_some_and(|id| Some(id) == mailbox(other))
+    }
+}

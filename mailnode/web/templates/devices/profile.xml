@@ -1,0 +1,35 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
+<plist version="1.0">
+<dict>
+  <key>PayloadType</key><string>Configuration</string>
+  <key>PayloadVersion</key><integer>1</integer>
+  <key>PayloadIdentifier</key><string>io.quorumail.profile.{{ profile_uuid }}</string>
+  <key>PayloadUUID</key><string>{{ profile_uuid }}</string>
+  <key>PayloadDisplayName</key><string>{{ address }}</string>
+  <key>PayloadDescription</key><string>Sets up Mail for {{ address }} on {{ host }}.</string>
+  <key>PayloadOrganization</key><string>{{ address.domain() }}</string>
+  <key>PayloadRemovalDisallowed</key><false/>
+  <key>PayloadContent</key>
+  <array>
+    <dict>
+      <key>PayloadType</key><string>com.apple.mail.managed</string>
+      <key>PayloadVersion</key><integer>1</integer>
+      <key>PayloadIdentifier</key><string>io.quorumail.account.{{ account_uuid }}</string>
+      <key>PayloadUUID</key><string>{{ account_uuid }}</string>
+      <key>PayloadDisplayName</key><string>{{ address }}</string>
+      <key>EmailAccountType</key><string>EmailTypeIMAP</string>
+      <key>EmailAccountDescription</key><string>{{ address }}</string>
+      <key>EmailAddress</key><string>{{ address }}</string>
+      {%- for (direction, port) in [("Incoming", 993), ("Outgoing", 465)] %}
+      <key>{{ direction }}MailServerHostName</key><string>{{ host }}</string>
+      <key>{{ direction }}MailServerPortNumber</key><integer>{{ port }}</integer>
+      <key>{{ direction }}MailServerUseSSL</key><true/>
+      <key>{{ direction }}MailServerAuthentication</key><string>EmailAuthPassword</string>
+      <key>{{ direction }}MailServerUsername</key><string>{{ address }}</string>
+      {%- endfor %}
+      <key>OutgoingPasswordSameAsIncomingPassword</key><true/>
+    </dict>
+  </array>
+</dict>
+</plist>
