@@ -8,9 +8,13 @@ mod api;
 mod args;
 mod blobs;
 mod call;
+mod contacts;
+mod dates;
 mod display;
+mod email;
 mod error;
 mod http;
+mod identity;
 mod limits;
 mod mailbox;
 mod methods;
@@ -19,9 +23,12 @@ pub mod parts;
 mod patch;
 mod push;
 mod quota;
+mod records;
 mod reference;
 mod session;
 mod settings;
+mod submission;
+mod vacation;
 
 use std::sync::Arc;
 

@@ -170,16 +170,6 @@ struct Context<'a> {
 }
 
 impl<'a> Bodies<'a> {
-    /// Whether there is a file to offer for download, as opposed to embedded images and signatures.
-    pub fn has_attachment(&self) -> bool {
-        self.attachments.iter().any(|part| {
-            let is_embedded = part.is_inline_media()
-                && part.cid.is_some()
-                && part.disposition.as_deref() != Some("attachment");
-            !is_embedded && !part.media_type.ends_with("-signature")
-        })
-    }
-
     /// The algorithm of RFC 8621 4.1.4. The depth is bounded by [`mime::MAX_DEPTH`].
     fn collect(&mut self, parts: &'a [Part], mut context: Context<'_>) {
         let (text_before, html_before) = (self.text.len(), self.html.len());
@@ -314,7 +304,6 @@ mod tests {
             [&bodies.text, &bodies.html, &bodies.attachments].map(|parts| names(parts)),
             ["ABCDK", "AEK", "CFGHJ"]
         );
-        assert!(bodies.has_attachment());
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! (submission), RFC 8601 (Authentication-Results).
 
 mod accept;
+mod address_book;
 mod addresses;
 mod admission;
 mod assess;

@@ -14,7 +14,10 @@ use quorumail_message::{Address, MailParameters};
 use quorumail_store::{CommandId, MailboxRecord, Op, QueueId, RecordCommit, Timestamp};
 
 use crate::{
-    Accepted, Envelope, Pipeline, Rejection, mail_log::Arrival, rejection::unavailable, send_as::may_send_as,
+    Accepted, Envelope, Pipeline, Rejection,
+    mail_log::Arrival,
+    rejection::unavailable,
+    send_as::{check_from, may_send_as},
     sieve::derive,
 };
 
@@ -126,6 +129,11 @@ impl Pipeline {
     /// Whether the account may use this address in the envelope and in From.
     pub fn may_send_as(&self, account: &MailboxRecord, address: &Address) -> bool {
         may_send_as(&self.groups.directory(), account, address)
+    }
+
+    /// Checks the From field of a message that `user` is about to submit. [`Pipeline::submit`] does so again.
+    pub fn check_author(&self, user: &Address, message: &[u8]) -> Result<(), Rejection> {
+        check_from(&self.groups.directory(), user, message)
     }
 
     async fn change_delayed(&self, group: GroupId, op: Op) -> Result<bool, Rejection> {

@@ -39,6 +39,9 @@ impl quorumail_store::Digests for ImapDigests {
     }
 
     fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
+        if kind == quorumail_jmap::parts::STRUCTURE_DIGEST {
+            return whole.then(|| quorumail_jmap::parts::structure_digest(octets));
+        }
         Digest::of_number(kind)?.compute(octets, whole)
     }
 

@@ -1,0 +1,294 @@
+//! Adds emails to an account: from properties (`Email/set`), from a blob (`Email/import`) and from another account
+//! (`Email/copy`). RFC 8621 4.6 to 4.8.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::Bytes;
+use quorumail_access::{groups, mailbox::Rights};
+use quorumail_memory::Reservation;
+use quorumail_message::headers::header_section;
+use quorumail_store::{Flags, Timestamp};
+use quorumail_text::{content_hash, email_id_of, thread_id};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    draft::{self, Segment},
+    headers, keywords, set,
+    stored::{self, blocking},
+    update,
+};
+use crate::{
+    account::{Account, AccountFolder},
+    args::{Args, MethodResult, Object, SetArgs, SetResponse, or_default},
+    blobs,
+    call::Call,
+    dates,
+    error::{MethodError, SetError},
+};
+
+/// Room for the fields that delivery adds, so that received mail can be copied and imported. As for IMAP APPEND.
+const DELIVERY_HEADER_BYTES: usize = 256 << 10;
+/// Seconds by which the date of a new draft may be moved so that it gets an id of its own.
+const MAX_DATE_SHIFT: i64 = 30;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ImportArgs {
+    account_id: String,
+    if_in_state: Option<String>,
+    emails: BTreeMap<String, Object>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CopyArgs {
+    from_account_id: String,
+    if_from_in_state: Option<String>,
+    account_id: String,
+    if_in_state: Option<String>,
+    create: BTreeMap<String, Object>,
+    #[serde(default, deserialize_with = "or_default")]
+    on_success_destroy_original: bool,
+    destroy_from_if_in_state: Option<String>,
+}
+
+/// Where a new email goes, and its metadata.
+struct Target<'a> {
+    account: &'a Account,
+    /// At least one.
+    folders: Vec<&'a AccountFolder>,
+    flags: Option<Flags>,
+    received: Option<Timestamp>,
+}
+
+/// Creates one email of an `Email/set`.
+pub(super) async fn create(call: &Call<'_>, account: &Account, object: Object) -> Result<Value, SetError> {
+    let target = Target::new(call, account, &object)?;
+    let (domain, now, limit) =
+        (account.user.address.domain().to_string(), groups::now(), account.jmap.max_message_size);
+    let segments = blocking(move || draft::build(&object, &domain, now.0, limit)).await?;
+    let segments = segments.map_err(|invalid| SetError::invalid(&invalid.property, invalid.reason))?;
+    let (raw, _memory) = assemble(account, segments.ok_or_else(|| too_large(limit))?).await?;
+    // A client that saves an unchanged draft also destroys the old one, so the two must not have the same id.
+    let dates = match target.received {
+        Some(given) => vec![given],
+        None => (0..MAX_DATE_SHIFT).map(|seconds| now.plus_millis(seconds * 1000)).collect(),
+    };
+    target.add(raw, dates).await
+}
+
+pub(crate) async fn import(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let ImportArgs { account_id, if_in_state, emails } = args.parse()?;
+    let account = call.account(&account_id).await?;
+    let state = stored::state(&account).await?;
+    let mut response = SetResponse::begin(&account_id, emails.len(), if_in_state.as_deref(), &state)?;
+    for (creation_id, object) in &emails {
+        response.create(creation_id, import_one(call, &account, object).await);
+    }
+    Ok(only_creations(response.finish(stored::state(&account).await.ok().as_deref())))
+}
+
+pub(crate) async fn copy(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let args: CopyArgs = args.parse()?;
+    if args.from_account_id == args.account_id {
+        return Err(MethodError::invalid_arguments("fromAccountId and accountId must differ"));
+    }
+    let account = call.account(&args.account_id).await?;
+    let from = call.account(&args.from_account_id).await.map_err(|error| match error.kind {
+        "accountNotFound" => MethodError::new("fromAccountNotFound"),
+        _ => error,
+    })?;
+    if let Some(expected) = &args.if_from_in_state
+        && *expected != stored::state(&from).await?
+    {
+        return Err(MethodError::new("stateMismatch"));
+    }
+    let state = stored::state(&account).await?;
+    let mut response =
+        SetResponse::begin(&args.account_id, args.create.len(), args.if_in_state.as_deref(), &state)?;
+    let mut originals = Vec::new();
+    for (creation_id, object) in &args.create {
+        let id = call.resolve(object.get("id").and_then(Value::as_str).unwrap_or_default());
+        let outcome = copy_one(call, (&from, &id), &account, object).await;
+        originals.extend(outcome.is_ok().then_some(id));
+        response.create(creation_id, outcome);
+    }
+    let mut response = only_creations(response.finish(stored::state(&account).await.ok().as_deref()));
+    response["fromAccountId"] = args.from_account_id.as_str().into();
+    if args.on_success_destroy_original {
+        let destroy = SetArgs {
+            account_id: args.from_account_id,
+            if_in_state: args.destroy_from_if_in_state,
+            create: BTreeMap::new(),
+            update: BTreeMap::new(),
+            destroy: originals,
+        };
+        let result = set::apply(call, destroy).await;
+        call.also_respond("Email/set", result);
+    }
+    Ok(response)
+}
+
+async fn import_one(call: &Call<'_>, account: &Account, object: &Object) -> Result<Value, SetError> {
+    only_metadata_and("blobId", object)?;
+    let target = Target::new(call, account, object)?;
+    let missing = || SetError::invalid("blobId", "there is no such blob");
+    let blob_id = object.get("blobId").and_then(Value::as_str).ok_or_else(missing)?;
+    let blob = blobs::find(account, blob_id).await?.ok_or_else(missing)?;
+    let _memory = account.jmap.memory().replicate(blob.stored_size(), 2).await?;
+    let raw = blob.load().await?.ok_or_else(missing)?;
+    if !stored::is_message(&raw) {
+        return Err(SetError::new("invalidEmail").describe("the blob does not start with a header field"));
+    }
+    let in_header = || headers::received_at(header_section(&raw)).map(|seconds| Timestamp(seconds * 1000));
+    let received = target.received.or_else(in_header).unwrap_or_else(groups::now);
+    target.add(raw, vec![received]).await
+}
+
+async fn copy_one(
+    call: &Call<'_>,
+    (from, id): (&Account, &str),
+    account: &Account,
+    object: &Object,
+) -> Result<Value, SetError> {
+    only_metadata_and("id", object)?;
+    let mut target = Target::new(call, account, object)?;
+    let original = stored::find(from, id).await?.ok_or_else(SetError::not_found)?;
+    let size = original.size as usize;
+    let _memory = account.jmap.memory().replicate(size, 2).await?;
+    let raw = stored::read(from, &original, 0..size).await?.ok_or_else(SetError::not_found)?;
+    target.flags.get_or_insert_with(|| stored::flags(&original));
+    target.add(raw, vec![target.received.unwrap_or(original.received)]).await
+}
+
+/// Fills in the blobs. They are read one at a time, under a single reservation that also covers the result.
+async fn assemble(account: &Account, segments: Vec<Segment>) -> Result<(Bytes, Reservation), SetError> {
+    let limit = account.jmap.max_message_size;
+    let (mut found, mut missing, mut estimate, mut largest) = (HashMap::new(), Vec::new(), 0, 0);
+    for segment in &segments {
+        match segment {
+            Segment::Literal(bytes) => estimate += bytes.len(),
+            Segment::Blob { id, .. } => match blobs::find(account, id).await? {
+                Some(blob) => {
+                    estimate += blob.stored_size() / 5 * 7;
+                    largest = largest.max(blob.stored_size());
+                    found.insert(id.clone(), blob);
+                }
+                None => missing.push(id.clone()),
+            },
+        }
+    }
+    if !missing.is_empty() {
+        return Err(blobs_not_found(missing));
+    }
+    let memory = account.jmap.memory().replicate(estimate.min(limit) + 2 * largest, 1).await?;
+    let mut raw = Vec::with_capacity(estimate.min(limit));
+    for segment in segments {
+        match segment {
+            Segment::Literal(bytes) => raw.extend(bytes),
+            Segment::Blob { id, is_message } => {
+                let Some(content) = found[&id].load().await? else {
+                    missing.push(id);
+                    continue;
+                };
+                if raw.len() + content.len() / 3 * if is_message { 3 } else { 4 } > limit {
+                    return Err(too_large(limit));
+                }
+                raw = blocking(move || {
+                    draft::append_blob(&mut raw, &content, is_message);
+                    raw
+                })
+                .await?;
+            }
+        }
+        if raw.len() > limit {
+            return Err(too_large(limit));
+        }
+    }
+    if missing.is_empty() { Ok((raw.into(), memory)) } else { Err(blobs_not_found(missing)) }
+}
+
+impl<'a> Target<'a> {
+    fn new(call: &Call<'_>, account: &'a Account, object: &Object) -> Result<Self, SetError> {
+        let given = |name: &str| object.get(name).filter(|value| !value.is_null());
+        let folders = update::folders(call, account, given("mailboxIds").unwrap_or(&Value::Null))?;
+        for folder in &folders {
+            update::require(folder, Rights::INSERT, "add mail to")?;
+        }
+        Ok(Self {
+            account,
+            folders,
+            flags: given("keywords").map(keywords::to_flags).transpose()?,
+            received: dates::property("receivedAt", given("receivedAt"))?,
+        })
+    }
+
+    /// Stores the message in all folders or none, with the first of `dates` that gives it an unused id.
+    async fn add(&self, raw: Bytes, dates: Vec<Timestamp>) -> Result<Value, SetError> {
+        let (account, limit) = (self.account, self.account.jmap.max_message_size);
+        if raw.len() > limit + DELIVERY_HEADER_BYTES {
+            return Err(too_large(limit));
+        }
+        let content = raw.clone();
+        let (hash, thread) = blocking(move || (content_hash(&content), thread_id(&content))).await?;
+        let ids: Vec<String> = dates.iter().map(|date| email_id_of(hash, date.0)).collect();
+        let Some(unused) = stored::locate(account, &ids).await?.1.iter().position(Option::is_none) else {
+            return Err(SetError::new("alreadyExists").with("existingId", json!(ids.first())));
+        };
+        let (mailbox, flags, date) =
+            (&account.mailbox, self.flags.clone().unwrap_or_default(), Some(dates[unused]));
+        let mut added = Vec::new();
+        for folder in &self.folders {
+            let name = &folder.folder.name;
+            let result = match added.first() {
+                // The body is then stored once.
+                Some(&(from, uid)) if account.is_own() => mailbox
+                    .copy(from, &[uid], name, false)
+                    .await
+                    .map(|(_, pairs)| pairs.first().map(|pair| pair.1)),
+                _ => mailbox.append(name, flags.clone(), date, raw.clone()).await.map(|(_, uid)| Some(uid)),
+            };
+            match result {
+                Ok(uid) => added.extend(uid.map(|uid| (folder.folder.id, uid))),
+                Err(error) => {
+                    for (folder, uid) in added {
+                        drop(update::expunge(mailbox, folder, &[uid]).await);
+                    }
+                    return Err(error.into());
+                }
+            }
+        }
+        Ok(json!({"id": ids[unused], "blobId": ids[unused], "threadId": thread, "size": raw.len()}))
+    }
+}
+
+fn only_metadata_and(property: &str, object: &Object) -> Result<(), SetError> {
+    match object
+        .keys()
+        .find(|name| ![property, "mailboxIds", "keywords", "receivedAt"].contains(&name.as_str()))
+    {
+        Some(other) => Err(SetError::invalid(other, format!("{other} cannot be set"))),
+        None => Ok(()),
+    }
+}
+
+fn only_creations(mut response: Value) -> Value {
+    if let Some(members) = response.as_object_mut() {
+        members.retain(|name, _| {
+            !["updated", "destroyed", "notUpdated", "notDestroyed"].contains(&name.as_str())
+        });
+    }
+    response
+}
+
+fn too_large(limit: usize) -> SetError {
+    SetError::new("tooLarge")
+        .describe(format!("a message may have at most {limit} bytes, with its attachments encoded"))
+}
+
+fn blobs_not_found(ids: Vec<String>) -> SetError {
+    SetError::new("blobNotFound")
+        .describe("an attachment has expired or does not exist")
+        .with("notFound", ids)
+}

@@ -1,0 +1,53 @@
+//! Email/set. RFC 8621 4.6.
+//!
+//! `ifInState` is checked once, before the first change: a call is not a transaction.
+
+use std::collections::BTreeSet;
+
+use super::{
+    create::create,
+    stored,
+    update::{self, Change},
+};
+use crate::{
+    args::{Args, MethodResult, SetArgs},
+    call::Call,
+    error::SetError,
+};
+
+pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
+    apply(call, args.parse()?).await
+}
+
+/// Also serves the implicit calls of `Email/copy` and `EmailSubmission/set`.
+pub(crate) async fn apply(call: &mut Call<'_>, args: SetArgs) -> MethodResult {
+    let account = call.account(&args.account_id).await?;
+    let mut response = args.begin(&stored::state(&account).await?)?;
+    for (creation_id, object) in args.create {
+        let outcome = create(call, &account, object).await;
+        if let Some(id) = outcome.as_ref().ok().and_then(|created| created["id"].as_str()) {
+            call.created(&creation_id, id);
+        }
+        response.create(&creation_id, outcome);
+    }
+
+    let destroyed: BTreeSet<String> = args.destroy.iter().map(|id| call.resolve(id)).collect();
+    let mut changes = Vec::new();
+    for (id, patch) in args.update {
+        let id = call.resolve(&id);
+        match Change::of_patch(call, &account, &patch) {
+            Ok(_) if destroyed.contains(&id) => response.update(&id, Err(SetError::new("willDestroy"))),
+            Ok(change) => changes.push((id, change)),
+            Err(error) => response.update(&id, Err(error)),
+        }
+    }
+    changes.extend(destroyed.iter().map(|id| (id.clone(), Change::destruction())));
+    for (id, outcome) in update::run(&account, changes).await {
+        if destroyed.contains(&id) {
+            response.destroy(&id, outcome);
+        } else {
+            response.update(&id, outcome);
+        }
+    }
+    Ok(response.finish(stored::state(&account).await.ok().as_deref()))
+}

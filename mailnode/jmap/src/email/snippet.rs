@@ -1,0 +1,234 @@
+//! SearchSnippet/get: the subject and a passage of the text, as escaped HTML with the search terms marked. RFC 8621 5.
+
+use std::{ops::Range, sync::Arc};
+
+use mail_parser::decoders::html::html_to_text;
+use quorumail_access::emails::search_terms;
+use quorumail_text::fold;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    headers,
+    stored::{self, blocking},
+};
+use crate::{
+    args::{Args, Filter, MethodResult, Object},
+    call::Call,
+    error::MethodError,
+    limits::MAX_OBJECTS_IN_GET,
+    parts::Structure,
+};
+
+/// RFC 8621 5.
+const MAX_PREVIEW_BYTES: usize = 255;
+const MAX_SUBJECT_BYTES: usize = 2000;
+/// Bytes of text before the first match.
+const CONTEXT_BYTES: usize = 50;
+/// Bytes from the start of a message that are searched.
+const SOURCE_BYTES: usize = 256 << 10;
+/// Bytes of one condition that are used.
+const MAX_TEXT_BYTES: usize = 1024;
+const MAX_TERMS: usize = 32;
+const MARK_BYTES: usize = "<mark></mark>".len();
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SnippetArgs {
+    account_id: String,
+    #[serde(default)]
+    filter: Value,
+    email_ids: Vec<String>,
+}
+
+/// Folded words and phrases.
+#[derive(Debug, Default, Clone)]
+struct Terms {
+    subject: Vec<String>,
+    body: Vec<String>,
+}
+
+pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let SnippetArgs { account_id, filter, email_ids } = args.parse()?;
+    if email_ids.len() > MAX_OBJECTS_IN_GET {
+        return Err(MethodError::too_large(format!("maxObjectsInGet is {MAX_OBJECTS_IN_GET}")));
+    }
+    let terms = Arc::new(Terms::of_filter(&filter)?);
+    let account = call.account(&account_id).await?;
+    let ids: Vec<String> = email_ids.iter().map(|id| call.resolve(id)).collect();
+    let (_, emails) = stored::locate(&account, &ids).await?;
+    let (mut list, mut not_found) = (Vec::new(), Vec::new());
+    for (id, email) in ids.into_iter().zip(emails) {
+        let Some(email) = email else {
+            not_found.push(id);
+            continue;
+        };
+        let (mut subject, mut preview) = (None, None);
+        if !(terms.subject.is_empty() && terms.body.is_empty()) {
+            let length = SOURCE_BYTES.min(email.size as usize);
+            let _memory = call.jmap.memory().load(length, 8).await?;
+            let (raw, terms) =
+                (stored::read(&account, &email, 0..length).await?.unwrap_or_default(), Arc::clone(&terms));
+            (subject, preview) = blocking(move || snippet(&raw, &terms)).await?;
+        }
+        list.push(json!({"emailId": id, "subject": subject, "preview": preview}));
+    }
+    Ok(
+        json!({"accountId": account_id, "list": list, "notFound": (!not_found.is_empty()).then_some(not_found)}),
+    )
+}
+
+impl Terms {
+    /// The terms that are not negated.
+    fn of_filter(filter: &Value) -> Result<Self, MethodError> {
+        let filter = Filter::parse(filter, &mut |condition: &Object| {
+            let of = |name: &str| words(condition.get(name).and_then(Value::as_str).unwrap_or_default());
+            Ok(Self {
+                subject: [of("text"), of("subject")].concat(),
+                body: [of("text"), of("body")].concat(),
+            })
+        })?;
+        let (mut all, mut open) = (Self::default(), vec![(filter, true)]);
+        while let Some((filter, is_wanted)) = open.pop() {
+            match filter {
+                Filter::And(terms) | Filter::Or(terms) => {
+                    open.extend(terms.into_iter().map(|term| (term, is_wanted)))
+                }
+                Filter::Not(terms) => open.extend(terms.into_iter().map(|term| (term, !is_wanted))),
+                Filter::Condition(terms) if is_wanted => {
+                    all.subject.extend(terms.subject);
+                    all.body.extend(terms.body);
+                }
+                Filter::Condition(_) => {}
+            }
+        }
+        all.subject.truncate(MAX_TERMS);
+        all.body.truncate(MAX_TERMS);
+        Ok(all)
+    }
+}
+
+/// The words and phrases of a condition, as the search splits them.
+fn words(text: &str) -> Vec<String> {
+    let terms = search_terms(&text[..text.floor_char_boundary(MAX_TEXT_BYTES)]);
+    let folded = terms.iter().map(|term| fold(&term.split_whitespace().collect::<Vec<_>>().join(" ")));
+    folded.filter(|term| !term.is_empty()).take(MAX_TERMS).collect()
+}
+
+fn snippet(raw: &[u8], terms: &Terms) -> (Option<String>, Option<String>) {
+    let structure = Structure::of(raw);
+    let subject = headers::subject(&raw[structure.root.header.clone()]);
+    let in_subject = matches(&subject, &terms.subject);
+    let bodies = structure.bodies();
+    let mut parts =
+        bodies.text.iter().chain(&bodies.html).filter(|part| part.media_type.starts_with("text/"));
+    let preview = parts.find_map(|part| {
+        terms.body.first()?;
+        let text = part.text(raw);
+        let text = if part.media_type == "text/html" { html_to_text(&text) } else { text };
+        passage(&text.split_whitespace().collect::<Vec<_>>().join(" "), &terms.body)
+    });
+    ((!in_subject.is_empty()).then(|| marked(&subject, 0, &in_subject, MAX_SUBJECT_BYTES)), preview)
+}
+
+/// The text around the first match.
+fn passage(text: &str, terms: &[String]) -> Option<String> {
+    let found = matches(text, terms);
+    let first = found.first()?.start;
+    let mut start = text.ceil_char_boundary(first.saturating_sub(CONTEXT_BYTES));
+    if start > 0 {
+        start += text[start..first].find(' ').map_or(0, |space| space + 1);
+    }
+    // Escaping can make the context six times as long.
+    [start, first]
+        .map(|start| marked(text, start, &found, MAX_PREVIEW_BYTES))
+        .into_iter()
+        .find(|html| html.contains('<'))
+}
+
+/// Where the terms occur, ascending by start.
+fn matches(text: &str, terms: &[String]) -> Vec<Range<usize>> {
+    // For each byte of the folded text, the offset of the character that it came from.
+    let (mut folded, mut origins) = (String::with_capacity(text.len()), Vec::with_capacity(text.len()));
+    for (offset, character) in text.char_indices() {
+        if character.is_ascii() {
+            folded.push(character.to_ascii_lowercase());
+        } else {
+            folded.push_str(&fold(character.encode_utf8(&mut [0; 4])));
+        }
+        origins.resize(folded.len(), offset as u32);
+    }
+    let occurrences =
+        terms.iter().flat_map(|term| folded.match_indices(term.as_str()).take(MAX_PREVIEW_BYTES));
+    let mut found: Vec<Range<usize>> = occurrences
+        .map(|(at, term)| {
+            origins[at] as usize..text.ceil_char_boundary(origins[at + term.len() - 1] as usize + 1)
+        })
+        .collect();
+    found.sort_by_key(|range| range.start);
+    found
+}
+
+/// The text from `start` on as HTML of at most `limit` bytes.
+fn marked(text: &str, start: usize, found: &[Range<usize>], limit: usize) -> String {
+    let (mut html, mut is_open, mut buffer) = (String::new(), false, [0; 4]);
+    for (offset, character) in text[start..].char_indices() {
+        let mut begun = found.iter().take_while(|range| range.start <= start + offset);
+        let is_marked = begun.any(|range| start + offset < range.end);
+        let escaped: &str = match character {
+            '&' => "&amp;",
+            '<' => "&lt;",
+            '>' => "&gt;",
+            '"' => "&quot;",
+            other if other.is_control() => " ",
+            other => other.encode_utf8(&mut buffer),
+        };
+        if html.len() + escaped.len() + MARK_BYTES > limit {
+            break;
+        }
+        if is_marked != is_open {
+            html.push_str(if is_marked { "<mark>" } else { "</mark>" });
+            is_open = is_marked;
+        }
+        html.push_str(escaped);
+    }
+    if is_open {
+        html.push_str("</mark>");
+    }
+    html
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(message: &str, filter: &Value) -> (Option<String>, Option<String>) {
+        snippet(message.as_bytes(), &Terms::of_filter(filter).unwrap())
+    }
+
+    #[test]
+    fn matches_are_marked_and_everything_else_is_escaped() {
+        let message = "Subject: <b>Straße</b> & more\r\n\r\n<script>the\r\n STRASSE</script>";
+        let (subject, preview) = of(message, &json!({"text": "strasse"}));
+        assert_eq!(subject.unwrap(), "&lt;b&gt;<mark>Straße</mark>&lt;/b&gt; &amp; more");
+        assert_eq!(preview.unwrap(), "&lt;script&gt;the <mark>STRASSE</mark>&lt;/script&gt;");
+        assert_eq!(of(message, &json!({"body": "\"the strasse\""})).0, None);
+        assert_eq!(
+            of(message, &json!({"operator": "NOT", "conditions": [{"text": "strasse"}]})),
+            (None, None)
+        );
+    }
+
+    #[test]
+    fn a_preview_shows_the_match_within_255_bytes() {
+        for filler in ["word ", "&", "日本語"] {
+            let filler = filler.repeat(200);
+            let preview =
+                of(&format!("A: b\r\n\r\n{filler}needle{filler}"), &json!({"body": "needle"})).1.unwrap();
+            assert!(
+                preview.len() <= MAX_PREVIEW_BYTES && preview.contains("<mark>needle</mark>"),
+                "{preview}"
+            );
+        }
+    }
+}

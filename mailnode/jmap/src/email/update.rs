@@ -1,0 +1,379 @@
+//! Changes the keywords and mailboxes of many emails, and destroys emails, with a few commands. RFC 8621 4.6.
+//!
+//! Each round locates the emails, takes the next step for each, and merges equal steps into one command. It ends when
+//! every email is as requested, so a message that another client has moved in the meantime is found again. A copy is
+//! expunged only in a round that has seen the email in all its new mailboxes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::StreamExt as _;
+use quorumail_access::mailbox::{
+    FolderKey, Mailbox, MailboxError, Rights,
+    emails::{Email, Place},
+};
+use quorumail_store::{Flag, Flags, StoreFlags, Uid};
+use serde_json::Value;
+
+use super::{MAX_MAILBOXES_PER_EMAIL, keywords, stored};
+use crate::{
+    account::{Account, AccountFolder},
+    args::Object,
+    call::Call,
+    error::SetError,
+    patch::unescape,
+};
+
+/// Copy, move, keywords, expunge and the final check, and as many again for changes by other clients.
+const MAX_ROUNDS: usize = 10;
+/// Commands in flight. Raft commits concurrent ones together.
+const COMMANDS_AT_ONCE: usize = 32;
+/// Messages of one command.
+const MESSAGES_AT_ONCE: usize = 1000;
+
+/// The change of a set: a replacement, or additions and removals.
+#[derive(Debug, Clone)]
+struct Edit<T> {
+    whole: Option<BTreeSet<T>>,
+    add: BTreeSet<T>,
+    remove: BTreeSet<T>,
+}
+
+/// What a client wants of one email.
+#[derive(Debug, Default)]
+pub(super) struct Change {
+    keywords: Edit<Flag>,
+    folders: Edit<FolderKey>,
+    /// Other properties, which must equal the current ones (RFC 8620 5.3).
+    immutable: Object,
+    destroys: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Action {
+    Copy(FolderKey),
+    Move(FolderKey),
+    AddFlags(Flags),
+    RemoveFlags(Flags),
+    Expunge,
+}
+
+impl<T> Default for Edit<T> {
+    fn default() -> Self {
+        Self { whole: None, add: BTreeSet::new(), remove: BTreeSet::new() }
+    }
+}
+
+impl<T: Ord + Clone> Edit<T> {
+    fn applied_to(&self, current: &BTreeSet<T>) -> BTreeSet<T> {
+        let kept = self.whole.as_ref().unwrap_or(current).difference(&self.remove);
+        kept.chain(&self.add).cloned().collect()
+    }
+
+    /// Takes one entry of a patch, whose value is `true` or `null`.
+    fn patch(&mut self, property: &str, member: T, value: &Value) -> Result<(), SetError> {
+        match value {
+            Value::Bool(true) => self.add.insert(member),
+            Value::Null => self.remove.insert(member),
+            _ => return Err(SetError::invalid(property, "a member is set with true and removed with null")),
+        };
+        Ok(())
+    }
+}
+
+impl Change {
+    pub(super) fn destruction() -> Self {
+        Self {
+            folders: Edit { whole: Some(BTreeSet::new()), ..Edit::default() },
+            destroys: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_patch(call: &Call<'_>, account: &Account, patch: &Object) -> Result<Self, SetError> {
+        let mut change = Self::default();
+        for (path, value) in patch {
+            let (property, member) =
+                path.split_once('/').map_or((path.as_str(), None), |(a, b)| (a, Some(b)));
+            if member.is_some_and(|member| member.contains('/') || patch.contains_key(property)) {
+                return Err(
+                    SetError::new("invalidPatch").describe(format!("{path:?} is too deep or overlaps"))
+                );
+            }
+            match (property, member.map(unescape)) {
+                ("keywords", None) if value.is_null() => change.keywords.whole = Some(Flags::new()),
+                ("keywords", None) => change.keywords.whole = Some(keywords::to_flags(value)?),
+                ("keywords", Some(keyword)) => {
+                    change.keywords.patch(property, keywords::to_flag(&keyword)?, value)?
+                }
+                ("mailboxIds", None) => {
+                    change.folders.whole =
+                        Some(folders(call, account, value)?.iter().map(|one| one.folder.id).collect());
+                }
+                ("mailboxIds", Some(id)) => match account.folder(&call.resolve(&id)) {
+                    Some(folder) => change.folders.patch(property, folder.folder.id, value)?,
+                    None if value.is_null() => {}
+                    None => return Err(no_such_mailbox()),
+                },
+                _ => drop(change.immutable.insert(path.clone(), value.clone())),
+            }
+        }
+        Ok(change)
+    }
+
+    /// Checks the whole change before its first step.
+    fn prepare(&mut self, account: &Account, email: &Email) -> Result<(), SetError> {
+        if !self.immutable.is_empty() {
+            let metadata = stored::metadata(account, email);
+            if let Some((name, _)) =
+                self.immutable.iter().find(|(name, value)| metadata.get(*name) != Some(*value))
+            {
+                return Err(SetError::invalid(name, "only keywords and mailboxIds can be changed"));
+            }
+        }
+        let (current, wanted) = self.folder_sets(email)?;
+        if wanted.len() > MAX_MAILBOXES_PER_EMAIL.max(current.len()) {
+            return Err(too_many_mailboxes());
+        }
+        let folder = |key: &FolderKey| account.folder_by_key(*key).ok_or(MailboxError::Unavailable);
+        for key in wanted.difference(&current) {
+            require(folder(key)?, Rights::INSERT | Rights::READ, "add mail to")?;
+        }
+        for key in current.difference(&wanted) {
+            require(folder(key)?, Rights::DELETE_MESSAGES | Rights::EXPUNGE, "remove mail from")?;
+        }
+        let before = stored::flags(email);
+        let after = self.keywords.applied_to(&before);
+        if after.len() > before.len() {
+            keywords::check_count(&after)?;
+        }
+        for key in &wanted {
+            let folder = folder(key)?;
+            if !before.symmetric_difference(&after).all(|flag| folder.rights.may_change(flag)) {
+                return Err(SetError::forbidden(format!(
+                    "you may not change this keyword in {}",
+                    folder.path
+                )));
+            }
+        }
+        // A keyword must not disappear with the only copy that has it.
+        if email.places.len() > 1 && !current.is_subset(&wanted) {
+            self.keywords.add.extend(after);
+        }
+        Ok(())
+    }
+
+    /// The folders that the email is in, and those that it is to be in.
+    fn folder_sets(&self, email: &Email) -> Result<(BTreeSet<FolderKey>, BTreeSet<FolderKey>), SetError> {
+        let current: BTreeSet<FolderKey> = email.places.iter().map(|place| place.folder).collect();
+        let wanted = self.folders.applied_to(&current);
+        if wanted.is_empty() && !self.destroys { Err(no_mailbox()) } else { Ok((current, wanted)) }
+    }
+
+    /// The actions of this round; none once the email is as requested.
+    fn next_step<'e>(
+        &self,
+        email: &'e Email,
+        rights: impl Fn(FolderKey) -> Rights,
+    ) -> Result<Vec<(&'e Place, Action)>, SetError> {
+        let (current, wanted) = self.folder_sets(email)?;
+        let (staying, leaving): (Vec<&Place>, Vec<&Place>) =
+            email.places.iter().partition(|place| wanted.contains(&place.folder));
+        let mut joining: Vec<FolderKey> = wanted.difference(&current).copied().collect();
+        let moved = leaving.first().and_then(|source| Some((*source, Action::Move(joining.pop()?))));
+        // Copies come first, because only they can exceed the quota.
+        if let Some(source) = leaving.first().or(staying.first()).filter(|_| !joining.is_empty()) {
+            return Ok(joining.into_iter().map(|to| (*source, Action::Copy(to))).collect());
+        }
+        let mut step = Vec::from_iter(moved);
+        if !step.is_empty() {
+            return Ok(step);
+        }
+        for place in staying {
+            let before = keywords::normalised(&place.flags);
+            let (after, rights) = (self.keywords.applied_to(&before), rights(place.folder));
+            let (add, remove) = (rights.permitted(&after - &before), rights.permitted(&before - &after));
+            step.extend((!add.is_empty()).then_some((place, Action::AddFlags(add))));
+            step.extend((!remove.is_empty()).then_some((place, Action::RemoveFlags(remove))));
+        }
+        if step.is_empty() {
+            step.extend(leaving.into_iter().map(|place| (place, Action::Expunge)));
+        }
+        Ok(step)
+    }
+}
+
+/// Carries out changes, and returns the outcome for each email id.
+pub(super) async fn run(
+    account: &Account,
+    mut open: Vec<(String, Change)>,
+) -> Vec<(String, Result<(), SetError>)> {
+    let mut outcomes = Vec::new();
+    for round in 0..MAX_ROUNDS {
+        if open.is_empty() {
+            break;
+        }
+        let ids: Vec<String> = open.iter().map(|(id, _)| id.clone()).collect();
+        let Ok((_, emails)) = stored::locate(account, &ids).await else { break };
+        // The messages of each command, with the position of their email in `next`.
+        let mut commands = BTreeMap::<(FolderKey, Action), BTreeMap<Uid, usize>>::new();
+        let mut next = Vec::new();
+        for ((id, mut change), email) in open.into_iter().zip(emails) {
+            match plan(account, &mut change, email.as_ref(), round == 0) {
+                Ok(step) if !step.is_empty() => {
+                    for (place, action) in step {
+                        commands.entry((place.folder, action)).or_default().insert(place.uid, next.len());
+                    }
+                    next.push((id, change));
+                }
+                done => outcomes.push((id, done.map(drop))),
+            }
+        }
+        let mut failures = execute_all(account, commands).await;
+        open = Vec::new();
+        for (position, (id, change)) in next.into_iter().enumerate() {
+            match failures.remove(&position) {
+                Some(error) => outcomes.push((id, Err(error.into()))),
+                None => open.push((id, change)),
+            }
+        }
+    }
+    outcomes.extend(open.into_iter().map(|(id, _)| (id, Err(MailboxError::Unavailable.into()))));
+    outcomes
+}
+
+fn plan<'e>(
+    account: &Account,
+    change: &mut Change,
+    email: Option<&'e Email>,
+    is_first: bool,
+) -> Result<Vec<(&'e Place, Action)>, SetError> {
+    let Some(email) = email else {
+        return if change.destroys && !is_first { Ok(Vec::new()) } else { Err(SetError::not_found()) };
+    };
+    if is_first {
+        change.prepare(account, email)?;
+    }
+    change.next_step(email, |key| account.folder_by_key(key).map_or(Rights::NONE, |folder| folder.rights))
+}
+
+/// Returns the failures by the positions of their emails.
+async fn execute_all(
+    account: &Account,
+    commands: BTreeMap<(FolderKey, Action), BTreeMap<Uid, usize>>,
+) -> BTreeMap<usize, MailboxError> {
+    let mut running = Vec::new();
+    for ((folder, action), messages) in commands {
+        running.push(async move {
+            let uids: Vec<Uid> = messages.keys().copied().collect();
+            (execute(account, folder, &action, &uids).await, messages)
+        });
+    }
+    let mut results = futures::stream::iter(running).buffer_unordered(COMMANDS_AT_ONCE);
+    let mut failures = BTreeMap::new();
+    while let Some((result, messages)) = results.next().await {
+        if let Err(error) = result {
+            failures.extend(messages.into_values().map(|position| (position, error.clone())));
+        }
+    }
+    failures
+}
+
+async fn execute(
+    account: &Account,
+    folder: FolderKey,
+    action: &Action,
+    uids: &[Uid],
+) -> Result<(), MailboxError> {
+    let mailbox = &account.mailbox;
+    for uids in uids.chunks(MESSAGES_AT_ONCE) {
+        match action {
+            Action::Copy(to) | Action::Move(to) => {
+                let name = &account.folder_by_key(*to).ok_or(MailboxError::NonExistent)?.folder.name;
+                mailbox.copy(folder, uids, name, matches!(action, Action::Move(_))).await?;
+            }
+            Action::AddFlags(flags) => {
+                drop(mailbox.store(folder, uids, StoreFlags::Add, flags.clone(), None).await?)
+            }
+            Action::RemoveFlags(flags) => {
+                mailbox.store(folder, uids, StoreFlags::Remove, flags.clone(), None).await?;
+            }
+            Action::Expunge => expunge(mailbox, folder, uids).await?,
+        }
+    }
+    Ok(())
+}
+
+/// As an IMAP client does it, so the messages can be undeleted in the same way.
+pub(super) async fn expunge(mailbox: &Mailbox, folder: FolderKey, uids: &[Uid]) -> Result<(), MailboxError> {
+    mailbox.store(folder, uids, StoreFlags::Add, Flags::from([Flag("\\Deleted".to_owned())]), None).await?;
+    mailbox.expunge(folder, Some(uids)).await.map(drop)
+}
+
+/// Reads the property `mailboxIds`.
+pub(super) fn folders<'a>(
+    call: &Call<'_>,
+    account: &'a Account,
+    value: &Value,
+) -> Result<Vec<&'a AccountFolder>, SetError> {
+    let set = value.as_object().filter(|set| !set.is_empty() && set.values().all(|value| *value == true));
+    let set = set.ok_or_else(no_mailbox)?;
+    if set.len() > MAX_MAILBOXES_PER_EMAIL {
+        return Err(too_many_mailboxes());
+    }
+    let ids: BTreeSet<String> = set.keys().map(|id| call.resolve(id)).collect();
+    ids.iter().map(|id| account.folder(id).ok_or_else(no_such_mailbox)).collect()
+}
+
+pub(super) fn require(folder: &AccountFolder, rights: Rights, verb: &str) -> Result<(), SetError> {
+    if folder.rights.contains(rights) {
+        return Ok(());
+    }
+    Err(SetError::forbidden(format!("you may not {verb} {}", folder.path)))
+}
+
+fn no_mailbox() -> SetError {
+    SetError::invalid("mailboxIds", "an email must be in at least one mailbox")
+}
+
+fn no_such_mailbox() -> SetError {
+    SetError::invalid("mailboxIds", "there is no such mailbox")
+}
+
+fn too_many_mailboxes() -> SetError {
+    SetError::new("tooManyMailboxes").describe(format!("maxMailboxesPerEmail is {MAX_MAILBOXES_PER_EMAIL}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumail_store::Timestamp;
+
+    use super::*;
+
+    /// The next actions for an email in the folders `current` that is to be in `wanted`, each with its source folder.
+    fn step(current: &[u64], wanted: &[u64]) -> Result<Vec<(u64, Action)>, SetError> {
+        let place = |folder: &u64| Place { folder: FolderKey(*folder), uid: Uid(1), flags: Flags::new() };
+        let email = Email {
+            id: String::new(),
+            thread_id: String::new(),
+            received: Timestamp(0),
+            size: 0,
+            has_attachment: false,
+            places: current.iter().map(place).collect(),
+        };
+        let folders =
+            Edit { whole: Some(wanted.iter().copied().map(FolderKey).collect()), ..Edit::default() };
+        let step = Change { folders, ..Change::default() }.next_step(&email, |_| Rights::ALL)?;
+        Ok(step.into_iter().map(|(place, action)| (place.folder.0, action)).collect())
+    }
+
+    #[test]
+    fn a_change_of_folders_is_a_move_and_never_expunges_the_last_copy() {
+        assert_eq!(step(&[1], &[2]).unwrap(), [(1, Action::Move(FolderKey(2)))]);
+        assert_eq!(step(&[1], &[1, 2]).unwrap(), [(1, Action::Copy(FolderKey(2)))]);
+        assert_eq!(step(&[1], &[2, 3]).unwrap(), [(1, Action::Copy(FolderKey(2)))]);
+        assert_eq!(step(&[1, 2], &[3]).unwrap(), [(1, Action::Move(FolderKey(3)))]);
+        assert_eq!(step(&[2, 3], &[3]).unwrap(), [(2, Action::Expunge)]);
+        assert!(step(&[3], &[3]).unwrap().is_empty());
+        assert_eq!(step(&[1], &[]).unwrap_err().kind, "invalidProperties");
+    }
+}
