@@ -25,6 +25,7 @@ mod push;
 mod quota;
 mod records;
 mod reference;
+mod search;
 mod session;
 mod settings;
 mod submission;
