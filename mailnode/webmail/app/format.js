@@ -1,0 +1,74 @@
+// Dates, sizes, addresses and errors as the user reads them.
+
+/** @import { EmailAddress } from "./jmap/types.js" */
+
+import { JmapError } from "./jmap/client.js";
+import { LANGUAGE, t } from "./texts/index.js";
+
+/** The browser's regional conventions, if they are for the catalogue's language. */
+const LOCALE = globalThis.navigator?.languages?.find((tag) => tag.split("-")[0] === LANGUAGE) ?? LANGUAGE;
+
+/** @type {Record<string, Intl.DateTimeFormatOptions>} */
+const DATE_STYLES = {
+  time: { timeStyle: "short" },
+  day: { month: "short", day: "numeric" },
+  date: { year: "numeric", month: "short", day: "numeric" },
+  full: { dateStyle: "medium", timeStyle: "short" },
+};
+/** @type {Record<string, Intl.DateTimeFormat>} */
+const dateFormats = {};
+
+/**
+ * @param {Date} date
+ * @param {string} style
+ */
+function formatAs(date, style) {
+  if (Number.isNaN(date.getTime())) return "";
+  return (dateFormats[style] ??= new Intl.DateTimeFormat(LOCALE, DATE_STYLES[style])).format(date);
+}
+
+/**
+ * The time for today, the day for this year, otherwise the date.
+ * @param {string} timestamp
+ */
+export function shortDate(timestamp) {
+  const [date, now] = [new Date(timestamp), new Date()];
+  if (date.toDateString() === now.toDateString()) return formatAs(date, "time");
+  return formatAs(date, date.getFullYear() === now.getFullYear() ? "day" : "date");
+}
+
+/** @param {string} timestamp */
+export function fullDate(timestamp) {
+  return formatAs(new Date(timestamp), "full");
+}
+
+/** @param {number} value */
+export function formatNumber(value) {
+  return value.toLocaleString(LOCALE);
+}
+
+/** @param {number} bytes */
+export function formatSize(bytes) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), units.length - 1);
+  const value = bytes / 1024 ** power;
+  return `${value.toLocaleString(LOCALE, { maximumFractionDigits: value < 10 ? 1 : 0 })} ${units[power]}`;
+}
+
+/** @param {EmailAddress} address */
+export function displayName({ name, email }) {
+  return name?.trim() || email;
+}
+
+/**
+ * A sentence for the user.
+ * @param {unknown} error
+ */
+export function describeError(error) {
+  if (error instanceof JmapError) {
+    if (error.temporary) return t("error.network");
+    if (error.type === "overQuota") return t("error.overQuota");
+    if (["forbidden", "accountReadOnly"].includes(error.message)) return t("error.forbidden");
+  }
+  return t("error.other", { reason: error instanceof Error ? error.message : String(error) });
+}

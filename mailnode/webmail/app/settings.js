@@ -1,0 +1,49 @@
+// The user's preferences. The server stores them, so that they follow the user from browser to browser.
+
+import { call, ownAccountId } from "./jmap/client.js";
+import { Store } from "./store.js";
+
+/**
+ * @typedef {object} Settings
+ * @property {"system" | "light" | "dark"} theme
+ * @property {boolean} conversations whether the list groups messages by thread
+ * @property {boolean} shortcuts whether single keys run commands
+ * @property {number} undoSendSeconds 0 sends at once
+ * @property {string[]} imageSenders addresses whose remote images load without a question
+ */
+
+/** @type {Settings} */
+const DEFAULTS = { theme: "system", conversations: true, shortcuts: true, undoSendSeconds: 10, imageSenders: [] };
+
+export const settings = new Store(DEFAULTS);
+
+/**
+ * Adopts stored settings. The server does not check them, so a value of the wrong type gets its default.
+ * @param {Record<string, unknown> | null} stored
+ */
+export function adoptSettings(stored) {
+  const valid = Object.entries(DEFAULTS).map(([key, fallback]) => {
+    const value = stored?.[key];
+    return [key, value?.constructor === fallback.constructor ? value : fallback];
+  });
+  settings.set(/** @type {Settings} */ (Object.fromEntries(valid)));
+}
+
+/** @type {Promise<unknown>} */
+let saving = Promise.resolve();
+
+/**
+ * Applies changes at once and stores them, without overwriting what another browser has changed.
+ * @param {Partial<Settings>} changes
+ * @returns {Promise<void>}
+ */
+export function updateSettings(changes) {
+  settings.set({ ...settings.value, ...changes });
+  const saved = saving.then(async () => {
+    const accountId = ownAccountId();
+    const stored = await call("Settings/get", { accountId });
+    await call("Settings/set", { accountId, settings: { ...stored.settings, ...changes } });
+  });
+  saving = saved.catch(() => {});
+  return saved;
+}

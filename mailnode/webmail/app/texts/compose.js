@@ -1,0 +1,3 @@
+// English texts for writing mail and for the safe display of messages.
+
+export default {};

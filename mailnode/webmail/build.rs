@@ -1,0 +1,145 @@
+//! Embeds `app/` and `vendor/`: compresses each file, joins the stylesheets, and fills in the page.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    error::Error,
+    fmt::Write as _,
+    fs,
+    io::Write as _,
+    path::{Path, PathBuf},
+};
+
+use flate2::{Compression, write::GzEncoder};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+/// Contents by path, relative to the crate and with `/` as the separator.
+type Files = BTreeMap<String, String>;
+
+const PAGE: &str = "app/index.html";
+const ENTRY: &str = "app/main.js";
+const STYLESHEET: &str = "app/style.css";
+
+fn main() -> Result<()> {
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    let mut files = Files::new();
+    for directory in ["app", "vendor"] {
+        writeln!(std::io::stdout(), "cargo::rerun-if-changed={directory}")?;
+        files.extend(read_tree(directory)?);
+    }
+    let version = version(&files);
+    let template = files.remove(PAGE).ok_or("app/index.html is missing")?;
+    join_stylesheets(&mut files);
+
+    let base = format!("/mail/assets/{version}");
+    let preloads: Vec<String> = static_imports(&files)?
+        .iter()
+        .map(|module| format!("<link rel=\"modulepreload\" href=\"{base}/{module}\">"))
+        .collect();
+    let page = template.replace("{assets}", &base).replace("{preloads}", &preloads.join("\n"));
+
+    let mut code = format!("const VERSION: &str = {version:?};\n");
+    writeln!(code, "static PAGE: Asset = {};", embed(&out, PAGE, &page)?)?;
+    code.push_str("static ASSETS: &[Asset] = &[\n");
+    for (path, text) in &files {
+        writeln!(code, "    {},", embed(&out, path, text)?)?;
+    }
+    code.push_str("];\n");
+    Ok(fs::write(out.join("assets.rs"), code)?)
+}
+
+fn media_type(path: &str) -> Option<&'static str> {
+    match path.rsplit_once('.')?.1 {
+        "js" => Some("text/javascript; charset=utf-8"),
+        "css" => Some("text/css; charset=utf-8"),
+        "html" => Some("text/html; charset=utf-8"),
+        "txt" => Some("text/plain; charset=utf-8"),
+        "svg" => Some("image/svg+xml"),
+        _ => None,
+    }
+}
+
+/// The files under `root` that have a known media type.
+fn read_tree(root: &str) -> Result<Files> {
+    let mut files = Files::new();
+    let mut pending = vec![root.to_owned()];
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(&directory)? {
+            let entry = entry?;
+            let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
+            if entry.file_type()?.is_dir() {
+                pending.push(path);
+            } else if media_type(&path).is_some() {
+                let text = fs::read_to_string(&path)?;
+                files.insert(path, text);
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// A hash of all names and contents.
+fn version(files: &Files) -> String {
+    let mut hasher = blake3::Hasher::new();
+    for (path, text) in files {
+        hasher.update(path.as_bytes()).update(&[0]).update(text.as_bytes()).update(&[0]);
+    }
+    hasher.finalize().to_hex().chars().take(12).collect()
+}
+
+/// Replaces all stylesheets by one. Those of `app/styles/` come first, so that features can override them.
+fn join_stylesheets(files: &mut Files) {
+    let mut paths: Vec<String> = files.keys().filter(|path| path.ends_with(".css")).cloned().collect();
+    paths.sort_by_key(|path| !path.starts_with("app/styles/"));
+    let joined = paths.iter().filter_map(|path| files.remove(path)).collect();
+    files.insert(STYLESHEET.to_owned(), joined);
+}
+
+/// The modules that the entry point needs before it runs. Preloading them saves a round trip for each level of imports.
+fn static_imports(files: &Files) -> Result<BTreeSet<String>> {
+    let mut modules = BTreeSet::new();
+    let mut pending = vec![ENTRY.to_owned()];
+    while let Some(module) = pending.pop() {
+        let text = files.get(&module).ok_or_else(|| format!("{module} is imported but does not exist"))?;
+        if modules.insert(module.clone()) && module.starts_with("app/") {
+            pending.extend(text.lines().filter_map(specifier).map(|relative| resolve(&module, relative)));
+        }
+    }
+    Ok(modules)
+}
+
+/// The relative path in the last line of an `import` or `export ... from` statement.
+fn specifier(line: &str) -> Option<&str> {
+    let (statement, path) = line.strip_suffix("\";")?.rsplit_once(" from \"")?;
+    let is_import = ["import ", "export ", "}"].iter().any(|start| statement.starts_with(start));
+    (is_import && path.starts_with('.')).then_some(path)
+}
+
+fn resolve(module: &str, relative: &str) -> String {
+    let mut segments: Vec<&str> = module.split('/').collect();
+    segments.pop();
+    for segment in relative.split('/') {
+        match segment {
+            "." => {}
+            ".." => {
+                segments.pop();
+            }
+            name => segments.push(name),
+        }
+    }
+    segments.join("/")
+}
+
+/// Writes a file and its compressed form to `out`, and returns the `Asset` expression that includes them.
+fn embed(out: &Path, path: &str, text: &str) -> Result<String> {
+    let name = path.replace('/', "%");
+    let (plain, gzip) = (out.join(&name), out.join(format!("{name}.gz")));
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(text.as_bytes())?;
+    fs::write(&plain, text)?;
+    fs::write(&gzip, encoder.finish()?)?;
+    let media_type = media_type(path).ok_or("unknown media type")?;
+    let include = |file: &str| format!("include_bytes!(concat!(env!(\"OUT_DIR\"), \"/{file}\"))");
+    let (plain, gzip) = (include(&name), include(&format!("{name}.gz")));
+    Ok(format!("Asset {{ path: {path:?}, media_type: {media_type:?}, plain: {plain}, gzip: {gzip} }}"))
+}

@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Checks that mailnode/webmail/vendor/ holds the library versions that package.json pins. --write updates it.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+modules=$(tests/node-tools.sh)/node_modules
+expected=$(mktemp -d)
+trap 'rm -rf "$expected"' EXIT
+
+# vendor NAME FILE TYPES: a module, and a declaration file that points to the package's types. Browsers cannot resolve
+# the bare name "preact", and the source maps are not shipped.
+vendor() {
+  sed -e 's|from"preact"|from"./preact.js"|' -e '/^\/\/# sourceMappingURL=/d' "$modules/$2" >"$expected/$1.js"
+  echo "$3" >"$expected/$1.d.ts"
+}
+vendor preact preact/dist/preact.mjs 'export * from "preact";'
+vendor hooks preact/hooks/dist/hooks.mjs 'export * from "preact/hooks";'
+vendor squire squire-rte/dist/squire.mjs 'export { default } from "squire-rte";'
+vendor purify dompurify/dist/purify.es.mjs 'export { default } from "dompurify";'
+for package in preact squire-rte dompurify; do
+  cp "$modules/$package/LICENSE" "$expected/$package.LICENSE.txt"
+done
+
+if [ "${1:-}" = --write ]; then
+  rm -f mailnode/webmail/vendor/*
+  cp "$expected"/* mailnode/webmail/vendor/
+elif ! diff -rq "$expected" mailnode/webmail/vendor; then
+  echo "the vendored libraries differ from package.json; run tests/lint/vendor.sh --write" >&2
+  exit 1
+fi
+echo "vendor: ok"

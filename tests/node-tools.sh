@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Installs the npm packages that mailnode/webmail/package-lock.json pins, unless they are cached: the webmail's
+# libraries, its linters, and peers for the tests. Prints the directory that holds their node_modules.
+set -euo pipefail
+tests=$(cd "$(dirname "$0")" && pwd)
+source=$tests/../mailnode/webmail
+target=$HOME/.cache/quorumail/tools/node
+
+mkdir -p "$target"
+# Parallel test processes call this at the same time.
+exec 9>"$target/.lock"
+flock 9
+command -v npm >/dev/null || "$tests/packages.sh" npm >&2
+if ! cmp -s "$source/package-lock.json" "$target/installed.json"; then
+  cp "$source/package.json" "$source/package-lock.json" "$target"
+  (cd "$target" && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund >&2)
+  cp "$source/package-lock.json" "$target/installed.json"
+fi
+echo "$target"
