@@ -107,6 +107,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/mail_log.py
 	$(BENCH) $(PYTHON) tests/bench/trace.py
 	$(BENCH) $(PYTHON) tests/bench/console.py
+	$(BENCH) $(PYTHON) tests/bench/webmail.py
 	$(BENCH) $(PYTHON) tests/bench/budget.py
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release
@@ -198,6 +199,8 @@ lint: packages $(DENY) $(RUFF) cluster ## Formatting, clippy, crate dependencies
 	cargo fmt --all --check
 	$(PYTHON) tests/lint/layout.py
 	RUFF=$(RUFF) tests/lint/scripts.sh
+	tests/lint/vendor.sh
+	tests/lint/javascript.sh
 	$(PYTHON) -m pytest -q -p no:cacheprovider tests/lint
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo check $(PROGRAMS)
@@ -226,7 +229,7 @@ e2e: packages build cluster image-archive ## End-to-end tests: real processes, r
 e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 
 .PHONY: e2e-dev-built
-e2e-dev-built: axe-core
+e2e-dev-built: axe-core node-tools
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
 	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile)
@@ -318,11 +321,15 @@ bench-packages: packages
 	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl
 
 .PHONY: tools
-tools: cluster axe-core $(DENY) $(RUFF)
+tools: cluster axe-core node-tools $(DENY) $(RUFF)
 
 .PHONY: axe-core
 axe-core:
 	@tests/axe-core.sh >/dev/null
+
+.PHONY: node-tools
+node-tools:
+	@tests/node-tools.sh >/dev/null
 
 # Compiling cargo-deny takes minutes, so conda-forge's build is used where micromamba is installed.
 $(DENY):
