@@ -310,7 +310,7 @@ DEMO_PACKAGES := python3 python3-pytest python3-yaml binutils iproute2 iptables 
 PACKAGES := $(DEMO_PACKAGES) python3-pytest-xdist python3-venv python3-aiosmtpd python3-dkim python3-dnspython swaks \
             libnet-ssleay-perl isync postfix dovecot-imapd prometheus lua5.1 libfaketime e2fsprogs xfsprogs shellcheck curl haproxy \
             rspamd clamav-daemon spamd opendkim opendkim-tools nsd unbound ldnsutils \
-            chromium chromium-driver python3-selenium fonts-liberation \
+            chromium chromium-driver python3-selenium fonts-liberation openssl zbar-tools \
             dovecot-sieve offlineimap3 roundcube-core roundcube-sqlite3 roundcube-plugins php-cli
 .PHONY: packages
 packages:
