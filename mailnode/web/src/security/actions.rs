@@ -1,0 +1,234 @@
+//! The sensitive changes of the security page. Each has a form of its own that asks for the password again; a user who
+//! came through an identity provider must have signed in recently instead.
+
+use askama::Template;
+use axum::{extract::Path, http::StatusCode, response::Response};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use qrcode::{QrCode, render::svg};
+use quorumail_access::{auth::Failure, groups, security::MAX_NAME_LENGTH, totp::TotpKey};
+use quorumail_session::login_url;
+use serde::Deserialize;
+
+use super::{PATH, current_security, requester};
+use crate::portal::{Layout, PageError, PageResult, Submitted, Visit, done, render, render_with_status};
+
+/// How long after a single sign-on the user may make sensitive changes.
+const RECENT_SIGN_IN_MILLIS: i64 = 10 * 60 * 1000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    TurnOn,
+    TurnOff,
+    RecoveryCodes,
+    AppPassword,
+}
+
+impl Action {
+    fn parse(name: &str) -> Result<Self, PageError> {
+        let all = [Self::TurnOn, Self::TurnOff, Self::RecoveryCodes, Self::AppPassword];
+        let found = all.into_iter().find(|action| action.texts().0 == name);
+        found.ok_or_else(|| PageError::not_found("There is no page at this address."))
+    }
+
+    /// The last segment of its path, its title, and its button.
+    fn texts(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::TurnOn => ("turn-on", "Turn on two-step verification", "Turn on"),
+            Self::TurnOff => ("turn-off", "Turn off two-step verification", "Turn off"),
+            Self::RecoveryCodes => ("recovery-codes", "New recovery codes", "Create codes"),
+            Self::AppPassword => ("app-password", "New app password", "Create app password"),
+        }
+    }
+
+    fn path(self) -> String {
+        format!("{PATH}/{}", self.texts().0)
+    }
+
+    /// The notice for a user to whom the action does not apply.
+    fn obstacle(self, has_totp: bool) -> Option<&'static str> {
+        match self {
+            Self::TurnOn if has_totp => Some("Two-step verification is already on."),
+            Self::TurnOff | Self::RecoveryCodes if !has_totp => Some("Two-step verification is off."),
+            _ => None,
+        }
+    }
+}
+
+/// How the user confirms a change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Confirmation {
+    Password,
+    RecentSignIn,
+    MustSignInAgain,
+}
+
+impl Confirmation {
+    fn of(visit: &Visit) -> Self {
+        match visit.user.session().filter(|session| session.single_sign_on) {
+            None => Self::Password,
+            Some(session) if groups::now() < session.created.plus_millis(RECENT_SIGN_IN_MILLIS) => {
+                Self::RecentSignIn
+            }
+            Some(_) => Self::MustSignInAgain,
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ActionForm {
+    password: String,
+    /// Of a new app password.
+    name: String,
+    /// The key that the form showed, which is stored only once a code confirms it.
+    key: String,
+    code: String,
+}
+
+#[derive(Template)]
+#[template(path = "security/action.html")]
+struct ActionPage<'a> {
+    layout: Layout,
+    action: Action,
+    path: String,
+    button: &'static str,
+    asks_for_password: bool,
+    /// Set if the user must sign in again first.
+    sign_in_url: Option<String>,
+    name: &'a str,
+    setup: Option<Setup>,
+}
+
+/// A key, in the forms that authenticator apps take.
+struct Setup {
+    key: String,
+    /// In groups of four.
+    spaced_key: String,
+    url: String,
+    /// A `data:` URL.
+    qr_code: String,
+}
+
+impl Setup {
+    fn new(visit: &Visit, key: TotpKey) -> Option<Self> {
+        let url = key.url(&visit.portal.hostname, &visit.user.account.address)?;
+        let image = QrCode::new(&url).ok()?.render::<svg::Color<'_>>().build();
+        let key = key.to_base32();
+        let groups: Vec<_> = key.as_bytes().chunks(4).map(String::from_utf8_lossy).collect();
+        let (spaced_key, qr_code) = (groups.join(" "), format!("data:image/svg+xml;base64,{}", STANDARD.encode(image)));
+        Some(Self { key, spaced_key, url, qr_code })
+    }
+}
+
+impl<'a> ActionPage<'a> {
+    /// A form that was refused keeps its key, which the user has already scanned.
+    fn new(visit: &Visit, action: Action, form: &'a ActionForm) -> Self {
+        let ((_, title, button), confirmation) = (action.texts(), Confirmation::of(visit));
+        let key = (action == Action::TurnOn).then(|| TotpKey::from_base32(&form.key).unwrap_or_else(TotpKey::generate));
+        let must_sign_in = confirmation == Confirmation::MustSignInAgain;
+        Self {
+            layout: visit.layout(title, PATH),
+            action,
+            path: action.path(),
+            button,
+            asks_for_password: confirmation == Confirmation::Password,
+            sign_in_url: must_sign_in.then(|| format!("{}&fresh=1", login_url(&action.path()))),
+            name: &form.name,
+            setup: key.and_then(|key| Setup::new(visit, key)),
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "security/recovery_codes.html")]
+struct RecoveryCodesPage {
+    layout: Layout,
+    codes: Vec<String>,
+    /// The codes as a text file, in a `data:` URL.
+    download: String,
+    was_turned_on: bool,
+}
+
+#[derive(Template)]
+#[template(path = "security/app_password.html")]
+struct AppPasswordPage<'a> {
+    layout: Layout,
+    name: &'a str,
+    password: String,
+}
+
+pub(super) async fn show(Path(name): Path<String>, visit: Visit) -> PageResult {
+    let action = Action::parse(&name)?;
+    if let Some(notice) = action.obstacle(current_security(&visit).await?.totp.is_some()) {
+        return Ok(done(PATH, notice));
+    }
+    Ok(render(&ActionPage::new(&visit, action, &ActionForm::default())))
+}
+
+pub(super) async fn submit(Path(name): Path<String>, Submitted(visit, form): Submitted<ActionForm>) -> PageResult {
+    let action = Action::parse(&name)?;
+    if let Some(notice) = action.obstacle(current_security(&visit).await?.totp.is_some()) {
+        return Ok(done(PATH, notice));
+    }
+    // In a task of its own: a client that disconnects must not get the change without the notice.
+    let task = tokio::spawn(async move {
+        perform(&visit, action, &form).await.unwrap_or_else(|error| {
+            let page = ActionPage::new(&visit, action, &form);
+            render_with_status(error.status, &ActionPage { layout: page.layout.with_error(error.text), ..page })
+        })
+    });
+    task.await.map_err(|_| PageError::unavailable())
+}
+
+async fn perform(visit: &Visit, action: Action, form: &ActionForm) -> PageResult {
+    confirm(visit, &form.password).await?;
+    let (passwords, by) = (&visit.portal.passwords, requester(visit)?);
+    match action {
+        Action::TurnOn => {
+            let key = TotpKey::from_base32(&form.key)
+                .ok_or_else(|| PageError::invalid("The form could not be read. Scan the new code and try again."))?;
+            Ok(recovery_codes(visit, passwords.enable_totp(by, key, &form.code).await?, true))
+        }
+        Action::TurnOff => {
+            passwords.disable_totp(by).await?;
+            Ok(done(PATH, "Two-step verification is off."))
+        }
+        Action::RecoveryCodes => Ok(recovery_codes(visit, passwords.renew_recovery_codes(by).await?, false)),
+        Action::AppPassword => {
+            let password = passwords.create_app_password(by, &form.name).await?;
+            let layout = visit.layout("Your app password", PATH);
+            Ok(render(&AppPasswordPage { layout, name: form.name.trim(), password }))
+        }
+    }
+}
+
+/// Checks that the request is the user's own, and not that of whoever found the browser open.
+async fn confirm(visit: &Visit, password: &str) -> Result<(), PageError> {
+    let refuse = |status, text: &str| Err(PageError::new(status, text));
+    match Confirmation::of(visit) {
+        Confirmation::RecentSignIn => return Ok(()),
+        Confirmation::MustSignInAgain => return refuse(StatusCode::FORBIDDEN, "Nothing was changed."),
+        Confirmation::Password => {}
+    }
+    let address = visit.user.account.address.to_string();
+    match visit.portal.auth.account_login(&address, password, visit.user.client).await {
+        Ok(_) => Ok(()),
+        Err(Failure::Denied) => refuse(StatusCode::FORBIDDEN, "The password is wrong."),
+        Err(Failure::Throttled) => refuse(
+            StatusCode::TOO_MANY_REQUESTS,
+            "There were too many wrong passwords. Wait a few minutes and try again.",
+        ),
+        Err(Failure::Unavailable) => Err(PageError::unavailable()),
+    }
+}
+
+fn recovery_codes(visit: &Visit, codes: Vec<String>, was_turned_on: bool) -> Response {
+    let address = &visit.user.account.address;
+    let text = format!("Recovery codes for {address}. Each works once.\r\n\r\n{}\r\n", codes.join("\r\n"));
+    render(&RecoveryCodesPage {
+        layout: visit.layout("Your recovery codes", PATH),
+        codes,
+        download: format!("data:text/plain;charset=utf-8;base64,{}", STANDARD.encode(text)),
+        was_turned_on,
+    })
+}
