@@ -62,7 +62,7 @@ use quorumail_pipeline::{Checks, Limits, Pipeline, Verdicts, queue::DeliveryQueu
 use quorumail_quarantine::Quarantine;
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
-use quorumail_web::{account::AccountPages, discovery::Public, quarantine::ReleasePages, unsubscribe::Links};
+use quorumail_web::{discovery::Public, quarantine::ReleasePages, unsubscribe::Links};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -204,8 +204,6 @@ impl Node {
         let pages = public.routes().merge(Arc::clone(&links).routes());
         let release_pages = Arc::<ReleasePages>::default();
         let pages = pages.merge(Arc::clone(&release_pages).routes());
-        let account_pages = Arc::<AccountPages>::default();
-        let pages = pages.merge(Arc::clone(&account_pages).routes());
         let [web, https] =
             [web, https].map(|socket| Listener::new(socket, &config.proxy_protocol.trusted_networks));
         spawn("web", quorumail_web::listener::serve_listener(web, None, public.routes(), rest.clone()));
@@ -280,7 +278,6 @@ impl Node {
         tokio::spawn(Arc::clone(&auth).run(rest.clone()));
         let passwords =
             Arc::new(Passwords::new(Arc::clone(&groups), Arc::clone(&auth), config.hostname.clone()));
-        account_pages.open(Arc::clone(&passwords));
         let signer = Arc::<Signer>::default();
         let lists = Arc::new(Lists::new(
             Arc::clone(&groups),

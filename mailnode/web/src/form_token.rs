@@ -7,7 +7,8 @@ use axum::{
 };
 
 /// Why a form with the wrong token is refused.
-pub(crate) const EXPIRED: &str = "The form has expired, or your browser blocks cookies. Please fill it in again.";
+pub(crate) const EXPIRED: &str =
+    "The form has expired, or your browser blocks cookies. Please fill it in again.";
 /// Why a form that is malformed or too large is refused.
 pub(crate) const UNREADABLE: &str = "The form could not be read. Please try again.";
 /// Three passwords of the greatest length, percent-encoded, and an address.

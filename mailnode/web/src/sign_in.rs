@@ -36,17 +36,13 @@ pub(crate) fn routes() -> Router<Arc<Portal>> {
         .layer(DefaultBodyLimit::max(form_token::MAX_FORM_BYTES))
 }
 
-/// The label of the identity provider's button, if the cluster has one.
-fn provider(_portal: &Portal) -> Option<String> {
-    None
-}
-
 #[derive(Template)]
 #[template(path = "sign_in/password.html")]
 struct PasswordPage<'a> {
     layout: Layout,
     form: &'a SignInForm,
-    provider: Option<String>,
+    /// The name of the identity provider, if the cluster has one.
+    provider: Option<&'a str>,
     provider_url: String,
 }
 
@@ -105,7 +101,7 @@ impl Attempt {
         let page = PasswordPage {
             layout: self.layout("Sign in", error),
             form: &self.form,
-            provider: provider(&self.portal),
+            provider: self.portal.auth.provider().map(|provider| provider.display_name()),
             provider_url: format!("/account/sso?next={next}{fresh}"),
         };
         self.token.set(render_with_status(status, &page))
@@ -130,7 +126,9 @@ impl Attempt {
         match self.portal.auth.browser_login(Service::Web, address, &self.form.password, client).await {
             Ok(PasswordStep::Done(credential)) => self.start_session(&credential).await,
             Ok(PasswordStep::CodeRequired(challenge)) => self.ask_for_code(StatusCode::OK, &challenge, None),
-            Ok(PasswordStep::MustChange) => crate::password::replace_one_time(&self.portal, &self.token, address),
+            Ok(PasswordStep::MustChange) => {
+                crate::password::replace_one_time(&self.portal, &self.token, address)
+            }
             Err(Failure::Denied) => self.refuse(StatusCode::FORBIDDEN, REFUSED),
             Err(Failure::Throttled) => self.refuse(
                 StatusCode::TOO_MANY_REQUESTS,
@@ -183,7 +181,8 @@ async fn show(State(portal): State<Arc<Portal>>, request: Parts) -> Response {
         }
         form.address = user.account.address.to_string();
     }
-    Attempt { portal, token: FormToken::of(&request.headers), request, form }.ask_for_password(StatusCode::OK, None)
+    Attempt { portal, token: FormToken::of(&request.headers), request, form }
+        .ask_for_password(StatusCode::OK, None)
 }
 
 async fn submit(
@@ -220,7 +219,8 @@ async fn sign_out(State(portal): State<Arc<Portal>>, request: Parts, body: Bytes
         Err(_) => return signed_out(),
     };
     if !is_script && !user.check_csrf(&field(&body, "csrf").unwrap_or_default()) {
-        let text = "The form has expired, and you are still signed in. Go back, reload the page and try again.";
+        let text =
+            "The form has expired, and you are still signed in. Go back, reload the page and try again.";
         return PageError::new(StatusCode::FORBIDDEN, text).into_response();
     }
     // Without a quorum the session stays in the directory, but the browser still forgets the only copy of its secret.

@@ -61,6 +61,9 @@ pub fn routes(portal: Arc<Portal>) -> Router {
         // One line for each module.
         .merge(crate::devices::routes())
         .merge(crate::help::routes())
+        .merge(crate::password::routes())
+        .merge(crate::security::routes())
+        .merge(crate::sign_in::routes())
         .merge(crate::sso::routes())
         .route("/account", get(async || Redirect::permanent("/account/")))
         .route("/account/portal.css", asset("text/css; charset=utf-8", STYLE))

@@ -115,7 +115,8 @@ impl Setup {
         let image = QrCode::new(&url).ok()?.render::<svg::Color<'_>>().build();
         let key = key.to_base32();
         let groups: Vec<_> = key.as_bytes().chunks(4).map(String::from_utf8_lossy).collect();
-        let (spaced_key, qr_code) = (groups.join(" "), format!("data:image/svg+xml;base64,{}", STANDARD.encode(image)));
+        let (spaced_key, qr_code) =
+            (groups.join(" "), format!("data:image/svg+xml;base64,{}", STANDARD.encode(image)));
         Some(Self { key, spaced_key, url, qr_code })
     }
 }
@@ -124,7 +125,8 @@ impl<'a> ActionPage<'a> {
     /// A form that was refused keeps its key, which the user has already scanned.
     fn new(visit: &Visit, action: Action, form: &'a ActionForm) -> Self {
         let ((_, title, button), confirmation) = (action.texts(), Confirmation::of(visit));
-        let key = (action == Action::TurnOn).then(|| TotpKey::from_base32(&form.key).unwrap_or_else(TotpKey::generate));
+        let key = (action == Action::TurnOn)
+            .then(|| TotpKey::from_base32(&form.key).unwrap_or_else(TotpKey::generate));
         let must_sign_in = confirmation == Confirmation::MustSignInAgain;
         Self {
             layout: visit.layout(title, PATH),
@@ -165,7 +167,10 @@ pub(super) async fn show(Path(name): Path<String>, visit: Visit) -> PageResult {
     Ok(render(&ActionPage::new(&visit, action, &ActionForm::default())))
 }
 
-pub(super) async fn submit(Path(name): Path<String>, Submitted(visit, form): Submitted<ActionForm>) -> PageResult {
+pub(super) async fn submit(
+    Path(name): Path<String>,
+    Submitted(visit, form): Submitted<ActionForm>,
+) -> PageResult {
     let action = Action::parse(&name)?;
     if let Some(notice) = action.obstacle(current_security(&visit).await?.totp.is_some()) {
         return Ok(done(PATH, notice));
@@ -174,7 +179,10 @@ pub(super) async fn submit(Path(name): Path<String>, Submitted(visit, form): Sub
     let task = tokio::spawn(async move {
         perform(&visit, action, &form).await.unwrap_or_else(|error| {
             let page = ActionPage::new(&visit, action, &form);
-            render_with_status(error.status, &ActionPage { layout: page.layout.with_error(error.text), ..page })
+            render_with_status(
+                error.status,
+                &ActionPage { layout: page.layout.with_error(error.text), ..page },
+            )
         })
     });
     task.await.map_err(|_| PageError::unavailable())
@@ -185,8 +193,9 @@ async fn perform(visit: &Visit, action: Action, form: &ActionForm) -> PageResult
     let (passwords, by) = (&visit.portal.passwords, requester(visit)?);
     match action {
         Action::TurnOn => {
-            let key = TotpKey::from_base32(&form.key)
-                .ok_or_else(|| PageError::invalid("The form could not be read. Scan the new code and try again."))?;
+            let key = TotpKey::from_base32(&form.key).ok_or_else(|| {
+                PageError::invalid("The form could not be read. Scan the new code and try again.")
+            })?;
             Ok(recovery_codes(visit, passwords.enable_totp(by, key, &form.code).await?, true))
         }
         Action::TurnOff => {

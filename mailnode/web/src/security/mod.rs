@@ -70,7 +70,8 @@ async fn current_security(visit: &Visit) -> Result<Arc<AccountSecurity>, PageErr
 }
 
 fn requester(visit: &Visit) -> Result<Requester<'_>, PageError> {
-    let session = visit.user.session().ok_or_else(|| PageError::new(StatusCode::FORBIDDEN, "Sign in first."))?;
+    let session =
+        visit.user.session().ok_or_else(|| PageError::new(StatusCode::FORBIDDEN, "Sign in first."))?;
     Ok(Requester { account: &visit.user.account, session: session.hash, client: visit.user.client })
 }
 
@@ -78,7 +79,9 @@ impl From<SecurityError> for PageError {
     fn from(error: SecurityError) -> Self {
         let status = match error {
             SecurityError::WrongCode | SecurityError::InvalidName => StatusCode::UNPROCESSABLE_ENTITY,
-            SecurityError::NameTaken | SecurityError::TooMany | SecurityError::Outdated => StatusCode::CONFLICT,
+            SecurityError::NameTaken | SecurityError::TooMany | SecurityError::Outdated => {
+                StatusCode::CONFLICT
+            }
             SecurityError::Throttled => StatusCode::TOO_MANY_REQUESTS,
             SecurityError::Unconfirmed => StatusCode::SERVICE_UNAVAILABLE,
         };
@@ -99,7 +102,11 @@ async fn show(visit: Visit) -> PageResult {
         totp_since: security.totp.as_ref().map(|totp| format::time(totp.enabled_at)),
         recovery_codes: format::count(codes_left as u64, "unused recovery code"),
         has_few_recovery_codes: codes_left < FEW_RECOVERY_CODES,
-        app_passwords: security.app_passwords.iter().map(|each| password_item(each, logins.as_deref())).collect(),
+        app_passwords: security
+            .app_passwords
+            .iter()
+            .map(|each| password_item(each, logins.as_deref()))
+            .collect(),
         sessions,
         logins: logins.map(|logins| logins.iter().map(|login| login_row(login, &security)).collect()),
     }))
@@ -171,7 +178,8 @@ async fn revoke(Submitted(visit, choice): Submitted<Choice>) -> PageResult {
 async fn sign_out(Submitted(visit, choice): Submitted<Choice>) -> PageResult {
     visit.portal.groups.directory_is_current().await?;
     let (gate, own) = (&visit.portal.gate, requester(&visit)?.session);
-    let others = gate.sessions(&visit.user).into_iter().map(|session| session.hash).filter(|hash| *hash != own);
+    let others =
+        gate.sessions(&visit.user).into_iter().map(|session| session.hash).filter(|hash| *hash != own);
     let chosen: Vec<_> = others.filter(|hash| choice.id == "others" || id(*hash) == choice.id).collect();
     if chosen.is_empty() {
         return Err(PageError::not_found("That browser is not signed in any more."));
