@@ -16,7 +16,7 @@ use crate::{
 
 const ENTRY_BYTES: usize = size_of::<Entry>();
 /// A page with more entries is split in two.
-const PAGE_ENTRIES: usize = 256;
+const PAGE_ENTRIES: usize = 128;
 
 /// The key and the entries of the page in which an entry belongs.
 fn page_of(txn: &Txn<'_>, list: &[u8], entry: &Entry) -> Result<(Vec<u8>, Vec<Entry>), StoreError> {

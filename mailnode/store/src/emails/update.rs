@@ -152,7 +152,7 @@ impl<'a> Update<'a> {
             if done && retries {
                 self.retry_skipped(id, &mut uids)?;
             }
-            self.save_folder(id, &mut progress, &uids);
+            self.save_folder(id, &mut progress, &mut uids);
             known.insert(id, progress);
             if !done {
                 return Ok(false);
@@ -377,7 +377,7 @@ impl<'a> Update<'a> {
         if done {
             progress.settled = folder.state.highest_mod_seq;
         }
-        self.save_folder(folder.id, progress, &uids);
+        self.save_folder(folder.id, progress, &mut uids);
         Ok(done)
     }
 
@@ -424,9 +424,11 @@ impl<'a> Update<'a> {
         Ok(load(&self.txn, &self.keys.folder(Table::Uids, folder))?.unwrap_or_default())
     }
 
-    fn save_folder(&mut self, folder: FolderId, progress: &mut Progress, uids: &FolderUids) {
+    fn save_folder(&mut self, folder: FolderId, progress: &mut Progress, uids: &mut FolderUids) {
+        // It is written with every change, and consists mostly of runs.
+        uids.indexed.0.optimize();
         progress.has_skipped = !uids.skipped.0.is_empty();
         self.txn.put(self.keys.folder(Table::Progress, folder), records::encode(&*progress));
-        self.txn.put(self.keys.folder(Table::Uids, folder), records::encode(uids));
+        self.txn.put(self.keys.folder(Table::Uids, folder), records::encode(&*uids));
     }
 }
