@@ -17,17 +17,40 @@ const MESSAGES: u32 = 23;
 
 #[derive(Debug, Clone)]
 enum Step {
-    Append { folder: usize, number: u32, millis: i64, flag: usize },
-    Store { folder: usize, pick: u32, flag: usize, add: bool, packed: bool },
-    Copy { folder: usize, pick: u32, to: usize, remove: bool },
-    Expunge { folder: usize },
+    Append {
+        folder: usize,
+        number: u32,
+        millis: i64,
+        flag: usize,
+    },
+    Store {
+        folder: usize,
+        pick: u32,
+        flag: usize,
+        add: bool,
+        packed: bool,
+    },
+    Copy {
+        folder: usize,
+        pick: u32,
+        to: usize,
+        remove: bool,
+    },
+    Expunge {
+        folder: usize,
+    },
     RecreateProject,
     /// Gives the guest the folders whose bits are set.
     Share(u8),
     /// The second replica is replaced by a snapshot of the first.
     Install,
-    Maintain { replica: usize },
-    Check { replica: usize, max: u32 },
+    Maintain {
+        replica: usize,
+    },
+    Check {
+        replica: usize,
+        max: u32,
+    },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -136,7 +159,10 @@ fn searches() -> Vec<Search> {
         (Filter::And(vec![inbox, unread]), Vec::new()),
         (Filter::InOtherFolder([INBOX_NUMBER].into()), by(SortBy::Size, false)),
         (old_or_small, by(SortBy::Keyword(flag("work")), false)),
-        (Filter::Not(vec![Filter::AllInThread(flag("\\Seen"))]), by(SortBy::SomeInThread(flag("\\Flagged")), true)),
+        (
+            Filter::Not(vec![Filter::AllInThread(flag("\\Seen"))]),
+            by(SortBy::SomeInThread(flag("\\Flagged")), true),
+        ),
     ];
     let both = |(filter, sort): (Filter, Vec<Comparator>)| {
         [false, true].map(|collapse_threads| Search {
@@ -199,7 +225,10 @@ fn check_present(node: &Node, visible: &Visible, model: &Model, all: &Model) {
     for search in searches() {
         let ids = results(model, &search);
         let expected = Page { position: 0, total: ids.len() as u64, ids };
-        assert_eq!(answer(Request::Query(search, Window { limit: 100, ..Window::default() })), Answer::Query(expected));
+        assert_eq!(
+            answer(Request::Query(search, Window { limit: 100, ..Window::default() })),
+            Answer::Query(expected)
+        );
     }
 }
 
@@ -218,7 +247,11 @@ fn check_changes<T: PartialEq>(changes: &Changes, old: &BTreeMap<ObjectId, T>, n
 
 fn check_since(node: &Node, visible: &Visible, (since, old): &(String, Model), new: &Model, max: u32) {
     check_changes(&all_changes(node, visible, Kind::Email, since, max).unwrap(), old, new);
-    check_changes(&all_changes(node, visible, Kind::Thread, since, max).unwrap(), &threads_of(old), &threads_of(new));
+    check_changes(
+        &all_changes(node, visible, Kind::Thread, since, max).unwrap(),
+        &threads_of(old),
+        &threads_of(new),
+    );
     for search in searches() {
         let (mut ids, expected) = (results(old, &search), results(new, &search));
         let request = Request::QueryChanges { search, since: since.clone(), max: 1000 };
@@ -280,7 +313,8 @@ fn play(steps: &[Step]) {
         node.run_at(GROUP, 1_000_000, append_at("INBOX", &[], 0), &message(0, 0)).unwrap();
         track(node);
     }
-    let mut users: [(Visible, Vec<(String, Model)>); 2] = [(None, Vec::new()), (Some([INBOX_NUMBER].into()), Vec::new())];
+    let mut users: [(Visible, Vec<(String, Model)>); 2] =
+        [(None, Vec::new()), (Some([INBOX_NUMBER].into()), Vec::new())];
     for step in steps.iter().chain(&[Step::Check { replica: 1, max: 3 }]) {
         for (op, body) in ops(&nodes[0], step) {
             for node in &mut nodes {

@@ -45,7 +45,13 @@ pub fn settle(node: &Node) {
 }
 
 /// All pages of changes, as one.
-pub fn all_changes(node: &Node, visible: &Visible, kind: Kind, since: &str, max: u32) -> Result<Changes, Failure> {
+pub fn all_changes(
+    node: &Node,
+    visible: &Visible,
+    kind: Kind,
+    since: &str,
+    max: u32,
+) -> Result<Changes, Failure> {
     let (mut all, mut since) = (Changes { has_more: true, ..Changes::default() }, since.to_owned());
     while all.has_more {
         let page;
@@ -60,7 +66,13 @@ pub fn all_changes(node: &Node, visible: &Visible, kind: Kind, since: &str, max:
     Ok(all)
 }
 
-fn changes(node: &Node, visible: &Visible, kind: Kind, since: &str, max: u32) -> Result<(String, Changes), Failure> {
+fn changes(
+    node: &Node,
+    visible: &Visible,
+    kind: Kind,
+    since: &str,
+    max: u32,
+) -> Result<(String, Changes), Failure> {
     match ask(node, visible, Request::Changes { kind, since: since.to_owned(), max })? {
         (state, Answer::Changes(page)) => Ok((state, page)),
         other => panic!("{other:?}"),
@@ -86,7 +98,12 @@ fn destroy(node: &mut Node, uids: &[Uid]) {
 }
 
 fn inbox(node: &Node, collapse_threads: bool, window: Window) -> Result<Page, Failure> {
-    let search = Search { filter: Filter::InFolder(INBOX_NUMBER), sort: Vec::new(), collapse_threads, texts: Vec::new() };
+    let search = Search {
+        filter: Filter::InFolder(INBOX_NUMBER),
+        sort: Vec::new(),
+        collapse_threads,
+        texts: Vec::new(),
+    };
     match ask(node, &None, Request::Query(search, window))? {
         (_, Answer::Query(page)) => Ok(page),
         other => panic!("{other:?}"),
@@ -128,7 +145,10 @@ fn a_large_folder_is_indexed_in_steps_that_survive_a_restart_and_has_every_page(
     let page = |position, anchor| inbox(&node, true, Window { position, anchor, limit: 2 });
     assert_eq!(page(400, None), Ok(Page { position: 400, ids: vec![ids[1200], ids[1203]], total: 500 }));
     assert_eq!(page(-1, None), Ok(Page { position: 499, ids: vec![ids[1497]], total: 500 }));
-    assert_eq!(page(-1, Some(ids[900])), Ok(Page { position: 299, ids: vec![ids[897], ids[900]], total: 500 }));
+    assert_eq!(
+        page(-1, Some(ids[900])),
+        Ok(Page { position: 299, ids: vec![ids[897], ids[900]], total: 500 })
+    );
     assert_eq!(page(-9999, None).unwrap().position, 0);
     assert!(page(500, None).unwrap().ids.is_empty());
     assert_eq!(page(0, Some(ids[901])), Err(Failure::AnchorNotFound));
@@ -175,8 +195,14 @@ fn a_state_is_valid_only_unchanged_for_its_user_and_its_history() {
     let mut other = Node::open_on(&MemoryIndex::default(), Arc::default());
     other.run(Op::TrackEmails { mailbox: MAILBOX, secret: 8 }).unwrap();
     let altered = format!("00{}", &shared[2..]);
-    for (node, since) in [(&node, own.as_str()), (&other, &shared), (&node, &altered), (&node, ""), (&node, "aä0")] {
-        assert_eq!(changes(node, &guest, Kind::Email, since, 9), Err(Failure::CannotCalculateChanges), "{since}");
+    for (node, since) in
+        [(&node, own.as_str()), (&other, &shared), (&node, &altered), (&node, ""), (&node, "aä0")]
+    {
+        assert_eq!(
+            changes(node, &guest, Kind::Email, since, 9),
+            Err(Failure::CannotCalculateChanges),
+            "{since}"
+        );
     }
     assert_eq!(all_changes(&node, &guest, Kind::Email, &shared, 9), Ok(Changes::default()));
 }
@@ -211,11 +237,23 @@ fn a_restore_that_gives_a_uid_to_another_message_is_followed() {
     let (since, folder) = (state(&node, &None), || "INBOX".to_owned());
     let uid_validity = UidValidity(5);
     let source = FolderSource { uid_validity, uid_next: Uid(9), highest_mod_seq: ModSeq(99), keep: true };
-    node.run(Op::ReclaimFolder { mailbox: MAILBOX, folder: folder(), special_use: None, subscribed: true, source })
-        .unwrap();
+    node.run(Op::ReclaimFolder {
+        mailbox: MAILBOX,
+        folder: folder(),
+        special_use: None,
+        subscribed: true,
+        source,
+    })
+    .unwrap();
     let (place, internal_date) = (RestorePlace::Uid { source: uid_validity, uid: Uid(1) }, Timestamp(2000));
-    let restore =
-        Op::RestoreMessage { mailbox: MAILBOX, folder: folder(), place, flags: flags(&[]), internal_date, quota: NO_QUOTA };
+    let restore = Op::RestoreMessage {
+        mailbox: MAILBOX,
+        folder: folder(),
+        place,
+        flags: flags(&[]),
+        internal_date,
+        quota: NO_QUOTA,
+    };
     node.run_at(GROUP, 1_000_000, restore, &message(2, 2)).unwrap();
 
     let restored = Kind::Email.parse(&quorumail_text::email_id(&message(2, 2), 2000)).unwrap();

@@ -12,6 +12,8 @@ mod desk;
 mod determinism;
 mod digests;
 mod directory;
+mod email_model;
+mod emails;
 mod flag_ranges;
 mod formats;
 mod levels;
