@@ -91,11 +91,12 @@ def changes(client, kind, since, **arguments):
 @pytest.fixture(scope="module")
 def filled(dev):
     user = User(dev, "filters")
+    epoch, label = email.utils.formatdate(0), {"X-Label": "Urgent"}
     ids = {
         "a": user.append("INBOX", "Budget plan", r"(\Seen)", "plan", "The quarterly numbers", From="Zoe <a@x.example>"),
-        "b": user.append("INBOX", "Re: Budget plan", r"(\Flagged Work)", "plan", "numbers, quarterly", Cc="carol@x.example"),
-        "c": user.append("Archive", "Café", r"(\Seen)", attachment=b"%PDF" * 900_000, To="Bob <bob@x.example>"),
-        "d": user.append("INBOX", "Agenda", Bcc="dave@x.example", Date=email.utils.formatdate(0), **{"X-Label": "Urgent"}),
+        "b": user.append("INBOX", "Re: Budget plan", r"(\Flagged Work)", "plan", "numbers quarterly", Cc="carol@x.net"),
+        "c": user.append("Archive", "Café", r"(\Seen)", attachment=b"%PDF" * 400_000, To="Bob <bob@x.example>"),
+        "d": user.append("INBOX", "Agenda", Bcc="dave@x.example", Date=epoch, **label),
     }
     boxes = user.jmap.mailboxes()
     return user, ids, boxes["inbox"]["id"], boxes["archive"]["id"]
@@ -237,7 +238,8 @@ def test_query_changes_turn_the_old_results_into_the_new(dev):
 
     for query, old, client in zip(queries, before, user.nodes[1:], strict=False):
         since = {"sinceQueryState": old["queryState"], **query}
-        delta, new = client.call("Email/queryChanges", **since, calculateTotal=True), client.call("Email/query", **query)
+        delta = client.call("Email/queryChanges", **since, calculateTotal=True)
+        new = client.call("Email/query", **query)
         ids = [email_id for email_id in old["ids"] if email_id not in delta["removed"]]
         for added in delta["added"]:
             ids.insert(added["index"], added["id"])
