@@ -237,7 +237,9 @@ impl Passwords {
     }
 
     /// Appends a notice to the INBOX, past filters and forwarding. Returns whether it is there.
-    pub(crate) async fn notify(
+    ///
+    /// `id` names the message, `subject` is ASCII, and the lines of `text` end in CRLF.
+    pub async fn notify(
         &self,
         record: &MailboxRecord,
         id: u128,

@@ -144,23 +144,23 @@ impl Quarantine {
         numbers: Vec<u64>,
         command: Option<CommandId>,
     ) -> Result<Vec<u64>, QuarantineError> {
-        self.delete_because(mailbox, numbers, command, "by an administrator").await
+        self.delete_by(mailbox, numbers, command, false).await
     }
 
-    /// `reason` is for the mail log.
-    pub(crate) async fn delete_because(
+    pub(crate) async fn delete_by(
         &self,
         mailbox: &MailboxRecord,
         numbers: Vec<u64>,
         command: Option<CommandId>,
-        reason: &'static str,
+        by_user: bool,
     ) -> Result<Vec<u64>, QuarantineError> {
         let change = QuarantineChange::Delete { numbers };
         let deleted = match self.change(location(mailbox), command, change, Bytes::new()).await {
             Err(QuarantineError::NotFound) => Vec::new(),
             applied => mail_log::departed(applied?),
         };
-        self.metrics.count_deleted(deleted.len());
+        self.metrics.count_deleted(by_user, deleted.len());
+        let reason = if by_user { crate::own::BY_USER } else { "by an administrator" };
         mail_log::record(&deleted, &mailbox.address.to_string(), Action::Deleted, reason);
         Ok(deleted.into_iter().map(|(number, _)| number).collect())
     }

@@ -47,7 +47,7 @@ impl QuarantineMetrics {
                 "deleted_total",
                 "Quarantined messages deleted.",
                 "reason",
-                &["administrator", "expired"],
+                &["user", "administrator", "expired"],
             ),
             digests: counter(
                 "digests_total",
@@ -75,8 +75,10 @@ impl QuarantineMetrics {
         self.released.with_label_values(&[if by == Releaser::User { "user" } else { "administrator" }]).inc();
     }
 
-    pub(crate) fn count_deleted(&self, messages: usize) {
-        self.deleted.with_label_values(&["administrator"]).inc_by(messages as u64);
+    pub(crate) fn count_deleted(&self, by_user: bool, messages: usize) {
+        self.deleted
+            .with_label_values(&[if by_user { "user" } else { "administrator" }])
+            .inc_by(messages as u64);
     }
 
     pub(crate) fn count_expired(&self, messages: usize) {

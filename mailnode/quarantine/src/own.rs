@@ -5,7 +5,7 @@ use quorumail_store::{MailboxRecord, QuarantinedMessage};
 use crate::{Quarantine, QuarantineError, Releaser, text::Summary};
 
 /// The reason in the mail log.
-const BY_USER: &str = "by the user";
+pub(crate) const BY_USER: &str = "by the user";
 
 impl Quarantine {
     /// The number of messages that are held for a mailbox.
@@ -29,6 +29,6 @@ impl Quarantine {
         mailbox: &MailboxRecord,
         numbers: Vec<u64>,
     ) -> Result<Vec<u64>, QuarantineError> {
-        self.delete_because(mailbox, numbers, None, BY_USER).await
+        self.delete_by(mailbox, numbers, None, true).await
     }
 }

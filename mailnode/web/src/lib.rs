@@ -15,6 +15,7 @@ mod password;
 pub mod portal;
 pub mod quarantine;
 mod security;
+mod self_service;
 mod sign_in;
 mod sso;
 pub mod unsubscribe;

@@ -59,6 +59,7 @@ pub fn routes(portal: Arc<Portal>) -> Router {
     let not_found = || get(async || PageError::not_found("There is no page at this address."));
     Router::new()
         // One line for each module.
+        .merge(crate::self_service::routes())
         .merge(crate::devices::routes())
         .merge(crate::help::routes())
         .merge(crate::password::routes())
