@@ -1,0 +1,227 @@
+//! Second factors, app passwords and browser sessions: what the directory accepts, and what ends them.
+
+use crate::world::*;
+use quorumail_store::*;
+
+const ALICE: MailboxId = MailboxId(1);
+const NOW: i64 = 1_000;
+const DAY: i64 = 24 * 3600 * 1000;
+
+fn hash(number: u8) -> SecretHash {
+    SecretHash([number; 32])
+}
+
+fn put(node: &mut Node, edit: impl FnOnce(&mut MailboxRecord)) {
+    let Op::PutMailbox { mut record, partitions } = mailbox("alice@a.org", &[]) else { panic!() };
+    record.password_hash = "declared".to_owned();
+    edit(&mut record);
+    node.run_at(0, NOW, Op::PutMailbox { record, partitions }, b"").unwrap();
+}
+
+fn node() -> (tempfile::TempDir, Node) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::open(dir.path());
+    node.run_at(0, NOW, domain("a.org", &[], None), b"").unwrap();
+    put(&mut node, |_| {});
+    (dir, node)
+}
+
+fn change_at(node: &mut Node, at: i64, by: Option<SecretHash>, change: SecurityChange) -> Outcome {
+    node.run_at(0, at, Op::ChangeSecurity { mailbox: ALICE, by, change }, b"")
+}
+
+fn change(node: &mut Node, change: SecurityChange) -> Outcome {
+    change_at(node, NOW, None, change)
+}
+
+fn totp() -> Totp {
+    Totp {
+        secret: [7; 20],
+        enabled_at: Timestamp(NOW),
+        last_step: 10,
+        recovery_codes: vec![hash(1), hash(2)],
+        failures: 0,
+        failed_at: Timestamp(0),
+    }
+}
+
+fn app_password(number: u8) -> AppPassword {
+    AppPassword { hash: hash(number), name: format!("device {number}"), created: Timestamp(NOW) }
+}
+
+fn sign_in(node: &mut Node, number: u8, at: i64, password_hash: &str) -> Outcome {
+    let session = BrowserSession {
+        hash: hash(number),
+        created: Timestamp(at),
+        last_used: Timestamp(at),
+        persistent: true,
+        single_sign_on: false,
+        client: "192.0.2.1".to_owned(),
+        browser: "Firefox".to_owned(),
+    };
+    let password_hash = Some(password_hash.to_owned());
+    change_at(node, at, None, SecurityChange::StartSession { session, password_hash })
+}
+
+fn set_password(node: &mut Node, change: PasswordChange) {
+    let password =
+        PasswordOverride { hash: "own".to_owned(), set_at: Timestamp(NOW), expires: None, restored_over: None };
+    node.run_at(0, NOW, Op::SetPassword { mailbox: ALICE, password, change }, b"").unwrap();
+}
+
+fn sessions(node: &Node) -> Vec<u8> {
+    node.store.directory().browser_sessions(ALICE).iter().map(|session| session.hash.0[0]).collect()
+}
+
+/// Whether the second factor, app password 3 and a session are there.
+fn state(node: &Node) -> [bool; 3] {
+    let directory = node.store.directory();
+    let has_totp = directory.security(ALICE).is_some_and(|security| security.totp.is_some());
+    [has_totp, directory.app_password_owner(hash(3)).is_some(), !sessions(node).is_empty()]
+}
+
+/// A node on which [`state`] finds everything.
+fn equipped() -> (tempfile::TempDir, Node) {
+    let (dir, mut node) = node();
+    change(&mut node, SecurityChange::EnableTotp(totp())).unwrap();
+    change(&mut node, SecurityChange::AddAppPassword(app_password(3))).unwrap();
+    sign_in(&mut node, 4, NOW, "declared").unwrap();
+    (dir, node)
+}
+
+fn delete(node: &mut Node, purge_at: i64) {
+    let op = Op::DeleteMailbox { address: address("alice@a.org"), purge_at: Timestamp(purge_at) };
+    node.run_at(0, NOW, op, b"").unwrap();
+}
+
+#[test]
+fn a_code_and_a_recovery_code_work_once() {
+    let (_dir, mut node) = equipped();
+    let accepted = [10, 12, 12, 11, 13].map(|step| change(&mut node, SecurityChange::UseCode(step)).is_ok());
+    assert_eq!(accepted, [false, true, false, false, true]);
+    let accepted = [1, 1, 9, 2].map(|code| change(&mut node, SecurityChange::UseRecoveryCode(hash(code))).is_ok());
+    assert_eq!(accepted, [true, false, false, true]);
+}
+
+#[test]
+fn after_five_wrong_codes_right_and_wrong_ones_are_refused_alike_until_the_wait_is_over() {
+    let (_dir, mut node) = equipped();
+    for _ in 0..FREE_CODE_ATTEMPTS {
+        change(&mut node, SecurityChange::FailCode).unwrap();
+    }
+    let refused = change(&mut node, SecurityChange::UseCode(11));
+    assert!(matches!(refused, Err(Refusal::Conflict(_))), "{refused:?}");
+    assert_eq!(change(&mut node, SecurityChange::FailCode), refused);
+
+    change_at(&mut node, NOW + 60_000, None, SecurityChange::FailCode).unwrap();
+    assert_eq!(change_at(&mut node, NOW + 179_999, None, SecurityChange::UseCode(11)), refused);
+    change_at(&mut node, NOW + 180_000, None, SecurityChange::UseCode(11)).unwrap();
+    assert_eq!(node.store.directory().security(ALICE).unwrap().totp.as_ref().unwrap().failures, 0);
+}
+
+#[test]
+fn each_change_of_the_account_ends_what_it_should() {
+    type Event = fn(&mut Node);
+    let events: [(&str, Event, [bool; 3]); 7] = [
+        ("an edit", |node| put(node, |record| record.display_name = "Alice".to_owned()), [true, true, true]),
+        ("a change", |node| set_password(node, PasswordChange::Replace("declared".into())), [true, true, false]),
+        ("a reset", |node| set_password(node, PasswordChange::Reset), [true, false, false]),
+        ("a new Secret", |node| put(node, |record| record.password_hash = "new".into()), [true, false, false]),
+        ("a suspension", |node| put(node, |record| record.suspended = true), [true, true, false]),
+        ("no permission", |node| put(node, |record| record.permissions.login = false), [true, true, false]),
+        ("a deletion", |node| delete(node, DAY), [true, true, false]),
+    ];
+    for (name, event, expected) in events {
+        let (_dir, mut node) = equipped();
+        event(&mut node);
+        // Undoing the event brings nothing back.
+        put(&mut node, |_| {});
+        assert_eq!(state(&node), expected, "{name}");
+    }
+}
+
+#[test]
+fn nothing_is_granted_on_the_strength_of_a_replaced_password_or_an_ended_session() {
+    let (_dir, mut node) = equipped();
+    set_password(&mut node, PasswordChange::Reset);
+    assert!(matches!(sign_in(&mut node, 5, NOW, "declared"), Err(Refusal::Conflict(_))));
+    let add = SecurityChange::AddAppPassword(app_password(3));
+    assert!(matches!(change_at(&mut node, NOW, Some(hash(4)), add), Err(Refusal::NotFound(_))));
+    put(&mut node, |record| record.suspended = true);
+    assert!(matches!(sign_in(&mut node, 5, NOW, "own"), Err(Refusal::Conflict(_))));
+    assert_eq!(state(&node), [true, false, false]);
+}
+
+#[test]
+fn turning_on_the_second_factor_ends_the_other_sessions() {
+    let (_dir, mut node) = node();
+    for number in 1..=3 {
+        sign_in(&mut node, number, NOW, "declared").unwrap();
+    }
+    change_at(&mut node, NOW, Some(hash(2)), SecurityChange::EnableTotp(totp())).unwrap();
+    assert_eq!(sessions(&node), [2]);
+    assert!(matches!(change(&mut node, SecurityChange::EnableTotp(totp())), Err(Refusal::AlreadyExists(_))));
+}
+
+#[test]
+fn sessions_are_bounded_and_an_expired_one_is_not_revived() {
+    let (_dir, mut node) = node();
+    let limit = MAX_BROWSER_SESSIONS as u8;
+    for number in 1..=limit {
+        sign_in(&mut node, number, NOW + i64::from(number), "declared").unwrap();
+    }
+    change_at(&mut node, NOW + DAY, None, SecurityChange::TouchSession(hash(1))).unwrap();
+    sign_in(&mut node, 100, NOW + DAY, "declared").unwrap();
+    assert_eq!(sessions(&node), (3..=limit).chain([1, 100]).collect::<Vec<_>>());
+
+    let later = NOW + 14 * DAY + DAY / 2;
+    change_at(&mut node, later, None, SecurityChange::TouchSession(hash(3))).unwrap();
+    sign_in(&mut node, 101, later, "declared").unwrap();
+    assert_eq!(sessions(&node), [1, 100, 101]);
+}
+
+#[test]
+fn app_passwords_are_bounded_and_have_distinct_names() {
+    let (_dir, mut node) = node();
+    let mut add = |password| change(&mut node, SecurityChange::AddAppPassword(password));
+    for number in 1..=MAX_APP_PASSWORDS as u8 {
+        add(app_password(number)).unwrap();
+    }
+    assert!(matches!(add(app_password(99)), Err(Refusal::Invalid(_))));
+    assert!(matches!(add(AppPassword { hash: hash(99), ..app_password(1) }), Err(Refusal::AlreadyExists(_))));
+}
+
+#[test]
+fn a_restore_survives_the_return_of_the_backed_up_hash_and_never_undoes_a_revocation() {
+    let (_dir, mut node) = node();
+    let restore = SecurityChange::Restore(AccountSecurity {
+        totp: Some(totp()),
+        app_passwords: vec![app_password(3)],
+        restored_over: Some("in the backup".to_owned()),
+    });
+    change(&mut node, restore.clone()).unwrap();
+    put(&mut node, |record| record.password_hash = "in the backup".to_owned());
+    assert_eq!(state(&node), [true, true, false]);
+
+    change(&mut node, SecurityChange::RevokeAppPassword(hash(3))).unwrap();
+    change(&mut node, SecurityChange::DisableTotp).unwrap();
+    change(&mut node, restore).unwrap();
+    assert_eq!(state(&node), [false; 3]);
+}
+
+#[test]
+fn the_entries_pass_through_a_snapshot_and_go_with_their_mailbox() {
+    let (_dir, mut node) = equipped();
+    let dir = tempfile::tempdir().unwrap();
+    let copy = Node::open(dir.path());
+    transfer(&node.store, &copy.store, 0);
+    let (original, copied) = (node.store.directory(), copy.store.directory());
+    assert_eq!(state(&copy), [true; 3]);
+    assert_eq!(copied.security(ALICE), original.security(ALICE));
+    assert_eq!(copied.browser_sessions(ALICE), original.browser_sessions(ALICE));
+
+    delete(&mut node, 0);
+    assert_eq!(state(&node), [true, false, false]);
+    node.run_at(0, NOW, Op::ForgetMailbox(ALICE), b"").unwrap();
+    assert_eq!(node.store.directory().security(ALICE), None);
+}
