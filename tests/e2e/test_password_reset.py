@@ -1,4 +1,4 @@
-"""Password resets by the support desk, password changes at /account/, and unused mailboxes."""
+"""Password resets by the support desk, password changes at /account/password, and unused mailboxes."""
 
 import base64
 import contextlib
@@ -43,11 +43,11 @@ def console(tmp_path_factory):
         yield running
 
 
-def change(dev, address, current, new, **fields):
-    """Fills in the account page."""
+def change(dev, address, current, new, path="/account/password", **fields):
+    """Fills in the password form."""
     session = Session(f"https://{dev.all('https')[-1]}")
     form = {"address": address, "current": current, "new": new, "repeat": new}
-    return session.post("/account/", form | {"csrf": session.get("/account/").field("csrf")} | fields)
+    return session.post(path, form | {"csrf": session.get(path).field("csrf")} | fields)
 
 
 def works(dev, address, password):
@@ -238,7 +238,7 @@ def test_without_a_desk_a_chosen_password_outlasts_edits_restarts_and_a_lost_clu
     repository = [f"file://{tmp_path}/backups", "--key-file", tmp_path / "key"]
     with Dev(tmp_path / "first", {"all.yaml": files()}, nodes=1) as dev:
         one_time = eventually(lambda: cli(dev, "mailbox", "reset", ALICE).stdout.strip())
-        assert "was changed" in change(dev, ALICE, one_time, NEW).visible
+        assert "was changed" in change(dev, ALICE, one_time, NEW, path="/account/").visible
         rename(dev, "Edited")
         assert works(dev, ALICE, NEW)
         assert cli(dev, "backup", "now", "--to", *repository).returncode == 0

@@ -10,6 +10,7 @@ import smtplib
 
 import pytest
 
+import managesieve
 from browser import Browser
 from console import (
     ADMIN,
@@ -17,6 +18,7 @@ from console import (
     ALICE,
     BOB,
     PASSWORD,
+    VIEWER,
     Console,
     documents,
     eventually,
@@ -26,7 +28,6 @@ from console import (
 )
 from dev import Dev
 from mail import login, no_verification, opens, split
-from managesieve import ManageSieve
 from portal import LOGIN, SCRIPT, Client, sign_in, signed_in, totp, url
 from test_password_reset import NEW, cli, subjects, submission
 
@@ -40,7 +41,7 @@ SENDER = "sender@example.org"
 @pytest.fixture(scope="module")
 def console(tmp_path_factory):
     users = [mailbox(f"{name}@example.org") for name in NAMES] + [mailbox(SENDER, permissions={"login": False})]
-    with Console(tmp_path_factory.mktemp("sign-in"), resources=users) as running:
+    with Console(tmp_path_factory.mktemp("sign-in"), resources=users, restart=False) as running:
         yield running
 
 
@@ -95,9 +96,8 @@ def protocols(dev, address, password):
         pop3.user(address)
         pop3.pass_(password)
         accepted.add("pop3")
-    with ManageSieve(node["managesieve"]) as sieve:
-        sieve.starttls()
-        if sieve.authenticate(address, password).ok:
+    with managesieve.Client(node["managesieve"]).starttls() as sieve:
+        if sieve.command(f'AUTHENTICATE "PLAIN" "{managesieve.plain(address, password)}"')[0].startswith("OK"):
             accepted.add("managesieve")
     if jmap(dev, basic(address, password), 1) == 200:
         accepted.add("jmap")
@@ -169,7 +169,9 @@ def test_a_session_holds_on_every_node_until_it_is_signed_out_from_any(dev):
     assert all(has_session(copy) and copy.get("/.well-known/jmap").status == 200 for copy in copies)
     echo = json.dumps({"using": ["urn:ietf:params:jmap:core"], "methodCalls": [["Core/echo", {}, "a"]]})
     for headers, status in [({}, 403), (SCRIPT, 200)]:
-        assert client.request("POST", "/jmap/api", echo, {"Content-Type": "application/json"} | headers).status == status
+        assert (
+            client.request("POST", "/jmap/api", echo, {"Content-Type": "application/json"} | headers).status == status
+        )
 
     assert client.post("/account/logout", {"csrf": "x"}).status == 403 and has_session(client)
     assert "You are signed out" in client.post("/account/logout").visible and COOKIE not in client.cookies
@@ -200,7 +202,11 @@ def test_the_sign_in_page_refuses_bad_input_and_leads_only_to_our_pages(dev):
         assert (page.status, text in page.visible, COOKIE in client.cookies) == (status, True, False), page.visible
     assert client.sign_in('"><script>').field("address") == '"><script>'
     assert client.get(SECURITY, follow=False).headers["Location"] == f"{LOGIN}?next=%2Faccount%2Fsecurity"
-    for target, expected in [("/help/?a=b", "/help/?a=b"), ("//example.net/", "/mail/"), ("https://example.net", "/mail/")]:
+    for target, expected in [
+        ("/help/?a=b", "/help/?a=b"),
+        ("//example.net/", "/mail/"),
+        ("https://example.net", "/mail/"),
+    ]:
         assert client.sign_in(BOB, next=target).headers["Location"] == expected
 
 
@@ -335,8 +341,24 @@ def test_the_console_asks_for_the_code_and_takes_no_app_password(console, dev):
     assert "already used" in Client(url(dev)).sign_in(AGENT, code=code).visible
 
 
+def test_a_session_outlives_its_node_and_staff_get_in_without_a_quorum(console, dev):
+    """Leaves the cluster without a quorum, so it comes last."""
+    client = signed_in(dev, VIEWER, node=2)
+    key, _ = turn_on(client)
+    dev.kill(2)
+    eventually(lambda: client.at(url(dev)).get(SECURITY, follow=False).status == 200)
+    dev.kill(1)
+    assert Client(url(dev)).sign_in(BOB).status == 503
+    visitor = console.visitor()
+    form = {"address": VIEWER, "challenge": visitor.log_in(VIEWER).field("challenge"), "code": totp(key, 1)}
+    assert visitor.post("/login", form, follow=False).status == 303
+    assert "already used" in console.visitor().post("/login", form).visible
+
+
 def test_the_second_factor_and_app_passwords_outlast_a_restart_and_a_lost_cluster(tmp_path):
-    files = {"all.yaml": documents([manifest("MailDomain", "org", {"domain": "example.org"}), passwords(), mailbox(ALICE)])}
+    files = {
+        "all.yaml": documents([manifest("MailDomain", "org", {"domain": "example.org"}), passwords(), mailbox(ALICE)])
+    }
     (tmp_path / "key").write_bytes(base64.b64encode(os.urandom(32)))
     repository = [f"file://{tmp_path}/backups", "--key-file", tmp_path / "key"]
 

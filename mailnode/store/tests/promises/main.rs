@@ -31,6 +31,7 @@ mod reports;
 mod restores;
 mod save_dates;
 mod search;
+mod security;
 mod shared_bodies;
 mod snapshots;
 mod unknown_fields;

@@ -64,8 +64,12 @@ fn sign_in(node: &mut Node, number: u8, at: i64, password_hash: &str) -> Outcome
 }
 
 fn set_password(node: &mut Node, change: PasswordChange) {
-    let password =
-        PasswordOverride { hash: "own".to_owned(), set_at: Timestamp(NOW), expires: None, restored_over: None };
+    let password = PasswordOverride {
+        hash: "own".to_owned(),
+        set_at: Timestamp(NOW),
+        expires: None,
+        restored_over: None,
+    };
     node.run_at(0, NOW, Op::SetPassword { mailbox: ALICE, password, change }, b"").unwrap();
 }
 
@@ -99,7 +103,8 @@ fn a_code_and_a_recovery_code_work_once() {
     let (_dir, mut node) = equipped();
     let accepted = [10, 12, 12, 11, 13].map(|step| change(&mut node, SecurityChange::UseCode(step)).is_ok());
     assert_eq!(accepted, [false, true, false, false, true]);
-    let accepted = [1, 1, 9, 2].map(|code| change(&mut node, SecurityChange::UseRecoveryCode(hash(code))).is_ok());
+    let accepted =
+        [1, 1, 9, 2].map(|code| change(&mut node, SecurityChange::UseRecoveryCode(hash(code))).is_ok());
     assert_eq!(accepted, [true, false, false, true]);
 }
 
@@ -124,9 +129,17 @@ fn each_change_of_the_account_ends_what_it_should() {
     type Event = fn(&mut Node);
     let events: [(&str, Event, [bool; 3]); 7] = [
         ("an edit", |node| put(node, |record| record.display_name = "Alice".to_owned()), [true, true, true]),
-        ("a change", |node| set_password(node, PasswordChange::Replace("declared".into())), [true, true, false]),
+        (
+            "a change",
+            |node| set_password(node, PasswordChange::Replace("declared".into())),
+            [true, true, false],
+        ),
         ("a reset", |node| set_password(node, PasswordChange::Reset), [true, false, false]),
-        ("a new Secret", |node| put(node, |record| record.password_hash = "new".into()), [true, false, false]),
+        (
+            "a new Secret",
+            |node| put(node, |record| record.password_hash = "new".into()),
+            [true, false, false],
+        ),
         ("a suspension", |node| put(node, |record| record.suspended = true), [true, true, false]),
         ("no permission", |node| put(node, |record| record.permissions.login = false), [true, true, false]),
         ("a deletion", |node| delete(node, DAY), [true, true, false]),
