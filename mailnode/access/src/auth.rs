@@ -7,6 +7,7 @@
 //! App passwords cannot be guessed, so they are accepted at once, whatever has failed before.
 
 mod second_factor;
+mod service;
 mod sso;
 
 use std::{
@@ -22,7 +23,11 @@ use quorumail_store::{MailboxId, MailboxRecord};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-pub use self::second_factor::{CodeError, PasswordStep};
+use self::service::{refusal, with_app_password};
+pub use self::{
+    second_factor::{CodeError, PasswordStep},
+    service::{Purpose, Reader, Service},
+};
 use crate::{
     credential::{Credential, Proof},
     generated::APP_PASSWORD,
@@ -52,65 +57,6 @@ pub enum Failure {
     Throttled,
     /// The directory is unavailable, the account may be about to be restored, or too many logins are waiting.
     Unavailable,
-}
-
-/// What a client logs in for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// To send mail. The permission is checked with the first message, so that the reply can name it.
-    Send,
-    /// To read mail.
-    Read,
-}
-
-/// A protocol besides IMAP through which users work on their mailbox. It needs the same permission.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Reader {
-    /// RFC 1939.
-    Pop3,
-    /// RFC 5804.
-    ManageSieve,
-}
-
-/// Where a login happens.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Service {
-    /// Submission.
-    Smtp,
-    /// RFC 9051.
-    Imap,
-    /// POP3 or ManageSieve.
-    Reader(Reader),
-    /// A JMAP request with an `Authorization` header.
-    Jmap,
-    /// The sign-in page of webmail and the account pages.
-    Web,
-    /// The operator's console.
-    Console,
-    /// The password form, and the confirmation of a sensitive change.
-    Account,
-}
-
-impl Service {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Smtp => "smtp",
-            Self::Imap => "imap",
-            Self::Reader(Reader::Pop3) => "pop3",
-            Self::Reader(Reader::ManageSieve) => "managesieve",
-            Self::Jmap => "jmap",
-            Self::Web => "web",
-            Self::Console => "console",
-            Self::Account => "account",
-        }
-    }
-
-    /// Whether its clients are mail programs. They cannot ask for a code, so they may use app passwords.
-    fn is_for_programs(self) -> bool {
-        matches!(self, Self::Smtp | Self::Imap | Self::Reader(_) | Self::Jmap)
-    }
 }
 
 /// A successful login.
@@ -575,30 +521,4 @@ impl Authenticator {
         });
         Ok(work.await.ok())
     }
-}
-
-/// Why the right proof does not open a service.
-fn refusal(service: Service, found: &Credential, proof: Proof) -> Option<Cause> {
-    let reads_mail = matches!(service, Service::Imap | Service::Reader(_) | Service::Jmap | Service::Web);
-    let is_one_time = proof == Proof::Password && found.one_time_until().is_some();
-    if found.record.suspended {
-        Some(Cause::Suspended)
-    } else if is_one_time {
-        (!matches!(service, Service::Account | Service::Web)).then_some(Cause::OneTimePassword)
-    } else if reads_mail && !found.record.permissions.login {
-        Some(Cause::NotPermitted)
-    } else if proof == Proof::Password && service.is_for_programs() && found.totp().is_some() {
-        Some(Cause::AppPasswordRequired)
-    } else {
-        None
-    }
-}
-
-fn with_app_password(
-    service: Service,
-    found: Option<&Credential>,
-    typed: &str,
-) -> Option<(Credential, Proof)> {
-    let found = found.filter(|_| service.is_for_programs())?;
-    found.app_password(typed).map(|proof| (found.clone(), proof))
 }
