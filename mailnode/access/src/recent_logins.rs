@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use crate::{data::MailboxData, groups::Groups, mailbox::MailboxError, throttle::network};
 
-const KEY: &str = "login/recent";
+const KEY: &str = "state/login/recent";
 /// Entries that are kept for a mailbox, besides the latest of each app password.
 const MAX_ENTRIES: usize = 30;
 /// A login this soon after one of the same kind is not recorded.

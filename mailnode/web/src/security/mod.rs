@@ -121,7 +121,7 @@ fn password_item(password: &AppPassword, logins: Option<&[RecentLogin]>) -> Item
     let last_use = logins.map(|logins| logins.iter().find(|login| login.app_password.as_ref() == Some(&id)));
     let last_use = match last_use {
         Some(Some(login)) => format!(" Last used {} from {}.", format::time(login.at), login.client),
-        Some(None) => " Not used yet.".to_owned(),
+        Some(None) => " No use is recorded.".to_owned(),
         None => String::new(),
     };
     let detail = format!("Created {}.{last_use}", format::time(password.created));
