@@ -19,6 +19,7 @@ mod formats;
 mod levels;
 mod limits;
 mod lists;
+mod mail_settings;
 mod mailbox_data;
 mod mailboxes;
 mod model;

@@ -173,7 +173,7 @@ impl Fields {
             aliases: addresses(&self.aliases),
             forward_to: addresses(&self.forward_to),
             shares: Default::default(),
-            user_forwarding: None,
+            user_forwarding: Default::default(),
         };
         Ok(Draft::Rights(address, rights))
     }

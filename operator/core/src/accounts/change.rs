@@ -47,12 +47,13 @@ impl Topic {
 }
 
 /// A mailbox's `allowUserForwarding`, from the fewest rights to the most.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum UserForwarding {
     /// `false`.
     Forbidden,
     /// Not set. Where forwarding needs approval, that leaves the user's own Sieve scripts.
+    #[default]
     Unset,
     /// `true`.
     Allowed,
@@ -61,6 +62,10 @@ pub enum UserForwarding {
 impl UserForwarding {
     fn of(setting: Option<bool>) -> Self {
         setting.map_or(Self::Unset, |is_allowed| if is_allowed { Self::Allowed } else { Self::Forbidden })
+    }
+
+    fn is_unset(&self) -> bool {
+        *self == Self::Unset
     }
 
     fn setting(self) -> Option<bool> {
@@ -89,8 +94,8 @@ pub struct Rights {
     pub shares: BTreeSet<Grant>,
     /// Whether its user may forward mail. Only a plan resolves the domain's default, and a [`Change`] has this only if
     /// it differs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub user_forwarding: Option<UserForwarding>,
+    #[serde(default, skip_serializing_if = "UserForwarding::is_unset")]
+    pub user_forwarding: UserForwarding,
 }
 
 fn lower(addresses: &[String]) -> BTreeSet<String> {
@@ -108,7 +113,7 @@ impl Rights {
             aliases: lower(&spec.aliases),
             forward_to: spec.forwarding.as_ref().map(|forwarding| lower(&forwarding.to)).unwrap_or_default(),
             shares: BTreeSet::new(),
-            user_forwarding: None,
+            user_forwarding: UserForwarding::Unset,
         }
     }
 
@@ -122,7 +127,7 @@ impl Rights {
             aliases: lower(&mailbox.aliases),
             forward_to: lower(&mailbox.forward_to),
             shares: mailbox.shares.clone(),
-            user_forwarding: Some(UserForwarding::of(mailbox.user_forwarding)),
+            user_forwarding: UserForwarding::of(mailbox.user_forwarding),
         }
     }
 
@@ -135,7 +140,7 @@ impl Rights {
             aliases: lower(&mailbox.aliases),
             forward_to: lower(&mailbox.forward_to),
             shares: mailbox.shares.iter().map(Grant::from).collect(),
-            user_forwarding: Some(UserForwarding::of(mailbox.user_forwarding)),
+            user_forwarding: UserForwarding::of(mailbox.user_forwarding),
         }
     }
 
@@ -147,8 +152,7 @@ impl Rights {
         mailbox.forward_to = self.forward_to.iter().cloned().collect();
         mailbox.keep_forwarded &= !self.forward_to.is_empty();
         mailbox.shares.clone_from(&self.shares);
-        mailbox.user_forwarding =
-            self.user_forwarding.map_or(mailbox.user_forwarding, UserForwarding::setting);
+        mailbox.user_forwarding = self.user_forwarding.setting();
     }
 
     /// The rights that apply while `asked` awaits approval. Removing an alias, a forwarding target, a share or the
@@ -273,8 +277,8 @@ impl Change {
     pub fn rights(in_force: &Rights, asked: &Rights) -> Option<Self> {
         let (mut before, mut after) = (in_force.while_awaiting(asked), asked.clone());
         (before.shares, after.shares) = (&before.shares - &after.shares, &after.shares - &before.shares);
-        if before.user_forwarding.is_none() || before.user_forwarding == after.user_forwarding {
-            (before.user_forwarding, after.user_forwarding) = (None, None);
+        if before.user_forwarding == after.user_forwarding {
+            (before.user_forwarding, after.user_forwarding) = Default::default();
         }
         (before != after).then_some(Self::Rights { before, after })
     }
@@ -303,9 +307,10 @@ impl Change {
             | (Self::NewList { .. }, Some(InForce::List(_))) => Progress::InForce,
             (Self::NewMailbox { .. } | Self::NewList { .. }, _) => Progress::Outstanding,
             (Self::Rights { before, after }, Some(InForce::Mailbox(now))) => {
+                let is_changed = before.user_forwarding != after.user_forwarding;
                 let now = Rights {
                     shares: already_granted(&now.shares, &after.shares),
-                    user_forwarding: now.user_forwarding.min(after.user_forwarding),
+                    user_forwarding: if is_changed { now.user_forwarding } else { after.user_forwarding },
                     ..now.clone()
                 };
                 if now == *after {

@@ -332,7 +332,7 @@ impl Round<'_> {
         // The request for a new mailbox shows neither who its selectors match nor the defaults of its domain.
         if policy.governs(&realm, Topic::Permissions) {
             plain.shares.clear();
-            plain.user_forwarding = plain.user_forwarding.min(Some(super::change::UserForwarding::Unset));
+            plain.user_forwarding = plain.user_forwarding.min(super::change::UserForwarding::Unset);
         }
         if plain == asked {
             return Ok(None);

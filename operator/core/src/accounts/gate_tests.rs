@@ -145,6 +145,29 @@ fn only_changes_of_rights_wait_and_the_old_rights_stay() {
 }
 
 #[test]
+fn allowing_a_user_to_forward_waits_and_forbidding_it_does_not() {
+    let with = |setting: Option<bool>| {
+        let field = setting.map(|is_allowed| format!("allowUserForwarding: {is_allowed}"));
+        [mailbox("a@x.org", &field.unwrap_or_else(|| "displayName: A".to_owned()))]
+    };
+    for (before, after, waits) in [
+        (None, Some(true), true),
+        (Some(false), None, true),
+        (Some(false), Some(true), true),
+        (Some(true), None, false),
+        (None, Some(false), false),
+    ] {
+        let mut cluster = Cluster::new(&with(before), &[], &[desk("help@x.org", ALL)]);
+        let (plan, outcome) = cluster.apply(&with(after), &[]);
+        assert_eq!(plan.desired.mailboxes["a@x.org"].user_forwarding, if waits { before } else { after });
+        assert_eq!(topics(&outcome).len(), usize::from(waits), "{before:?} to {after:?}");
+        cluster.decide(&outcome, &Decision::Approved);
+        let (plan, _) = cluster.apply(&with(after), &[]);
+        assert_eq!(plan.desired.mailboxes["a@x.org"].user_forwarding, after);
+    }
+}
+
+#[test]
 fn a_script_that_is_invalid_or_would_bypass_approval_is_left_out_and_blocks_nothing() {
     let governed = [desk("help@x.org", ALL)];
     for (script, desks, is_applied) in [

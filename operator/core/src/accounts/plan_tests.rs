@@ -389,6 +389,19 @@ fn a_domain_that_is_served_is_nobodys_new_alias_and_no_mailbox_loses_its_limits(
 }
 
 #[test]
+fn a_domain_forbids_its_users_to_forward_unless_their_mailbox_allows_it() {
+    let domains = [md("x", "{domain: x.org, allowUserForwarding: false}"), md("y", "{domain: y.org}")];
+    let mailboxes = [
+        object("a", 1, "{address: a@x.org}", ""),
+        object("b", 1, "{address: b@x.org, allowUserForwarding: true}", ""),
+        object("c", 1, "{address: c@y.org}", ""),
+    ];
+    let plan = run(&domains, &mailboxes, &Listing::default());
+    let setting = |address: &str| plan.desired.mailboxes[address].user_forwarding;
+    assert_eq!(["a@x.org", "b@x.org", "c@y.org"].map(setting), [Some(false), Some(true), None]);
+}
+
+#[test]
 fn a_mailbox_has_the_retention_of_its_domain_unless_it_sets_its_own() {
     let domains =
         [md("x", "{domain: x.org, defaultRetention: {trash: 1m, junk: 2m}}"), md("y", "{domain: y.org}")];

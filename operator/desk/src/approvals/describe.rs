@@ -7,6 +7,9 @@ use quorumail_crds::mailinglist::{ListMember, ListRole, Posting, Subscription};
 
 use super::{Change, Request, Rights};
 
+/// What a mailbox without `allowUserForwarding` may do where forwarding needs approval.
+const UNSET_FORWARDING: &str = "only by the user's Sieve scripts";
+
 /// One line of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Detail {
@@ -59,10 +62,9 @@ fn rights(rights: &Rights) -> [(&'static str, String); 8] {
         false => addresses.iter().map(String::as_str).collect::<Vec<_>>().join(", "),
     };
     let user_forwarding = match rights.user_forwarding {
-        None => "none",
-        Some(UserForwarding::Forbidden) => "forbidden",
-        Some(UserForwarding::Unset) => "only by the user's Sieve scripts",
-        Some(UserForwarding::Allowed) => "allowed, to any address",
+        UserForwarding::Forbidden => "forbidden",
+        UserForwarding::Unset => UNSET_FORWARDING,
+        UserForwarding::Allowed => "allowed, to any address",
     };
     [
         ("May send", flag(rights.send)),
@@ -122,8 +124,9 @@ impl Request {
             Change::NewMailbox { display_name, rights: asked } => {
                 details.extend((!display_name.is_empty()).then(|| new(("Name", display_name.clone()))));
                 // Only what sets it apart from an ordinary mailbox.
-                let unusual =
-                    rights(asked).into_iter().filter(|(_, value)| value != "yes" && value != "none");
+                let unusual = rights(asked)
+                    .into_iter()
+                    .filter(|(_, value)| !["yes", "none", UNSET_FORWARDING].contains(&value.as_str()));
                 let ordinary = (asked.send && asked.receive && asked.login)
                     .then(|| ("Rights", "send, receive and log in".to_owned()));
                 details.extend(ordinary.into_iter().chain(unusual).map(new));

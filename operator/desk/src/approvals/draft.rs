@@ -150,7 +150,7 @@ async fn propose(
             };
             // The form leaves these as they are.
             before.shares.clear();
-            before.user_forwarding = None;
+            before.user_forwarding = after.user_forwarding;
             if before == after {
                 return invalid(format!("{address} already has these rights"));
             }
