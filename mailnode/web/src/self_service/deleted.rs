@@ -70,7 +70,7 @@ pub(super) async fn show(visit: Visit, query: Fields) -> PageResult {
     let before = query.get("before").parse().unwrap_or(u64::MAX);
     let (oldest, total) = read(&visit, 0, 1, 0).await?;
     let first = oldest.first().map_or(0, |message| message.number);
-    // The store lists oldest first. Numbers are consecutive but for restored messages, so the page starts close to `end`.
+    // The store lists oldest first. Only restored messages leave gaps in the numbers, so the page is close to `end`.
     let (end, mut span) = (before.min(first + total), PAGE_SIZE as u64 + 1);
     let numbers = loop {
         let after = end.saturating_sub(span);

@@ -93,8 +93,8 @@ pub(super) fn target(visit: &Visit, text: &str) -> Result<Address, PageError> {
     }
 }
 
-/// Runs a change of forwarding that returns what it changed, and leaves a notice of that in the INBOX. It runs in a task
-/// of its own, so that a client cannot avoid the notice by disconnecting.
+/// Runs a change of forwarding that returns what it changed, and leaves a notice of that in the INBOX. It runs in a
+/// task of its own, so that a client cannot avoid the notice by disconnecting.
 pub(super) async fn with_notice(
     visit: &Visit,
     change: impl Future<Output = Result<Option<String>, PageError>> + Send + 'static,

@@ -193,8 +193,8 @@ fn request_prefix(visit: &Visit) -> String {
     format!("{TICKET_REQUESTS}{}/", visit.user.account.id)
 }
 
-/// The user's requests that the desk has not processed yet, oldest first. Read them before the tickets, so that one that
-/// is processed meanwhile is not missed.
+/// The user's requests that the desk has not processed yet, oldest first. Read them before the tickets, so that one
+/// that is processed meanwhile is not missed.
 async fn waiting(visit: &Visit, desk: &SupportDesk) -> Result<Vec<TicketRequest>, PageError> {
     let page = desk.records.scan(&request_prefix(visit), None, MAX_WAITING, false).await?;
     let mut requests: Vec<TicketRequest> = decoded(&page.records);
