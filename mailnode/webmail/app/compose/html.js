@@ -1,0 +1,164 @@
+// Sanitises the HTML that enters the composer: quoted mail, drafts, signatures and pasted content.
+//
+// The editor is part of the application's document, so it gets structure only: no styles, classes or remote images. The
+// original of a reply or forward keeps its looks, but only as a string that is sent and never rendered here.
+
+import DOMPurify from "../../vendor/purify.js";
+import { toPlainText } from "./plain-text.js";
+
+/** Names the attachment that an image in the editor shows. */
+export const CID = "data-qm-cid";
+/** Mark the signature and the original, so that a saved draft can be taken apart again. */
+export const SIGNATURE = "data-qm-signature";
+const QUOTE = "data-qm-quote";
+/** Stands in for `style`, which the Content-Security-Policy refuses even in a document that is never displayed. */
+const STYLE = "data-qm-style";
+
+const words = (/** @type {string} */ text) => text.trim().split(/\s+/);
+const STRUCTURE_TAGS = words(`a b blockquote br caption code dd del div dl dt em h1 h2 h3 h4 h5 h6 hr i img li ol p pre
+  s strike strong sub sup table tbody td tfoot th thead tr u ul`);
+const STRUCTURE_ATTRIBUTES = ["alt", "colspan", "dir", "href", "rowspan", "src", "type", CID, SIGNATURE];
+const TAGS = [...STRUCTURE_TAGS, ...words("address big center col colgroup font small span tt")];
+const LAYOUT_ATTRIBUTES = words("align bgcolor border cellpadding cellspacing color face height size valign width");
+const ATTRIBUTES = [...STRUCTURE_ATTRIBUTES, ...LAYOUT_ATTRIBUTES, QUOTE, STYLE];
+const LINK = /^(?:https?|mailto|tel):/i;
+const EMBEDDED_IMAGE = /^data:image\/(?:png|gif|jpeg|webp);base64,/;
+const UNSAFE_DECLARATION = /\\|url\s*\(|image-set|expression|position|behavior|binding/i;
+const QUOTE_STYLE = "margin:0 0 0 0.8ex;border-left:2px solid #b8bec6;padding-left:1ex";
+
+/**
+ * Parses HTML into a document that loads and runs nothing, with allowed elements and attributes only.
+ * @param {string} html
+ */
+function parse(html) {
+  // These two steps only keep CSP violations out of the console. DOMPurify does not rely on them.
+  const quiet = html
+    .replace(/<style\b[^]*?(?:<\/style[^<>]*>?|$)|<(?:base|link|meta)\b[^<>]*>/gi, "")
+    .replace(/<[a-z][^<>]*>/gi, (tag) => tag.replace(/([\s"'/])style\s*=/gi, `$1${STYLE}=`));
+  const allowed = { ALLOWED_TAGS: TAGS, ALLOWED_ATTR: ATTRIBUTES, ALLOW_DATA_ATTR: false, ALLOW_ARIA_ATTR: false };
+  const options = { ...allowed, ADD_URI_SAFE_ATTR: [CID, STYLE], RETURN_DOM: /** @type {const} */ (true) };
+  const body = /** @type {HTMLElement} */ (DOMPurify.sanitize(quiet, options));
+  for (const element of body.querySelectorAll("[href]")) {
+    if (element.tagName !== "A" || !LINK.test(element.getAttribute("href") ?? "")) element.removeAttribute("href");
+  }
+  for (const element of body.querySelectorAll("[src]")) {
+    if (element.tagName !== "IMG") element.removeAttribute("src");
+  }
+  return body;
+}
+
+/** @param {Element} image */
+function contentId(image) {
+  const reference = /^cid:(.+)/i.exec(image.getAttribute("src") ?? "")?.[1];
+  try {
+    return image.getAttribute(CID) ?? (reference ? decodeURIComponent(reference) : null);
+  } catch {
+    return reference ?? null;
+  }
+}
+
+/**
+ * The structure of `html`, as nodes of the application's document.
+ * @param {string} html
+ * @param {(cid: string) => string | undefined} imageUrl the URL of an attachment of the draft
+ */
+export function toEditable(html, imageUrl) {
+  const body = parse(html);
+  for (const element of body.querySelectorAll("*")) {
+    const style = element.getAttribute(STYLE) ?? "";
+    if (/display\s*:\s*none/i.test(style)) element.remove();
+    if (/font-weight\s*:\s*(?:bold|[6-9]00)/i.test(style)) wrapText(element, "b");
+    if (/font-style\s*:\s*italic/i.test(style)) wrapText(element, "i");
+    for (const name of element.getAttributeNames()) {
+      if (!STRUCTURE_ATTRIBUTES.includes(name)) element.removeAttribute(name);
+    }
+    // Google Docs wraps everything that is copied in a <b> that is not bold.
+    const isNotBold = element.tagName === "B" && /font-weight\s*:\s*normal/i.test(style);
+    if (isNotBold || !STRUCTURE_TAGS.includes(element.localName)) element.replaceWith(...element.childNodes);
+  }
+  for (const image of body.querySelectorAll("img")) {
+    const cid = contentId(image);
+    const url = cid && imageUrl(cid);
+    if (cid && url) {
+      image.setAttribute(CID, cid);
+      image.setAttribute("src", url);
+    } else if (!EMBEDDED_IMAGE.test(image.getAttribute("src") ?? "")) {
+      image.replaceWith(image.alt);
+    }
+    image.alt ||= "";
+  }
+  const fragment = document.createDocumentFragment();
+  for (const child of body.childNodes) fragment.append(document.importNode(child, true));
+  return fragment;
+}
+
+/**
+ * @param {Element} element
+ * @param {string} tag
+ */
+function wrapText(element, tag) {
+  if (element.children.length > 0 || !element.textContent) return;
+  const wrapper = element.ownerDocument.createElement(tag);
+  wrapper.append(...element.childNodes);
+  element.append(wrapper);
+}
+
+/**
+ * Another's HTML with its inline styles and remote images, balanced so that it can be put into a quotation.
+ * @param {string} html
+ */
+export function toQuotable(html) {
+  const body = parse(html);
+  for (const element of body.querySelectorAll("*")) {
+    for (const name of [CID, QUOTE, SIGNATURE]) element.removeAttribute(name);
+  }
+  return body.innerHTML;
+}
+
+/**
+ * The Content-IDs that the images of `html` refer to.
+ * @param {string} html
+ */
+export function contentIds(html) {
+  return new Set([...parse(html).querySelectorAll("img")].map(contentId));
+}
+
+/**
+ * Splits a saved draft into the user's text and the original.
+ * @param {string} html
+ */
+export function splitDraft(html) {
+  const body = parse(html);
+  const quote = body.lastElementChild?.hasAttribute(QUOTE) ? body.lastElementChild : null;
+  quote?.remove();
+  return { html: body.innerHTML, quote: quote?.innerHTML ?? "" };
+}
+
+/**
+ * The two alternatives of a message, and the Content-IDs that it uses.
+ * @param {string} html the editor's content
+ * @param {string} [quote] the original
+ */
+export function toBodies(html, quote = "") {
+  const body = parse(quote ? `${html}<div ${QUOTE}>${quote}</div>` : html);
+  /** @type {Set<string>} */
+  const cids = new Set();
+  for (const image of body.querySelectorAll("img")) {
+    const cid = contentId(image);
+    if (cid) {
+      cids.add(cid);
+      image.setAttribute("src", `cid:${encodeURIComponent(cid).replaceAll("%40", "@")}`);
+    }
+    if (image.hasAttribute(CID)) image.setAttribute(STYLE, "max-width:100%");
+    image.removeAttribute(CID);
+  }
+  for (const element of body.querySelectorAll(`[${STYLE}]`)) {
+    const declarations = (element.getAttribute(STYLE) ?? "").split(";");
+    element.setAttribute(STYLE, declarations.filter((each) => !UNSAFE_DECLARATION.test(each)).join(";"));
+  }
+  for (const element of body.querySelectorAll(`blockquote:not([${STYLE}])`)) {
+    element.setAttribute("type", "cite");
+    element.setAttribute(STYLE, QUOTE_STYLE);
+  }
+  return { html: body.innerHTML.replaceAll(` ${STYLE}="`, ' style="'), text: toPlainText(body), cids };
+}

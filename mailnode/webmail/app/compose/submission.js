@@ -1,0 +1,101 @@
+// Sends a saved draft exactly once, and takes it back while the server still holds it.
+
+/** @import { GetResponse, Id, Invocation } from "../jmap/types.js" */
+/** @import { Context, Draft } from "./types.js" */
+
+import { JmapError, call, checkSet, request, resultOf } from "../jmap/client.js";
+import { unique } from "./addresses.js";
+
+/** @typedef {{id: Id, undoStatus: "pending" | "final" | "canceled"}} Submission */
+
+const ONCE = { retry: false };
+/** The server's deadline has whole seconds, and a click on "Undo" needs time to arrive. */
+const UNDO_MARGIN_SECONDS = 2;
+
+/**
+ * One attempt to submit `draft.savedId`. After a temporary error the message may or may not be on its way, so the next
+ * attempt must have `isRetry` set.
+ * @param {Draft} draft
+ * @param {Context} context
+ * @param {{holdSeconds: number, isRetry: boolean}} options
+ * @returns {Promise<Submission>}
+ */
+export async function submit(draft, { accountId, folders }, { holdSeconds, isRetry }) {
+  const emailId = draft.savedId ?? "";
+  const sent = { mailboxIds: { [folders.sent]: true }, "keywords/$draft": null };
+  let ifInState = null;
+  if (isRetry) {
+    /** @type {GetResponse<Submission>[]} */
+    const [before, , found] = await request([
+      ["EmailSubmission/get", { accountId, ids: [] }],
+      ["EmailSubmission/query", { accountId, filter: { emailIds: [emailId] } }],
+      ["EmailSubmission/get", { accountId, "#ids": resultOf(1, "EmailSubmission/query", "/ids") }],
+    ], ONCE);
+    const earlier = found.list.find(({ undoStatus }) => undoStatus !== "canceled");
+    if (earlier) {
+      await call("Email/set", { accountId, update: { [emailId]: sent } }, ONCE);
+      return earlier;
+    }
+    // Guards against an earlier attempt that completes only now.
+    ifInState = before.state;
+  }
+  const parameters = holdSeconds > 0 ? { HOLDFOR: String(holdSeconds + UNDO_MARGIN_SECONDS) } : null;
+  const rcptTo = unique([...draft.to, ...draft.cc, ...draft.bcc]).map(({ email }) => ({ email }));
+  const envelope = { mailFrom: { email: draft.from, parameters }, rcptTo };
+  const create = { send: { identityId: draft.identityId, emailId, envelope } };
+  const [response, after] = await request([
+    ["EmailSubmission/set", { accountId, ifInState, create, onSuccessUpdateEmail: { "#send": sent } }],
+    ["Email/get", { accountId, ids: [emailId], properties: ["mailboxIds"] }],
+  ], ONCE).catch((error) => {
+    // Only a refusal of the submission itself proves that nothing was sent.
+    throw new JmapError(error.type ?? "network", error.message, true);
+  });
+  checkSet(response);
+  // The move is a step of its own, which can fail.
+  if (after.list[0]?.mailboxIds[folders.drafts]) {
+    call("Email/set", { accountId, update: { [emailId]: sent } }).catch(console.error);
+  }
+  return response.created.send;
+}
+
+/**
+ * Marks the original as answered or forwarded. In a shared mailbox the user may lack the right, which is no error.
+ * @param {Draft} draft
+ * @returns {Promise<boolean>} whether this changed it
+ */
+export async function markOrigin({ origin }) {
+  if (!origin) return false;
+  const { accountId, emailId, keyword } = origin;
+  const [before] = await request([
+    ["Email/get", { accountId, ids: [emailId], properties: ["keywords"] }],
+    setKeyword(origin, true),
+  ]).catch(() => []);
+  return before?.list[0] !== undefined && !before.list[0].keywords[keyword];
+}
+
+/**
+ * @param {NonNullable<Draft["origin"]>} origin
+ * @param {true | null} value
+ * @returns {Invocation}
+ */
+function setKeyword({ accountId, emailId, keyword }, value) {
+  return ["Email/set", { accountId, update: { [emailId]: { [`keywords/${keyword}`]: value } } }];
+}
+
+/**
+ * Cancels a submission, and returns its message to Drafts.
+ * @param {Submission} submission
+ * @param {Draft} draft
+ * @param {Context} context
+ * @param {Promise<boolean>} originMarked the result of `markOrigin`
+ * @returns {Promise<boolean>} false if the message has left already
+ */
+export async function cancel({ id }, draft, { accountId, folders }, originMarked) {
+  const response = await call("EmailSubmission/set", { accountId, update: { [id]: { undoStatus: "canceled" } } });
+  if (response.notUpdated?.[id]?.type === "cannotUnsend") return false;
+  checkSet(response);
+  const unsent = { mailboxIds: { [folders.drafts]: true }, "keywords/$draft": true };
+  await call("Email/set", { accountId, update: { [draft.savedId ?? ""]: unsent } });
+  if (draft.origin && await originMarked) request([setKeyword(draft.origin, null)]).catch(console.error);
+  return true;
+}
