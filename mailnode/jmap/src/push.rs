@@ -1,1 +1,297 @@
-//! JMAP.
+//! Push by EventSource (RFC 8620 7.3). Push subscriptions (7.2) are refused: a mailnode calls no URL that a user names.
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    extract::{Query, State, rejection::QueryRejection},
+    http::{HeaderMap, HeaderName, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use quorumail_access::{
+    mailbox::{AccountWatch, Mailbox, MailboxError},
+    read_scope,
+};
+use quorumail_session::User;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::{
+    Jmap,
+    account::{Account, account_id},
+    args::{Args, MethodResult, SetArgs, state_of},
+    call::Call,
+    error::{MethodError, Problem, SetError},
+    http::Authenticated,
+    limits::{MAX_PUSH_STREAMS, Slot},
+    mailbox::{Preferences, Tree},
+    quota::Quotas,
+};
+
+/// Shared accounts whose changes are pushed, oldest first.
+const MAX_SHARED_ACCOUNTS: usize = 50;
+/// Between two readings of the states, so that a burst of changes becomes one event.
+const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
+/// Before the states of a shared account that could not be read are read again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Between comments that keep proxies from closing a quiet stream, and that reveal a client that has gone.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
+/// RFC 8620 7.3: no lower maximum is allowed.
+const MAX_PING_SECONDS: u64 = 300;
+/// The client then connects again, so that its credentials are checked again and streams spread over new nodes.
+const LIFETIME: Duration = Duration::from_secs(60 * 60);
+/// Sets the client's delay before it reconnects, in milliseconds.
+const PREAMBLE: &str = "retry: 2000\n\n";
+
+/// By account id and type name.
+type States = BTreeMap<String, BTreeMap<&'static str, String>>;
+
+#[derive(Deserialize)]
+pub(crate) struct Options {
+    types: Option<String>,
+    closeafter: Option<String>,
+    #[serde(default)]
+    ping: u64,
+}
+
+pub(crate) async fn get(
+    State(jmap): State<Arc<Jmap>>,
+    Authenticated(user): Authenticated,
+    headers: HeaderMap,
+    options: Result<Query<Options>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let Query(options) = options.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
+    let closes_after_state = match options.closeafter.as_deref() {
+        Some("state") => true,
+        Some("no") | None => false,
+        Some(_) => return Err(Problem::new(StatusCode::BAD_REQUEST, "closeafter is state or no")),
+    };
+    let slot = jmap.open.push.take(user.account.id);
+    let slot = slot.ok_or_else(|| jmap.refuse(StatusCode::TOO_MANY_REQUESTS, "maxPushStreams", MAX_PUSH_STREAMS))?;
+    let mailbox = jmap.open_mailbox(&user).await?;
+    jmap.metrics.push_streams.inc();
+    let mut stream = Stream {
+        watch: mailbox.watch(&[]),
+        jmap,
+        user,
+        mailbox,
+        types: options.types.filter(|types| types != "*"),
+        ping_seconds: options.ping.min(MAX_PING_SECONDS),
+        closes_after_state,
+        states: States::new(),
+        is_incomplete: false,
+        read_at: Instant::now(),
+        event_at: Instant::now(),
+        ends_at: Instant::now() + LIFETIME,
+        _slot: slot,
+    };
+    let current = stream.read().await?;
+    // Without an id, a long poll must wait for a change. Other clients may have missed one while they were connecting.
+    let last_id = headers.get("last-event-id");
+    let is_behind = last_id.map_or(!closes_after_state, |id| id.as_bytes() != state_of(&stream.states).as_bytes());
+    let first = current.filter(|_| is_behind).map(|changed| stream.state_event(&changed));
+    let first = format!("{PREAMBLE}{}", first.unwrap_or_default());
+    let events = futures::stream::unfold((Some(first), stream), |(first, mut stream)| async move {
+        let text = match first {
+            Some(text) => text,
+            None => stream.next().await?,
+        };
+        Some((Ok::<_, Infallible>(text), (None, stream)))
+    });
+    let headers = [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (header::CACHE_CONTROL, "no-store"),
+        // Keeps nginx from buffering the stream.
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ];
+    Ok((headers, Body::from_stream(events)).into_response())
+}
+
+struct Stream {
+    jmap: Arc<Jmap>,
+    user: User,
+    mailbox: Arc<Mailbox>,
+    /// Made before `states` were read.
+    watch: AccountWatch,
+    /// Type names between commas; `None` for all.
+    types: Option<String>,
+    /// 0: no ping events.
+    ping_seconds: u64,
+    closes_after_state: bool,
+    states: States,
+    /// Whether a shared account could not be read the last time.
+    is_incomplete: bool,
+    read_at: Instant,
+    event_at: Instant,
+    ends_at: Instant,
+    _slot: Slot,
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.jmap.metrics.push_streams.dec();
+    }
+}
+
+impl Stream {
+    /// The next event or comment; `None` at the end of the stream.
+    async fn next(&mut self) -> Option<String> {
+        let (stop, user, ends_at) = (self.jmap.stop.clone(), self.user.clone(), self.ends_at);
+        if ends_at <= Instant::now() {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => None,
+            () = user.revoked() => None,
+            () = sleep_until(ends_at) => None,
+            // After a failure the client reconnects, perhaps to a node that can reach a majority.
+            text = self.wait() => text.ok(),
+        }
+    }
+
+    async fn wait(&mut self) -> Result<String, MailboxError> {
+        let keep_alive_at = Instant::now() + KEEP_ALIVE_INTERVAL;
+        let ping_at = self.event_at + Duration::from_secs(self.ping_seconds);
+        let sends_pings = self.ping_seconds > 0;
+        loop {
+            let is_incomplete = self.is_incomplete;
+            tokio::select! {
+                () = self.watch.changed() => {}
+                () = sleep(RETRY_INTERVAL), if is_incomplete => {}
+                () = sleep_until(keep_alive_at) => return Ok(":\n\n".to_owned()),
+                () = sleep_until(ping_at), if sends_pings => {
+                    self.event_at = Instant::now();
+                    return Ok(format!("event: ping\ndata: {}\n\n", json!({"interval": self.ping_seconds})));
+                }
+            }
+            sleep_until(self.read_at + MIN_READ_INTERVAL).await;
+            self.watch = self.mailbox.watch(&[]);
+            // Boxed, so that a waiting stream does not keep its space.
+            if let Some(changed) = Box::pin(self.read()).await? {
+                return Ok(self.state_event(&changed));
+            }
+        }
+    }
+
+    fn state_event(&mut self, changed: &States) -> String {
+        self.event_at = Instant::now();
+        if self.closes_after_state {
+            self.ends_at = self.event_at;
+        }
+        let data = json!({"@type": "StateChange", "changed": changed});
+        format!("event: state\nid: {}\ndata: {data}\n\n", state_of(&self.states))
+    }
+
+    /// Reads the states, and returns those that have changed.
+    async fn read(&mut self) -> Result<Option<States>, MailboxError> {
+        self.read_at = Instant::now();
+        let reader = Reader { jmap: &self.jmap, user: &self.user, mailbox: &self.mailbox };
+        let (mut states, is_incomplete) = read_scope::run(reader.states(&self.states)).await?;
+        if let Some(types) = &self.types {
+            for of_account in states.values_mut() {
+                of_account.retain(|name, _| types.split(',').any(|wanted| wanted == *name));
+            }
+        }
+        let changed = difference(&self.states, &states);
+        (self.states, self.is_incomplete) = (states, is_incomplete);
+        Ok(Some(changed).filter(|changed| !changed.is_empty()))
+    }
+}
+
+fn difference(old: &States, new: &States) -> States {
+    let mut changed = new.clone();
+    changed.retain(|account, states| {
+        states.retain(|name, state| old.get(account).and_then(|known| known.get(name)) != Some(&*state));
+        !states.is_empty()
+    });
+    changed
+}
+
+struct Reader<'a> {
+    jmap: &'a Arc<Jmap>,
+    user: &'a User,
+    mailbox: &'a Arc<Mailbox>,
+}
+
+impl Reader<'_> {
+    /// The states of all accounts, and whether a shared one could not be read. That one keeps its `known` states.
+    async fn states(&self, known: &States) -> Result<(States, bool), MailboxError> {
+        let preferences = Preferences::read(self.mailbox).await?;
+        let own_id = account_id(&self.user.account);
+        let mut own = self.of_account(&own_id, &preferences).await.map_err(|_| MailboxError::Unavailable)?;
+        own.insert("Quota", Quotas::read(self.mailbox).await?.state());
+        let (mut states, mut is_incomplete) = (States::from([(own_id, own)]), false);
+        let owners = self.mailbox.sharing_owners()?;
+        let ids: Vec<String> = owners.iter().take(MAX_SHARED_ACCOUNTS).map(|owner| account_id(owner)).collect();
+        let mut reads = Vec::new();
+        for id in &ids {
+            reads.push(self.of_account(id, &preferences));
+        }
+        for (id, read) in ids.iter().zip(futures::future::join_all(reads).await) {
+            is_incomplete |= read.is_err();
+            if let Some(of_account) = read.ok().or_else(|| known.get(id).cloned()) {
+                states.insert(id.clone(), of_account);
+            }
+        }
+        Ok((states, is_incomplete))
+    }
+
+    async fn of_account(
+        &self,
+        id: &str,
+        preferences: &Preferences,
+    ) -> Result<BTreeMap<&'static str, String>, MethodError> {
+        let account = Account::read(self.jmap, self.user, self.mailbox, id).await?;
+        let emails = self.mailbox.emails(account.owner.id).await?.state().await?;
+        // RFC 8621 1.5: changes when a message is added, and not when one is read or deleted.
+        let added: u64 = account.folders.iter().map(|folder| u64::from(folder.folder.uid_next.0)).sum();
+        Ok(BTreeMap::from([
+            ("Mailbox", Tree::new(&account, preferences).snapshot().encode()),
+            ("Email", emails.clone()),
+            ("Thread", emails),
+            ("EmailDelivery", added.to_string()),
+        ]))
+    }
+}
+
+/// RFC 8620 7.2.1. There are none.
+pub(crate) async fn get_subscriptions(_: &mut Call<'_>, args: Args) -> MethodResult {
+    #[derive(Deserialize)]
+    struct Get {
+        ids: Option<Vec<String>>,
+    }
+    Ok(json!({"list": [], "notFound": args.parse::<Get>()?.ids.unwrap_or_default()}))
+}
+
+/// RFC 8620 7.2.2. It has neither an account nor a state.
+pub(crate) async fn set_subscriptions(_: &mut Call<'_>, mut args: Args) -> MethodResult {
+    args.0.insert("accountId".to_owned(), Value::from(""));
+    let args: SetArgs = args.parse()?;
+    let mut response = args.begin("")?;
+    for creation_id in args.create.keys() {
+        let refusal = SetError::forbidden("push subscriptions are not supported; use eventSourceUrl");
+        response.create(creation_id, Err(refusal));
+    }
+    args.update.keys().for_each(|id| response.update(id, Err(SetError::not_found())));
+    args.destroy.iter().for_each(|id| response.destroy(id, Err(SetError::not_found())));
+    let mut response = response.finish(None);
+    if let Some(members) = response.as_object_mut() {
+        members.retain(|name, _| !["accountId", "oldState", "newState"].contains(&name.as_str()));
+    }
+    Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_names_only_the_states_that_have_changed() {
+        let states = |email: &str| BTreeMap::from([("Email", email.to_owned()), ("Quota", "q".to_owned())]);
+        let old = States::from([("A1".to_owned(), states("1")), ("A2".to_owned(), states("1"))]);
+        let new = States::from([("A1".to_owned(), states("2")), ("A2".to_owned(), states("1"))]);
+        assert_eq!(json!(difference(&old, &new)), json!({"A1": {"Email": "2"}}));
+    }
+}

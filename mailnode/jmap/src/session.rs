@@ -1,1 +1,149 @@
-//! JMAP.
+//! The session object (RFC 8620 2): capabilities, limits, accounts and URLs.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    extract::State,
+    http::{HeaderMap, StatusCode, header, uri::Authority},
+    response::Response,
+};
+use quorumail_session::User;
+use quorumail_store::MailboxRecord;
+use serde_json::{Value, json};
+
+use crate::{
+    Jmap,
+    account::account_id,
+    args::{COLLATION, Object},
+    error::Problem,
+    http::{self, Authenticated},
+    limits::{
+        MAX_CALLS_IN_REQUEST, MAX_CONCURRENT_REQUESTS, MAX_CONCURRENT_UPLOADS, MAX_OBJECTS_IN_GET,
+        MAX_OBJECTS_IN_SET, MAX_SHARED_ACCOUNTS,
+    },
+    mailbox::MAX_NAME_BYTES,
+    methods::{CORE, MAIL, QUOTA, SUBMISSION, VACATION, WEBMAIL},
+};
+
+/// For the directory to show the latest shares. Without its majority, this node's replica will do.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(1);
+const EMAIL_SORT_OPTIONS: [&str; 9] = [
+    "receivedAt",
+    "size",
+    "from",
+    "to",
+    "subject",
+    "sentAt",
+    "hasKeyword",
+    "allInThreadHaveKeyword",
+    "someInThreadHaveKeyword",
+];
+
+pub(crate) async fn get(
+    State(jmap): State<Arc<Jmap>>,
+    Authenticated(user): Authenticated,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let mailbox = jmap.open_mailbox(&user).await?;
+    let _ = tokio::time::timeout(DIRECTORY_TIMEOUT, jmap.groups.directory_is_current()).await;
+    let owners = mailbox.sharing_owners()?;
+    let own_id = account_id(&user.account);
+    let mut accounts = Object::from_iter([(own_id.clone(), account(&jmap, &user.account, true))]);
+    for owner in owners.iter().take(MAX_SHARED_ACCOUNTS) {
+        accounts.insert(account_id(owner), account(&jmap, owner, false));
+    }
+    let primary = [MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL].map(|name| (name.to_owned(), json!(own_id)));
+    let origin = origin(&headers, jmap.hostname.as_str());
+    let session = json!({
+        "capabilities": capabilities(&jmap),
+        "accounts": accounts,
+        "primaryAccounts": Object::from_iter(primary),
+        "username": user.account.address.to_string(),
+        "apiUrl": format!("{origin}/jmap/api"),
+        "downloadUrl": format!("{origin}/jmap/download/{{accountId}}/{{blobId}}/{{name}}?type={{type}}"),
+        "uploadUrl": format!("{origin}/jmap/upload/{{accountId}}"),
+        "eventSourceUrl": format!("{origin}/jmap/events?types={{types}}&closeafter={{closeafter}}&ping={{ping}}"),
+        "state": state(&user, &owners),
+    });
+    Ok(http::json(StatusCode::OK, session.to_string()))
+}
+
+/// Changes with the accounts. The limits are left out: they can differ between nodes, and the state must not.
+pub(crate) fn state(user: &User, owners: &[Arc<MailboxRecord>]) -> String {
+    let accounts = std::iter::once(&user.account).chain(owners);
+    let described: Vec<_> = accounts.map(|owner| (owner.id.0, owner.address.to_string())).collect();
+    crate::args::state_of(&described)
+}
+
+/// The origin under which the client reached this node, which behind a load balancer only the client knows.
+fn origin(headers: &HeaderMap, hostname: &str) -> String {
+    let host = headers.get(header::HOST).and_then(|value| Authority::try_from(value.as_bytes()).ok());
+    let host = host.as_ref().map(Authority::as_str).filter(|host| !host.contains('@'));
+    format!("https://{}", host.unwrap_or(hostname))
+}
+
+fn capabilities(jmap: &Jmap) -> Value {
+    json!({
+        CORE: {
+            "maxSizeUpload": jmap.max_message_size,
+            "maxConcurrentUpload": MAX_CONCURRENT_UPLOADS,
+            "maxSizeRequest": jmap.max_size_request(),
+            "maxConcurrentRequests": MAX_CONCURRENT_REQUESTS,
+            "maxCallsInRequest": MAX_CALLS_IN_REQUEST,
+            "maxObjectsInGet": MAX_OBJECTS_IN_GET,
+            "maxObjectsInSet": MAX_OBJECTS_IN_SET,
+            "collationAlgorithms": [COLLATION],
+        },
+        MAIL: {},
+        SUBMISSION: {},
+        VACATION: {},
+        QUOTA: {},
+        WEBMAIL: {"hostname": jmap.hostname.as_str(), "helpUrl": "/help/", "accountUrl": "/account/"},
+    })
+}
+
+/// A shared account is never read-only as a whole: the user can subscribe to its folders and order them.
+fn account(jmap: &Jmap, owner: &MailboxRecord, is_own: bool) -> Value {
+    let mut capabilities = json!({
+        CORE: {},
+        MAIL: {
+            "maxMailboxesPerEmail": null,
+            "maxMailboxDepth": null,
+            "maxSizeMailboxName": MAX_NAME_BYTES,
+            // Base64 with its line ends takes 78 bytes for 57.
+            "maxSizeAttachmentsPerEmail": jmap.max_message_size / 78 * 57,
+            "emailQuerySortOptions": EMAIL_SORT_OPTIONS,
+            "mayCreateTopLevelMailbox": is_own || crate::mailbox::may_create_at_top(jmap, owner, user),
+        },
+    });
+    if is_own {
+        capabilities[SUBMISSION] = json!({"maxDelayedSend": 0, "submissionExtensions": {}});
+        for name in [VACATION, QUOTA, WEBMAIL] {
+            capabilities[name] = json!({});
+        }
+    }
+    json!({
+        "name": owner.address.to_string(),
+        "isPersonal": is_own,
+        "isReadOnly": false,
+        "accountCapabilities": capabilities,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_use_the_host_of_the_request_if_it_is_one() {
+        for (host, expected) in [
+            ("[::1]:8443", "https://[::1]:8443"),
+            ("webmail.example.org", "https://webmail.example.org"),
+            ("a@example.org", "https://mail.example.org"),
+            ("example.org/path", "https://mail.example.org"),
+        ] {
+            let headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
+            assert_eq!(origin(&headers, "mail.example.org"), expected);
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! `Mailbox/set` (RFC 8621 2.5).
+
+use std::collections::BTreeMap;
+
+use quorumail_access::{
+    emails::Counts,
+    mailbox::{MailboxError, Rights, USERS_NAMESPACE},
+};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{COUNTS, MAX_NAME_BYTES, Node, Tree, object, tree::write_order};
+use crate::{
+    account::{Account, ROLES},
+    args::{Args, MethodResult, Object, SetArgs, or_default},
+    call::Call,
+    error::SetError,
+    patch,
+};
+
+const SETTABLE: [&str; 5] = ["name", "parentId", "role", "sortOrder", "isSubscribed"];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct MailboxSetArgs {
+    #[serde(flatten)]
+    standard: SetArgs,
+    #[serde(default, deserialize_with = "or_default")]
+    on_destroy_remove_emails: bool,
+}
+
+pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let MailboxSetArgs { standard: args, on_destroy_remove_emails } = args.parse()?;
+    let account = call.account(&args.account_id).await?;
+    let mut editor = Editor { tree: Tree::read(&account).await?, account, is_outdated: false };
+    let mut response = args.begin(&editor.tree.snapshot().encode())?;
+
+    for (creation_id, properties) in parents_first(&args.create) {
+        let outcome = editor.create(call, properties).await;
+        if let Some(id) = outcome.as_ref().ok().and_then(|created| created["id"].as_str()) {
+            call.created(creation_id, id);
+        }
+        response.create(creation_id, outcome);
+    }
+    let mut destroyed: Vec<String> = args.destroy.iter().map(|id| call.resolve(id)).collect();
+    for (id, changes) in &args.update {
+        let id = call.resolve(id);
+        let outcome = if destroyed.contains(&id) {
+            Err(SetError::new("willDestroy"))
+        } else {
+            editor.update(call, &id, changes).await
+        };
+        response.update(&id, outcome);
+    }
+    // Children first, so that one call can destroy a whole branch. A failure to read shows in each destruction.
+    let _ = editor.refresh().await;
+    destroyed.sort_by_cached_key(|id| {
+        (std::cmp::Reverse(editor.tree.find(id).map(|node| node.path.clone())), id.clone())
+    });
+    destroyed.dedup();
+    let placeholders: Vec<String> =
+        editor.tree.nodes.values().filter(|node| node.folder.is_none()).map(|node| node.id.clone()).collect();
+    for id in &destroyed {
+        let outcome = match editor.destroy(id, on_destroy_remove_emails).await {
+            // It has gone with its last child.
+            Err(error) if error.kind == "notFound" && placeholders.contains(id) => Ok(()),
+            outcome => outcome,
+        };
+        response.destroy(id, outcome);
+    }
+    let state = editor.refresh().await.ok().map(|()| editor.tree.snapshot().encode());
+    Ok(response.finish(state.as_deref()))
+}
+
+/// RFC 8620 5.3: a creation comes after the one that it refers to. Those in a cycle come last, and fail.
+fn parents_first(creations: &BTreeMap<String, Object>) -> Vec<(&String, &Object)> {
+    let mut ordered: Vec<(&String, &Object)> = creations.iter().collect();
+    ordered.sort_by_cached_key(|(_, properties)| {
+        let ancestors = std::iter::successors(Some(*properties), |properties| {
+            creations.get(properties.get("parentId")?.as_str()?.strip_prefix('#')?)
+        });
+        ancestors.take(creations.len() + 1).count()
+    });
+    ordered
+}
+
+/// The settable properties of a Mailbox, checked.
+struct Wanted {
+    path: String,
+    role: Option<String>,
+    sort_order: Option<u32>,
+    is_subscribed: Option<bool>,
+}
+
+struct Editor {
+    account: Account,
+    tree: Tree,
+    /// Whether a change may have been made since `tree` was read.
+    is_outdated: bool,
+}
+
+impl Editor {
+    async fn refresh(&mut self) -> Result<(), MailboxError> {
+        if self.is_outdated {
+            self.account.refresh().await?;
+            self.tree = Tree::read(&self.account).await?;
+            self.is_outdated = false;
+        }
+        Ok(())
+    }
+
+    /// The name of a folder in the mailbox API.
+    fn name_of(&self, path: &str) -> String {
+        if self.account.is_own() {
+            return path.to_owned();
+        }
+        format!("{USERS_NAMESPACE}{}/{path}", self.account.owner.address)
+    }
+
+    fn parse(&self, call: &Call<'_>, properties: &Object) -> Result<Wanted, SetError> {
+        let name: String = property(properties, "name")?.unwrap_or_default();
+        if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(|c: char| c == '/' || c.is_control()) {
+            let text = format!("a name has 1 to {MAX_NAME_BYTES} bytes, without / and control characters");
+            return Err(SetError::invalid("name", text));
+        }
+        let path = match property::<String>(properties, "parentId")? {
+            Some(id) => {
+                let parent = self.tree.find(&call.resolve(&id));
+                format!("{}/{name}", parent.ok_or_else(|| SetError::invalid("parentId", "no such mailbox"))?.path)
+            }
+            None if name.eq_ignore_ascii_case("INBOX") => "INBOX".to_owned(),
+            None => name,
+        };
+        let sort_order: Option<u32> = property(properties, "sortOrder")?;
+        if sort_order.is_some_and(|order| order > i32::MAX as u32) {
+            return Err(SetError::invalid("sortOrder", "it must be below 2^31"));
+        }
+        let (role, is_subscribed) = (property(properties, "role")?, property(properties, "isSubscribed")?);
+        Ok(Wanted { path, role, sort_order, is_subscribed })
+    }
+
+    /// Siblings have different names. A placeholder gives way to a folder.
+    fn check_free(&self, path: &str) -> Result<(), SetError> {
+        match self.tree.nodes.get(path).filter(|node| node.folder.is_some()) {
+            Some(other) => Err(SetError::new("alreadyExists")
+                .describe("a folder with this name already exists")
+                .with("existingId", other.id.as_str())),
+            None => Ok(()),
+        }
+    }
+
+    async fn create(&mut self, call: &Call<'_>, properties: &Object) -> Result<Value, SetError> {
+        self.refresh().await?;
+        if let Some(name) = properties.keys().find(|name| !SETTABLE.contains(&name.as_str())) {
+            return Err(SetError::invalid(name, "it cannot be set"));
+        }
+        let wanted = self.parse(call, properties)?;
+        self.check_free(&wanted.path)?;
+        let special_use = match wanted.role.as_deref() {
+            None => None,
+            Some(role) => {
+                let known = ROLES.iter().find(|(name, _)| *name == role && self.account.folder_by_role(role).is_none());
+                Some(known.ok_or_else(|| SetError::invalid("role", "the role is taken or not supported"))?.1)
+            }
+        };
+        let name = self.name_of(&wanted.path);
+        self.is_outdated = true;
+        self.account.mailbox.create(&name, special_use).await?;
+        self.refresh().await?;
+        // Without the right to look it up, its creator does not see it.
+        let node = self.tree.nodes.get(&wanted.path).cloned().ok_or(MailboxError::ReadOnly)?;
+        // The folder exists now, so the creation has succeeded. The response tells which preferences took effect.
+        let _ = self.set_preferences(&node, wanted.sort_order, Some(wanted.is_subscribed.unwrap_or(true))).await;
+        let _ = self.refresh().await;
+        let mut created = object(&self.tree, self.tree.find(&node.id).unwrap_or(&node), Counts::default());
+        if let Some(members) = created.as_object_mut() {
+            members.retain(|name, value| properties.get(name) != Some(&*value));
+        }
+        Ok(created)
+    }
+
+    async fn update(&mut self, call: &Call<'_>, id: &str, changes: &Object) -> Result<(), SetError> {
+        self.refresh().await?;
+        let node = self.tree.find(id).ok_or_else(SetError::not_found)?.clone();
+        let before = object(&self.tree, &node, Counts::default());
+        let mut after = before.as_object().cloned().unwrap_or_default();
+        patch::apply(&mut after, changes)?;
+        // RFC 8620 5.3: a client may send the whole object. Its counts may be outdated by now, and are ignored.
+        let is_ignored = |name: &str| SETTABLE.contains(&name) || COUNTS.contains(&name);
+        if let Some((name, _)) = after.iter().find(|(name, value)| !is_ignored(name) && before[*name] != **value) {
+            return Err(SetError::invalid(name, "it cannot be changed"));
+        }
+        let wanted = self.parse(call, &after)?;
+        if wanted.role.as_deref() != node.role {
+            return Err(SetError::invalid("role", "a role can only be given to a new mailbox"));
+        }
+        if wanted.path != node.path {
+            self.rename(&node, &wanted.path).await?;
+            self.refresh().await?;
+        }
+        let node = self.tree.find(id).cloned().unwrap_or(node);
+        let is_subscribed = wanted.is_subscribed.filter(|_| changes.contains_key("isSubscribed"));
+        Ok(self.set_preferences(&node, Some(wanted.sort_order.unwrap_or(0)), is_subscribed).await?)
+    }
+
+    async fn rename(&mut self, node: &Node, path: &str) -> Result<(), SetError> {
+        check_movable(node)?;
+        if path.strip_prefix(node.path.as_str()).is_some_and(|rest| rest.starts_with('/')) {
+            return Err(SetError::invalid("parentId", "a mailbox cannot be moved below itself"));
+        }
+        self.check_free(path)?;
+        self.is_outdated = true;
+        let mailbox = &self.account.mailbox;
+        mailbox.rename(&self.name_of(&node.path), &self.name_of(path)).await?;
+        // In IMAP a subscription stays with the name; in JMAP it moves with the Mailbox. A failure here loses no mail.
+        for moved in self.tree.nodes.values() {
+            if moved.is_subscribed && moved.folder.is_some() && (moved.key == node.key || moved.is_below(&node.path)) {
+                let new_path = format!("{path}{}", &moved.path[node.path.len()..]);
+                if mailbox.subscribe(&self.name_of(&new_path), true).await.is_err()
+                    || mailbox.subscribe(&self.name_of(&moved.path), false).await.is_err()
+                {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn set_preferences(
+        &mut self,
+        node: &Node,
+        sort_order: Option<u32>,
+        is_subscribed: Option<bool>,
+    ) -> Result<(), MailboxError> {
+        if let Some(wanted) = is_subscribed.filter(|wanted| *wanted != node.is_subscribed) {
+            if node.folder.is_none() {
+                return Err(MailboxError::ReadOnly);
+            }
+            self.is_outdated = true;
+            self.account.mailbox.subscribe(&self.name_of(&node.path), wanted).await?;
+        }
+        if let Some(wanted) = sort_order.filter(|wanted| *wanted != node.sort_order) {
+            self.is_outdated = true;
+            write_order(&self.account, &self.tree, node.key, wanted).await?;
+        }
+        Ok(())
+    }
+
+    /// Messages that arrive after the check are deleted with the folder, and kept as deleted mail like all others.
+    async fn destroy(&mut self, id: &str, with_emails: bool) -> Result<(), SetError> {
+        self.refresh().await?;
+        let node = self.tree.find(id).ok_or_else(SetError::not_found)?.clone();
+        if self.tree.nodes.values().any(|other| other.is_below(&node.path)) {
+            return Err(SetError::new("mailboxHasChild"));
+        }
+        check_movable(&node)?;
+        let holds_mail = self.account.folder(id).is_some_and(|entry| entry.folder.messages > 0);
+        // Without the right to read it, a folder looks empty.
+        if !with_emails && (holds_mail || !node.rights.contains(Rights::READ)) {
+            return Err(SetError::new("mailboxHasEmail"));
+        }
+        let name = self.name_of(&node.path);
+        self.is_outdated = true;
+        self.account.mailbox.delete(&name).await?;
+        if node.is_subscribed {
+            // Otherwise IMAP clients go on listing the name.
+            let _ = self.account.mailbox.subscribe(&name, false).await;
+        }
+        Ok(())
+    }
+}
+
+fn check_movable(node: &Node) -> Result<(), SetError> {
+    if node.role == Some("inbox") || !node.rights.contains(Rights::DELETE_FOLDER) {
+        return Err(SetError::forbidden("this folder cannot be renamed, moved or deleted"));
+    }
+    Ok(())
+}
+
+/// `None` if it is absent or `null`.
+fn property<T: serde::de::DeserializeOwned>(properties: &Object, name: &str) -> Result<Option<T>, SetError> {
+    let Some(value) = properties.get(name) else { return Ok(None) };
+    Option::<T>::deserialize(value).map_err(|_| SetError::invalid(name, "it has the wrong type"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_parent_is_created_before_its_children_and_a_cycle_ends() {
+        let creations = json!({"a": {"parentId": "#b"}, "b": {"parentId": "#d"}, "c": {"parentId": "#c"}, "d": {}});
+        let creations: BTreeMap<String, Object> = serde_json::from_value(creations).unwrap();
+        let order: Vec<&str> = parents_first(&creations).iter().map(|(id, _)| id.as_str()).collect();
+        assert_eq!(order, ["d", "b", "a", "c"]);
+    }
+}
