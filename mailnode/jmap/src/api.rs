@@ -276,7 +276,8 @@ impl Output {
 
 /// RFC 9110 12.5.3.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let codings = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let codings =
+        headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     codings.split(',').any(|coding| {
         let weight = coding.split_once("q=").and_then(|(_, weight)| weight.trim().parse::<f32>().ok());
         http::essence(coding) == "gzip" && weight.is_none_or(|weight| weight > 0.0)
@@ -294,7 +295,9 @@ mod tests {
 
     #[test]
     fn gzip_is_used_only_if_the_client_accepts_it() {
-        for (value, accepted) in [("br, GZIP;q=0.5", true), ("gzip", true), ("gzip;q=0", false), ("br", false)] {
+        for (value, accepted) in
+            [("br, GZIP;q=0.5", true), ("gzip", true), ("gzip;q=0", false), ("br", false)]
+        {
             let headers = HeaderMap::from_iter([(header::ACCEPT_ENCODING, HeaderValue::from_static(value))]);
             assert_eq!(accepts_gzip(&headers), accepted, "{value}");
         }

@@ -40,6 +40,11 @@ where
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
+/// A state string that changes with `value`.
+pub(crate) fn state_of(value: &impl Serialize) -> String {
+    blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_hex()[..16].to_owned()
+}
+
 /// RFC 8620 5.1.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]

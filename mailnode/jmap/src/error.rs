@@ -169,6 +169,12 @@ impl Problem {
         Self { status, kind: Some("limit"), limit: Some(limit), detail }
     }
 
+    /// Replaces the text.
+    #[must_use]
+    pub(crate) fn describe(self, detail: impl Into<String>) -> Self {
+        Self { detail: detail.into(), ..self }
+    }
+
     pub(crate) fn not_found() -> Self {
         Self::new(StatusCode::NOT_FOUND, "not found")
     }

@@ -57,31 +57,30 @@ where
     Bytes::from_owner(Guarded { content, _guard: guard })
 }
 
-/// Receives a request body of at most `maximum` bytes into memory or the spool. Fails with `too_large` beyond that, and
-/// before reading anything if the length is declared.
+/// Receives a request body of at most `maximum` bytes into memory or the spool. `None` beyond that, and without
+/// reading anything if the length is declared.
 pub(crate) async fn receive(
     memory: &Arc<Budget>,
     headers: &HeaderMap,
     body: Body,
     maximum: usize,
-    too_large: Problem,
-) -> Result<Incoming, Problem> {
+) -> Result<Option<Incoming>, Problem> {
     let declared =
         headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
     if declared.is_some_and(|length| length > maximum as u64) {
-        return Err(too_large);
+        return Ok(None);
     }
     let (mut incoming, mut pieces) = (Incoming::new(Arc::clone(memory)), body.into_data_stream());
     while let Some(piece) = pieces.next().await {
         let piece =
             piece.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "the request body is incomplete"))?;
         if incoming.len() + piece.len() > maximum {
-            return Err(too_large);
+            return Ok(None);
         }
         incoming.extend(&piece);
         incoming.spill().await;
     }
-    Ok(incoming)
+    Ok(Some(incoming))
 }
 
 /// The media type of a `Content-Type` value, in lower case and without parameters.

@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 use axum::{
     Router,
+    http::StatusCode,
     routing::{get, post},
 };
 use quorumail_access::{
@@ -49,7 +50,7 @@ use quorumail_store::MAILBOX_DATA_LEVEL;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use crate::limits::OpenRequests;
-use crate::metrics::JmapMetrics;
+use crate::{error::Problem, metrics::JmapMetrics};
 
 /// What JMAP needs of a running node.
 pub struct Jmap {
@@ -82,6 +83,7 @@ pub fn routes(jmap: Arc<Jmap>) -> Router {
         .route("/jmap/api", post(api::post))
         .route("/jmap/upload/{account}", post(blobs::upload::post))
         .route("/jmap/download/{account}/{blob}/{*name}", get(blobs::download::get))
+        .route("/jmap/download/{account}/{blob}/", get(blobs::download::get))
         .route("/jmap/events", get(push::get))
         .merge(display::routes())
         .with_state(jmap)
@@ -90,6 +92,22 @@ pub fn routes(jmap: Arc<Jmap>) -> Router {
 impl Jmap {
     pub(crate) fn memory(&self) -> &Arc<Budget> {
         self.groups.memory()
+    }
+
+    /// Bytes of an API request. One client's may not take all the memory for responses.
+    pub(crate) fn max_size_request(&self) -> usize {
+        limits::MAX_SIZE_REQUEST.min(self.memory().plan().send / 2)
+    }
+
+    /// Bytes of the results of an API request.
+    pub(crate) fn max_size_response(&self) -> usize {
+        limits::MAX_SIZE_RESPONSE.min(self.memory().plan().send / 2)
+    }
+
+    /// Counts a request that exceeds a limit, and returns its error.
+    pub(crate) fn refuse(&self, status: StatusCode, limit: &'static str, maximum: usize) -> Problem {
+        self.metrics.refused(limit);
+        Problem::limit(status, limit, maximum)
     }
 
     /// Unavailable until the cluster's format level allows JMAP.

@@ -17,6 +17,8 @@ pub(crate) const MAX_CONCURRENT_REQUESTS: usize = 16;
 pub(crate) const MAX_CONCURRENT_UPLOADS: usize = 8;
 pub(crate) const MAX_CONCURRENT_DOWNLOADS: usize = 64;
 pub(crate) const MAX_PUSH_STREAMS: usize = 32;
+/// Shared accounts in the session object, oldest first.
+pub(crate) const MAX_SHARED_ACCOUNTS: usize = 1000;
 /// Ids in the result of one `/query` or `/changes`.
 pub(crate) const MAX_RESULTS: usize = 5000;
 /// Nesting of a filter's operators.

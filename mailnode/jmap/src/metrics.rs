@@ -31,7 +31,11 @@ impl JmapMetrics {
                 &DURATION_BOUNDS,
             ),
             refused: register.counter("refused_requests_total", "Requests refused at a limit.", &["limit"]),
-            blob_bytes: register.counter("blob_bytes_total", "Bytes of uploads and downloads.", &["direction"]),
+            blob_bytes: register.counter(
+                "blob_bytes_total",
+                "Bytes of uploads and downloads.",
+                &["direction"],
+            ),
             push_streams: push_streams.with_label_values::<&str>(&[]),
         }
     }

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Shared accounts whose changes are pushed, oldest first.
-const MAX_SHARED_ACCOUNTS: usize = 50;
+const MAX_WATCHED_ACCOUNTS: usize = 50;
 /// Between two readings of the states, so that a burst of changes becomes one event.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
 /// Before the states of a shared account that could not be read are read again.
@@ -68,7 +68,8 @@ pub(crate) async fn get(
         Some(_) => return Err(Problem::new(StatusCode::BAD_REQUEST, "closeafter is state or no")),
     };
     let slot = jmap.open.push.take(user.account.id);
-    let slot = slot.ok_or_else(|| jmap.refuse(StatusCode::TOO_MANY_REQUESTS, "maxPushStreams", MAX_PUSH_STREAMS))?;
+    let slot =
+        slot.ok_or_else(|| jmap.refuse(StatusCode::TOO_MANY_REQUESTS, "maxPushStreams", MAX_PUSH_STREAMS))?;
     let mailbox = jmap.open_mailbox(&user).await?;
     jmap.metrics.push_streams.inc();
     let mut stream = Stream {
@@ -89,7 +90,8 @@ pub(crate) async fn get(
     let current = stream.read().await?;
     // Without an id, a long poll must wait for a change. Other clients may have missed one while they were connecting.
     let last_id = headers.get("last-event-id");
-    let is_behind = last_id.map_or(!closes_after_state, |id| id.as_bytes() != state_of(&stream.states).as_bytes());
+    let is_behind =
+        last_id.map_or(!closes_after_state, |id| id.as_bytes() != state_of(&stream.states).as_bytes());
     let first = current.filter(|_| is_behind).map(|changed| stream.state_event(&changed));
     let first = format!("{PREAMBLE}{}", first.unwrap_or_default());
     let events = futures::stream::unfold((Some(first), stream), |(first, mut stream)| async move {
@@ -224,7 +226,8 @@ impl Reader<'_> {
         own.insert("Quota", Quotas::read(self.mailbox).await?.state());
         let (mut states, mut is_incomplete) = (States::from([(own_id, own)]), false);
         let owners = self.mailbox.sharing_owners()?;
-        let ids: Vec<String> = owners.iter().take(MAX_SHARED_ACCOUNTS).map(|owner| account_id(owner)).collect();
+        let ids: Vec<String> =
+            owners.iter().take(MAX_WATCHED_ACCOUNTS).map(|owner| account_id(owner)).collect();
         let mut reads = Vec::new();
         for id in &ids {
             reads.push(self.of_account(id, &preferences));

@@ -153,7 +153,8 @@ pub(crate) async fn query(call: &mut Call<'_>, args: Args) -> MethodResult {
 pub(crate) async fn query_changes(call: &mut Call<'_>, args: Args) -> MethodResult {
     let args: QueryChangesArgs = args.parse()?;
     let now = read(call, &args.account_id).await?;
-    let old = Quotas::from_state(&args.since_query_state).ok_or_else(MethodError::cannot_calculate_changes)?;
+    let old =
+        Quotas::from_state(&args.since_query_state).ok_or_else(MethodError::cannot_calculate_changes)?;
     let (before, after) = (old.search(&args.filter, &args.sort)?, now.search(&args.filter, &args.sort)?);
     let total = after.len();
     if before == after {

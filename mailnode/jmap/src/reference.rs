@@ -31,7 +31,10 @@ pub(crate) struct Results {
 
 /// The call ids that these arguments refer to.
 pub(crate) fn referenced_calls(arguments: &Object) -> impl Iterator<Item = &str> {
-    arguments.iter().filter(|(name, _)| name.starts_with('#')).filter_map(|(_, value)| value["resultOf"].as_str())
+    arguments
+        .iter()
+        .filter(|(name, _)| name.starts_with('#'))
+        .filter_map(|(_, value)| value["resultOf"].as_str())
 }
 
 impl Results {
@@ -49,7 +52,9 @@ impl Results {
         for marked in names {
             let name = &marked[1..];
             if arguments.contains_key(name) {
-                return Err(MethodError::invalid_arguments(format!("{name:?} is given as a value and a reference")));
+                return Err(MethodError::invalid_arguments(format!(
+                    "{name:?} is given as a value and a reference"
+                )));
             }
             let reference = serde_json::from_value(arguments.remove(&marked).unwrap_or_default());
             let value = self.lookup(&reference.map_err(|error| invalid(&error.to_string()))?)?;

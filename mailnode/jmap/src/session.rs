@@ -8,13 +8,14 @@ use axum::{
     response::Response,
 };
 use quorumail_session::User;
-use quorumail_store::MailboxRecord;
+use quorumail_store::{MailboxRecord, Rights};
 use serde_json::{Value, json};
 
 use crate::{
     Jmap,
     account::account_id,
     args::{COLLATION, Object},
+    email::MAX_MAILBOXES_PER_EMAIL,
     error::Problem,
     http::{self, Authenticated},
     limits::{
@@ -23,6 +24,7 @@ use crate::{
     },
     mailbox::MAX_NAME_BYTES,
     methods::{CORE, MAIL, QUOTA, SUBMISSION, VACATION, WEBMAIL},
+    submission::MAX_DELAY_SECONDS,
 };
 
 /// For the directory to show the latest shares. Without its majority, this node's replica will do.
@@ -48,9 +50,9 @@ pub(crate) async fn get(
     let _ = tokio::time::timeout(DIRECTORY_TIMEOUT, jmap.groups.directory_is_current()).await;
     let owners = mailbox.sharing_owners()?;
     let own_id = account_id(&user.account);
-    let mut accounts = Object::from_iter([(own_id.clone(), account(&jmap, &user.account, true))]);
+    let mut accounts = Object::from_iter([(own_id.clone(), account(&jmap, &user.account, &user))]);
     for owner in owners.iter().take(MAX_SHARED_ACCOUNTS) {
-        accounts.insert(account_id(owner), account(&jmap, owner, false));
+        accounts.insert(account_id(owner), account(&jmap, owner, &user));
     }
     let primary = [MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL].map(|name| (name.to_owned(), json!(own_id)));
     let origin = origin(&headers, jmap.hostname.as_str());
@@ -103,21 +105,22 @@ fn capabilities(jmap: &Jmap) -> Value {
 }
 
 /// A shared account is never read-only as a whole: the user can subscribe to its folders and order them.
-fn account(jmap: &Jmap, owner: &MailboxRecord, is_own: bool) -> Value {
+fn account(jmap: &Jmap, owner: &MailboxRecord, user: &User) -> Value {
+    let is_own = owner.id == user.account.id;
     let mut capabilities = json!({
         CORE: {},
         MAIL: {
-            "maxMailboxesPerEmail": null,
+            "maxMailboxesPerEmail": MAX_MAILBOXES_PER_EMAIL,
             "maxMailboxDepth": null,
             "maxSizeMailboxName": MAX_NAME_BYTES,
             // Base64 with its line ends takes 78 bytes for 57.
             "maxSizeAttachmentsPerEmail": jmap.max_message_size / 78 * 57,
             "emailQuerySortOptions": EMAIL_SORT_OPTIONS,
-            "mayCreateTopLevelMailbox": is_own || crate::mailbox::may_create_at_top(jmap, owner, user),
+            "mayCreateTopLevelMailbox": is_own || may_create_at_top(jmap, owner, user),
         },
     });
     if is_own {
-        capabilities[SUBMISSION] = json!({"maxDelayedSend": 0, "submissionExtensions": {}});
+        capabilities[SUBMISSION] = submission(jmap);
         for name in [VACATION, QUOTA, WEBMAIL] {
             capabilities[name] = json!({});
         }
@@ -127,6 +130,26 @@ fn account(jmap: &Jmap, owner: &MailboxRecord, is_own: bool) -> Value {
         "isPersonal": is_own,
         "isReadOnly": false,
         "accountCapabilities": capabilities,
+    })
+}
+
+fn may_create_at_top(jmap: &Jmap, owner: &MailboxRecord, user: &User) -> bool {
+    let grants = jmap.groups.directory().grants(owner, &user.account);
+    grants.declared("").contains(Rights::LOOKUP | Rights::CREATE)
+}
+
+/// RFC 8621 1.3.2.
+fn submission(jmap: &Jmap) -> Value {
+    let latest = jiff::Timestamp::now() + Duration::from_secs(MAX_DELAY_SECONDS.into());
+    json!({
+        "maxDelayedSend": MAX_DELAY_SECONDS,
+        "submissionExtensions": {
+            "FUTURERELEASE": [MAX_DELAY_SECONDS.to_string(), format!("{latest:.0}")],
+            "DSN": [],
+            "REQUIRETLS": [],
+            "SIZE": [jmap.max_message_size.to_string()],
+            "SMTPUTF8": [],
+        },
     })
 }
 

@@ -30,7 +30,8 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
     let Get { account_id } = args.parse()?;
     call.require_own_account(&account_id).await?;
     let record = call.mailbox.data().get(&[KEY]).await?.pop();
-    let settings: Object = record.and_then(|record| serde_json::from_slice(&record.value).ok()).unwrap_or_default();
+    let settings: Object =
+        record.and_then(|record| serde_json::from_slice(&record.value).ok()).unwrap_or_default();
     Ok(json!({"accountId": account_id, "settings": settings}))
 }
 

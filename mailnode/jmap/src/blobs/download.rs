@@ -22,7 +22,8 @@ use crate::{
     limits::MAX_CONCURRENT_DOWNLOADS,
 };
 
-const INLINE_TYPES: [&str; 6] = ["image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/bmp"];
+const INLINE_TYPES: [&str; 6] =
+    ["image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/bmp"];
 const DEFAULT_TYPE: &str = "application/octet-stream";
 const MAX_TYPE_BYTES: usize = 255;
 /// Characters of a file name. A longer one loses its start, which keeps the extension.
@@ -82,7 +83,8 @@ fn media_type(requested: &str) -> String {
     let (name, parameters) = requested.split_at(requested.find(';').unwrap_or(requested.len()));
     let name = name.trim().replace(' ', "+").to_ascii_lowercase();
     let is_token = |text: &str| {
-        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
+        !text.is_empty()
+            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
     };
     // Browsers take the last of several types between commas.
     let is_valid = requested.len() <= MAX_TYPE_BYTES
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn malformed_and_active_types_become_binary() {
-        for requested in ["", "png", "text/css", "Text/JavaScript", "image/png;a=b,text/html", "a/b\r\nc: d"] {
+        for requested in ["", "png", "text/css", "Text/JavaScript", "image/png;a=b,text/html", "a/b\r\nc: d"]
+        {
             assert_eq!(media_type(requested), DEFAULT_TYPE, "{requested}");
         }
         assert_eq!(media_type("image/svg xml"), "image/svg+xml");

@@ -57,7 +57,8 @@ async fn part_of(account: &Account, blob: &Blob, id: &str) -> Result<Option<Part
     let (uids, digests) = ([place.uid], vec![STRUCTURE_DIGEST]);
     let mut found = account.mailbox.messages(place.folder, &uids, Octets::Nothing, digests).await?;
     let Some(message) = found.pop().flatten() else { return Ok(None) };
-    let structure = message.digests.first().and_then(|digest| serde_json::from_slice::<Structure>(digest).ok());
+    let structure =
+        message.digests.first().and_then(|digest| serde_json::from_slice::<Structure>(digest).ok());
     Ok(structure.ok_or(MailboxError::Unreadable)?.part(id).cloned())
 }
 
@@ -109,7 +110,10 @@ fn decode_piece(encoding: &str, stored: &[u8], is_last: bool) -> (usize, Vec<u8>
         None
     };
     let used = &stored[..end.unwrap_or(stored.len())];
-    (used.len(), decode_transfer(encoding, used).map_or_else(|| used.to_vec(), |decoded| decoded.into_owned()))
+    (
+        used.len(),
+        decode_transfer(encoding, used).map_or_else(|| used.to_vec(), |decoded| decoded.into_owned()),
+    )
 }
 
 /// The last offset at which no group of four characters is open.

@@ -33,7 +33,8 @@ pub(crate) async fn post(
     let mailbox = read_scope::run(Account::open(&jmap, &user, &account_id)).await?.mailbox;
     let maximum = jmap.max_message_size;
     let incoming = http::receive(jmap.memory(), &headers, body, maximum).await?;
-    let incoming = incoming.ok_or_else(|| jmap.refuse(StatusCode::PAYLOAD_TOO_LARGE, "maxSizeUpload", maximum))?;
+    let incoming =
+        incoming.ok_or_else(|| jmap.refuse(StatusCode::PAYLOAD_TOO_LARGE, "maxSizeUpload", maximum))?;
     let (content, reservation) = incoming.finish(1).await?;
     let size = content.len();
     // A task of its own, so that a client cannot leave chunks behind by disconnecting.

@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use super::{Node, Tree, snapshot::Change};
 use crate::{
-    args::{Args, Comparator, Filter, MethodResult, Object, QueryArgs, QueryChangesArgs, check_sort, or_default},
+    args::{
+        Args, Comparator, Filter, MethodResult, Object, QueryArgs, QueryChangesArgs, check_sort, or_default,
+    },
     call::Call,
     error::MethodError,
 };
@@ -37,7 +39,9 @@ enum Test {
 
 fn parse_condition(call: &Call<'_>, condition: &Object) -> Result<Vec<Test>, MethodError> {
     let parse = |(name, value): (&String, &Value)| match (name.as_str(), value) {
-        ("parentId", Value::Null | Value::String(_)) => Ok(Test::Parent(value.as_str().map(|id| call.resolve(id)))),
+        ("parentId", Value::Null | Value::String(_)) => {
+            Ok(Test::Parent(value.as_str().map(|id| call.resolve(id))))
+        }
         ("name", Value::String(part)) => Ok(Test::NameContains(part.to_lowercase())),
         ("role", Value::Null | Value::String(_)) => Ok(Test::Role(value.as_str().map(str::to_owned))),
         ("hasAnyRole", Value::Bool(wanted)) => Ok(Test::HasRole(*wanted)),
@@ -71,7 +75,8 @@ impl<T> WithTree<T> {
                 Test::HasRole(wanted) => node.role.is_some() == *wanted,
                 Test::Subscribed(wanted) => node.is_subscribed == *wanted,
             };
-            let is_reachable = !self.filter_as_tree || parent.is_none_or(|parent| matching.contains(&parent.key));
+            let is_reachable =
+                !self.filter_as_tree || parent.is_none_or(|parent| matching.contains(&parent.key));
             if is_reachable && filter.matches(&|tests: &Vec<Test>| tests.iter().all(&passes)) {
                 matching.insert(node.key);
             }
@@ -96,7 +101,8 @@ impl<T> WithTree<T> {
 /// Compares Mailboxes with their names in lower case. Ties go by age, which no other change affects.
 fn compare(sort: &[Comparator], (a_name, a): &(String, &Node), (b_name, b): &(String, &Node)) -> Ordering {
     let by = |comparator: &Comparator| {
-        let order = if comparator.property == "name" { a_name.cmp(b_name) } else { a.sort_order.cmp(&b.sort_order) };
+        let order =
+            if comparator.property == "name" { a_name.cmp(b_name) } else { a.sort_order.cmp(&b.sort_order) };
         if comparator.is_ascending { order } else { order.reverse() }
     };
     sort.iter().map(by).find(|order| order.is_ne()).unwrap_or(a.key.cmp(&b.key))
@@ -122,7 +128,8 @@ pub(crate) async fn query_changes(call: &mut Call<'_>, args: Args) -> MethodResu
     let changes: HashMap<u64, Change> = known.changes(&now).into_iter().collect();
     // In a tree, a Mailbox moves with its ancestors.
     let levels = if options.sort_as_tree || options.filter_as_tree { usize::MAX } else { 1 };
-    let has_moved = |node: &Node| tree.lineage(node).take(levels).any(|level| changes.contains_key(&level.key));
+    let has_moved =
+        |node: &Node| tree.lineage(node).take(levels).any(|level| changes.contains_key(&level.key));
     let destroyed = known.0.keys().filter(|key| !now.0.contains_key(key)).map(|key| tree.id_of(*key));
     let moved = tree.nodes.values().filter(|node| known.0.contains_key(&node.key) && has_moved(node));
     let removed: Vec<String> = destroyed.chain(moved.map(|node| node.id.clone())).collect();

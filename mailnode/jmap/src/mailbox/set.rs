@@ -119,14 +119,20 @@ impl Editor {
 
     fn parse(&self, call: &Call<'_>, properties: &Object) -> Result<Wanted, SetError> {
         let name: String = property(properties, "name")?.unwrap_or_default();
-        if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(|c: char| c == '/' || c.is_control()) {
+        if name.is_empty()
+            || name.len() > MAX_NAME_BYTES
+            || name.contains(|c: char| c == '/' || c.is_control())
+        {
             let text = format!("a name has 1 to {MAX_NAME_BYTES} bytes, without / and control characters");
             return Err(SetError::invalid("name", text));
         }
         let path = match property::<String>(properties, "parentId")? {
             Some(id) => {
                 let parent = self.tree.find(&call.resolve(&id));
-                format!("{}/{name}", parent.ok_or_else(|| SetError::invalid("parentId", "no such mailbox"))?.path)
+                format!(
+                    "{}/{name}",
+                    parent.ok_or_else(|| SetError::invalid("parentId", "no such mailbox"))?.path
+                )
             }
             None if name.eq_ignore_ascii_case("INBOX") => "INBOX".to_owned(),
             None => name,
@@ -159,7 +165,9 @@ impl Editor {
         let special_use = match wanted.role.as_deref() {
             None => None,
             Some(role) => {
-                let known = ROLES.iter().find(|(name, _)| *name == role && self.account.folder_by_role(role).is_none());
+                let known = ROLES
+                    .iter()
+                    .find(|(name, _)| *name == role && self.account.folder_by_role(role).is_none());
                 Some(known.ok_or_else(|| SetError::invalid("role", "the role is taken or not supported"))?.1)
             }
         };
@@ -170,7 +178,8 @@ impl Editor {
         // Without the right to look it up, its creator does not see it.
         let node = self.tree.nodes.get(&wanted.path).cloned().ok_or(MailboxError::ReadOnly)?;
         // The folder exists now, so the creation has succeeded. The response tells which preferences took effect.
-        let _ = self.set_preferences(&node, wanted.sort_order, Some(wanted.is_subscribed.unwrap_or(true))).await;
+        let _ =
+            self.set_preferences(&node, wanted.sort_order, Some(wanted.is_subscribed.unwrap_or(true))).await;
         let _ = self.refresh().await;
         let mut created = object(&self.tree, self.tree.find(&node.id).unwrap_or(&node), Counts::default());
         if let Some(members) = created.as_object_mut() {
@@ -187,7 +196,9 @@ impl Editor {
         patch::apply(&mut after, changes)?;
         // RFC 8620 5.3: a client may send the whole object. Its counts may be outdated by now, and are ignored.
         let is_ignored = |name: &str| SETTABLE.contains(&name) || COUNTS.contains(&name);
-        if let Some((name, _)) = after.iter().find(|(name, value)| !is_ignored(name) && before[*name] != **value) {
+        if let Some((name, _)) =
+            after.iter().find(|(name, value)| !is_ignored(name) && before[*name] != **value)
+        {
             return Err(SetError::invalid(name, "it cannot be changed"));
         }
         let wanted = self.parse(call, &after)?;
@@ -214,7 +225,10 @@ impl Editor {
         mailbox.rename(&self.name_of(&node.path), &self.name_of(path)).await?;
         // In IMAP a subscription stays with the name; in JMAP it moves with the Mailbox. A failure here loses no mail.
         for moved in self.tree.nodes.values() {
-            if moved.is_subscribed && moved.folder.is_some() && (moved.key == node.key || moved.is_below(&node.path)) {
+            if moved.is_subscribed
+                && moved.folder.is_some()
+                && (moved.key == node.key || moved.is_below(&node.path))
+            {
                 let new_path = format!("{path}{}", &moved.path[node.path.len()..]);
                 if mailbox.subscribe(&self.name_of(&new_path), true).await.is_err()
                     || mailbox.subscribe(&self.name_of(&moved.path), false).await.is_err()
@@ -291,7 +305,8 @@ mod tests {
 
     #[test]
     fn a_parent_is_created_before_its_children_and_a_cycle_ends() {
-        let creations = json!({"a": {"parentId": "#b"}, "b": {"parentId": "#d"}, "c": {"parentId": "#c"}, "d": {}});
+        let creations =
+            json!({"a": {"parentId": "#b"}, "b": {"parentId": "#d"}, "c": {"parentId": "#c"}, "d": {}});
         let creations: BTreeMap<String, Object> = serde_json::from_value(creations).unwrap();
         let order: Vec<&str> = parents_first(&creations).iter().map(|(id, _)| id.as_str()).collect();
         assert_eq!(order, ["d", "b", "a", "c"]);

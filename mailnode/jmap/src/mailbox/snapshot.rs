@@ -63,7 +63,8 @@ impl Snapshot {
             key = key.checked_add(take_number(&mut rest)?)?;
             let (properties, after) = rest.split_first_chunk::<4>()?;
             rest = after;
-            let version = Version { properties: u32::from_be_bytes(*properties), mod_seq: take_number(&mut rest)? };
+            let version =
+                Version { properties: u32::from_be_bytes(*properties), mod_seq: take_number(&mut rest)? };
             versions.insert(key, version);
         }
         Some(Self(versions))
@@ -77,7 +78,8 @@ impl Snapshot {
 
     /// What leads from `self` to `now`.
     pub(crate) fn changes(&self, now: &Self) -> Vec<(u64, Change)> {
-        let destroyed = self.0.keys().filter(|key| !now.0.contains_key(key)).map(|key| (*key, Change::Destroyed));
+        let destroyed =
+            self.0.keys().filter(|key| !now.0.contains_key(key)).map(|key| (*key, Change::Destroyed));
         let others = now.0.iter().filter_map(|(key, version)| match self.0.get(key) {
             None => Some((*key, Change::Created)),
             Some(old) if old.properties != version.properties => Some((*key, Change::Updated)),
@@ -131,7 +133,8 @@ mod tests {
         let now = snapshot([(2, 2, 1), (300, 1, 2), (400, 1, 1), (u64::MAX, u32::MAX, u64::MAX)]);
         let mut decoded = now.earlier(&old.encode()).unwrap();
         let changes = decoded.changes(&now);
-        let expected = [(1, Change::Destroyed), (2, Change::Updated), (300, Change::Recounted), (400, Change::Created)];
+        let expected =
+            [(1, Change::Destroyed), (2, Change::Updated), (300, Change::Recounted), (400, Change::Created)];
         assert_eq!(changes, expected);
         changes.iter().for_each(|(key, _)| decoded.advance(*key, &now));
         assert_eq!(decoded, now);

@@ -37,7 +37,9 @@ impl Preferences {
 }
 
 async fn read_order(mailbox: &Mailbox) -> Result<(Order, u64), MailboxError> {
-    let Some(record) = mailbox.data().get(&[FOLDER_ORDER_KEY]).await?.pop() else { return Ok((Order::new(), 0)) };
+    let Some(record) = mailbox.data().get(&[FOLDER_ORDER_KEY]).await?.pop() else {
+        return Ok((Order::new(), 0));
+    };
     Ok((serde_json::from_slice(&record.value).unwrap_or_default(), record.version))
 }
 
@@ -59,7 +61,12 @@ pub(super) async fn write_order(
         }
         let (key, value) = (FOLDER_ORDER_KEY.to_owned(), Some(json!(order).to_string().into()));
         let condition = RecordCondition { key: key.clone(), version };
-        if account.mailbox.data().commit(vec![condition], vec![RecordWrite { key, value, version: 0 }]).await? {
+        if account
+            .mailbox
+            .data()
+            .commit(vec![condition], vec![RecordWrite { key, value, version: 0 }])
+            .await?
+        {
             return Ok(());
         }
     }
@@ -114,7 +121,8 @@ impl Tree {
                 folder: Some(entry.folder.id),
                 role: entry.role,
                 rights: entry.rights,
-                is_subscribed: entry.folder.subscribed || preferences.subscriptions.contains(&entry.folder.name),
+                is_subscribed: entry.folder.subscribed
+                    || preferences.subscriptions.contains(&entry.folder.name),
                 sort_order: chosen(key).unwrap_or(by_role.map_or(DEFAULT_ORDER, |(position, _)| position)),
                 // The activity in a folder is not for those who may only see its name.
                 mod_seq: if entry.rights.contains(Rights::READ) { entry.folder.highest_mod_seq.0 } else { 0 },
