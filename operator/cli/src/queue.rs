@@ -180,7 +180,7 @@ impl From<QueueEntry> for Entry {
 /// How long from `from` to `to`; a dash where one is not known.
 fn between(from: Option<Timestamp>, to: Option<Timestamp>) -> String {
     match (from, to) {
-        (Some(from), Some(to)) => output::span(to.duration_since(from).as_secs()),
+        (Some(from), Some(to)) => output::span(to.duration_since(from).as_secs().max(0)),
         _ => "-".to_owned(),
     }
 }

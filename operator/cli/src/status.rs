@@ -538,7 +538,7 @@ fn summary(facts: &Facts, now: Timestamp) -> String {
         .iter()
         .map(|queue| match queue.oldest {
             Some(oldest) if queue.recipients > 0 => {
-                let age = output::span(now.duration_since(oldest).as_secs());
+                let age = output::span(now.duration_since(oldest).as_secs().max(0));
                 format!("{} {} (oldest {age})", queue.class, queue.recipients)
             }
             _ => format!("{} {}", queue.class, queue.recipients),

@@ -177,7 +177,7 @@ fn judge_queue(queue: &Queue, found: Option<(u64, Option<Timestamp>)>, now: Time
         None => Item::new(queue.name, State::Unknown, "The queue could not be read in full."),
         Some((0, _)) => Item::new(queue.name, State::Fine, format!("{}: none waiting.", queue.content)),
         Some((count, oldest)) => {
-            let age = oldest.map_or(SignedDuration::ZERO, |oldest| now.duration_since(oldest));
+            let age = oldest.map_or(SignedDuration::ZERO, |oldest| now.duration_since(oldest.min(now)));
             let state =
                 if queue.max_age.is_some_and(|max| age <= max) { State::Fine } else { State::Problem };
             let (count, age) = (counted(count, "recipient"), units::span(age.as_secs().max(0)));
