@@ -94,7 +94,8 @@ def test_bad_requests_get_an_error(client):
     assert error_code(autodiscover(client, "alice@other.example")) == "500"
     assert error_code(autodiscover(client, "<alice>")) == "600"
     assert error_code(autodiscover(client, ALICE, f"{SCHEMAS}/mobilesync/responseschema/2006")) == "601"
-    for body in [b"", b"\xff", b"<a>" * 5000, b"<!DOCTYPE a [<!ENTITY e 'a@example.org'>]><EMailAddress>&e;</EMailAddress>"]:
+    entity = b"<!DOCTYPE a [<!ENTITY e 'a@example.org'>]><EMailAddress>&e;</EMailAddress>"
+    for body in [b"", b"\xff", b"<a>" * 5000, entity]:
         assert error_code(client.request("POST", AUTODISCOVER, body)) == "600", body[:20]
     assert client.request("POST", AUTODISCOVER, b" " * 17_000).status == 413
     for address in ["", "alice", "alice@other.example", "a" * 3000 + "@example.org"]:

@@ -19,8 +19,10 @@ from console import ALICE, BOB, PASSWORD, STAFF, TLS, Console, documents, eventu
 from dev import Dev
 from issuer import CLIENT_ID, CLIENT_SECRET, Issuer
 
-# Carol has no password, and is a Viewer of the desk.
+# Carol's Mailbox names no password. She is a Viewer of the desk.
 CAROL, SUSPENDED, SENDER = "carol@example.org", "suspended@example.org", "sender@example.org"
+# Staff of the cluster's desk and of a tenant's.
+BOTH = "both@club.example"
 BUTTON = "Sign in with Example ID"
 CONSOLE_START = "/login/sso/default.mail"
 MECHANISMS = ["OAUTHBEARER", "XOAUTH2"]
@@ -29,7 +31,20 @@ SOURCES = (f"127.0.1.{n}" for n in itertools.count(1))
 
 
 def mail_cluster(issuer, nodes, **sso):
-    return manifest("MailCluster", "mail", {"nodes": nodes, "partitions": 2, "sso": issuer.spec() | sso})
+    spec = {"nodes": nodes, "partitions": 2, "sso": issuer.spec() | sso, "allowedNamespaces": ["club"]}
+    spec["allowedDomains"] = [{"namespace": "club", "domains": ["club.example"]}]
+    return manifest("MailCluster", "mail", spec)
+
+
+def tenant():
+    cluster = {"clusterRef": {"name": "mail", "namespace": "default"}}
+    desk = {"address": "help@club.example", "displayName": "Club Help", "staff": [{"address": BOTH, "role": "Admin"}]}
+    return [
+        passwords("club"),
+        manifest("MailDomain", "club", {"domain": "club.example", "dkim": {"algorithms": []}} | cluster, "club"),
+        *(mailbox(address, "club", **cluster) for address in (desk["address"], BOTH)),
+        manifest("SupportDesk", "help", desk | cluster, "club"),
+    ]
 
 
 def carol(**spec):
@@ -51,8 +66,10 @@ def console(issuer, tmp_path_factory):
         carol(),
         mailbox(SUSPENDED, suspended=True),
         mailbox(SENDER, permissions={"login": False}),
+        *tenant(),
     ]
-    staff = [{"address": address, "role": role} for address, role in (STAFF | {CAROL: "Viewer"}).items()]
+    roles = STAFF | {CAROL: "Viewer", BOTH: "Viewer"}
+    staff = [{"address": address, "role": role} for address, role in roles.items()]
     with Console(tmp_path_factory.mktemp("sso"), {"staff": staff}, resources) as console:
         yield console
 
@@ -101,7 +118,8 @@ def imap_login(dev, user, token, source=None):
 @contextlib.contextmanager
 def submission(dev):
     host, port = mail.split(dev.node(1)["submissions"])
-    with smtplib.SMTP_SSL(host, port, "client.test", timeout=60, context=TLS, source_address=(next(SOURCES), 0)) as smtp:
+    source = (next(SOURCES), 0)
+    with smtplib.SMTP_SSL(host, port, "client.test", timeout=60, context=TLS, source_address=source) as smtp:
         smtp.ehlo()
         yield smtp
 
@@ -244,6 +262,17 @@ def test_a_browser_signs_in_to_the_pages_and_the_console(console, dev, issuer):
         browser.click("Confirm")
         browser.wait("return location.pathname === '/access/' && document.readyState === 'complete'")
         assert "Staff and roles" in browser.text
+
+        issuer.set(claims={"email": BOTH})
+        browser.open(f"{console.url}{CONSOLE_START}?next=/access/")
+        browser.click("Confirm")
+        assert "Example Support" in browser.text
+        browser.audit_page()
+        browser.screenshot("sso-choose-desk")
+        browser.click("Club Help")
+        browser.click("Confirm")
+        browser.wait("return location.pathname === '/access/' && document.readyState === 'complete'")
+        assert BOTH in browser.text and CAROL not in browser.text
 
         issuer.set(claims={"email": "nobody@example.org"})
         browser.open("/account/sso")

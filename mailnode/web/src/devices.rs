@@ -15,7 +15,6 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use qrcode::{QrCode, render::svg};
-use quorumail_access::credential::Credential;
 use quorumail_message::Address;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -49,14 +48,16 @@ async fn page(visit: Visit, headers: HeaderMap) -> Response {
     let origin = origin(&headers, &portal.hostname);
     let encoded: String = url::form_urlencoded::byte_serialize(address.to_string().as_bytes()).collect();
     let profile_path = format!("{PROFILE_PATH}?address={encoded}");
-    let has_usable_password = |found: Credential| !found.hash().is_empty() && found.totp().is_none();
+    let has_totp = portal.auth.credential(Some(address)).is_some_and(|found| found.totp().is_some());
+    // After single sign-on, the user may not know the mailbox's password.
+    let is_signed_on = visit.user.session().is_some_and(|session| session.single_sign_on);
     render(&DevicesPage {
         layout: visit.layout("Devices", PATH),
         host: portal.hostname.as_str(),
         qr_code: qr_code(&format!("{origin}{profile_path}")),
         origin,
         profile_path,
-        needs_app_password: !portal.auth.credential(Some(address)).is_some_and(has_usable_password),
+        needs_app_password: has_totp || is_signed_on,
     })
 }
 

@@ -26,8 +26,8 @@ const MAX_CONNECTIONS: usize = 128;
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection may last: answers are a few hundred bytes.
 const LIFE: Duration = Duration::from_secs(60);
-/// Longest head of a request, in bytes.
-const MAX_HEAD: usize = 16 << 10;
+/// Longest head of a request, in bytes. A bearer token may take half of it.
+const MAX_HEAD: usize = 32 << 10;
 /// How long requests that are under way may take at the end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Until the next try when no connection can be accepted, as without file descriptors.

@@ -307,6 +307,24 @@ fn each_relay_for_domains_reads_its_own_secret() {
 }
 
 #[test]
+fn the_files_of_single_sign_on_are_in_mounted_secrets() {
+    assert!(!objects("{}").config.data.unwrap()[CONFIG_FILE].contains("sso"));
+    let objects = objects(
+        "{sso: {issuer: 'https://id.example.org', clientId: mail, clientSecretRef: {name: a, key: k}, \
+         caSecretRef: {name: b}}}",
+    );
+    let config: Value = serde_yaml::from_str(&objects.config.data.as_ref().unwrap()[CONFIG_FILE]).unwrap();
+    let pod = pod(&objects);
+    for (field, secret, key) in [("clientSecretFile", "a", "k"), ("caFile", "b", "ca.crt")] {
+        let mut mounts = pod.containers[0].volume_mounts.iter().flatten();
+        let mount =
+            mounts.find(|mount| config["sso"][field] == format!("{}/{key}", mount.mount_path)).unwrap();
+        let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).unwrap();
+        assert_eq!(volume.secret.as_ref().unwrap().secret_name.as_deref(), Some(secret));
+    }
+}
+
+#[test]
 fn spread_is_a_wish_unless_a_label_is_named() {
     let of = |spec| {
         let pod = pod(&objects(spec));
