@@ -12,6 +12,7 @@ pub mod mail_listeners;
 mod memory;
 pub mod metrics;
 pub mod node;
+mod portal;
 mod reports;
 mod services;
 pub mod smtp;

@@ -45,7 +45,6 @@ use quorumail_consensus::{Consensus, Topology, Writes, command_index, open_log};
 use quorumail_delivery::Worker;
 use quorumail_filter::Filters;
 use quorumail_journal::{Journal, Options};
-use quorumail_listener::Listener;
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
     archiver::Archiver, compactor::Compaction, janitor, mail_load::MailLoad, quota, repairer::Repairer,
@@ -62,7 +61,7 @@ use quorumail_pipeline::{Checks, Limits, Pipeline, Verdicts, queue::DeliveryQueu
 use quorumail_quarantine::Quarantine;
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
-use quorumail_web::{discovery::Public, quarantine::ReleasePages, unsubscribe::Links};
+use quorumail_web::discovery::Public;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -73,6 +72,7 @@ use crate::{
     mail_listeners::MailListeners,
     memory,
     metrics::{Metrics, sampled::Sources},
+    portal::{Pages, PortalParts, UserRoutes},
     reports::Reporting,
     services::{self, Services},
     smtp::SmtpAdapter,
@@ -200,22 +200,8 @@ impl Node {
             "http",
             http::serve(http, is_ready.clone(), Arc::clone(&metrics), public.routes(), rest.clone()),
         );
-        let links = Arc::<Links>::default();
-        let pages = public.routes().merge(Arc::clone(&links).routes());
-        let release_pages = Arc::<ReleasePages>::default();
-        let pages = pages.merge(Arc::clone(&release_pages).routes());
-        let [web, https] =
-            [web, https].map(|socket| Listener::new(socket, &config.proxy_protocol.trusted_networks));
-        spawn("web", quorumail_web::listener::serve_listener(web, None, public.routes(), rest.clone()));
-        spawn(
-            "https",
-            quorumail_web::listener::serve_listener(
-                https,
-                Some(public_tls.server_config()),
-                pages,
-                rest.clone(),
-            ),
-        );
+        let pages =
+            Pages::listen(&config, [web, https], public_tls.server_config(), &public, &metrics, &rest);
         tokio::spawn(tls::watch(Arc::clone(&public_tls), Arc::clone(&internal_tls), rest.clone()));
 
         let (journal, groups) = start_groups(&config, &data, &internal_tls, peer, &rest).await?;
@@ -286,9 +272,11 @@ impl Node {
             Arc::clone(&public_tls),
             Arc::clone(&metrics),
         ));
-        links.open(Arc::clone(&lists));
+        pages.links.open(Arc::clone(&lists));
         let quarantine = Arc::new(Quarantine::new(Arc::clone(&groups), &config, metrics.quarantine.clone()));
-        release_pages.open(Arc::clone(&quarantine));
+        pages.releases.open(Arc::clone(&quarantine));
+        let portal =
+            PortalParts { pages, passwords: Arc::clone(&passwords), quarantine: Arc::clone(&quarantine) };
         tokio::spawn(quorumail_quarantine::worker::run(Arc::clone(&quarantine), rest.clone()));
         let service = AdminService {
             lists: Arc::clone(&lists),
@@ -360,6 +348,7 @@ impl Node {
             lists,
             watchers,
             desk_pipeline,
+            portal,
         };
         let clients = CancellationToken::new();
         let client_tasks = parts.start(mail, Arc::clone(&mail_is_served), &clients);
@@ -486,6 +475,7 @@ struct Mail {
     watchers: Arc<Watchers>,
     /// Set by [`Mail::start`].
     desk_pipeline: Arc<OnceLock<Arc<Pipeline>>>,
+    portal: PortalParts,
 }
 
 impl Mail {
@@ -544,11 +534,13 @@ impl Mail {
             metrics: self.metrics.authentication.clone(),
         };
         let pipeline = Arc::clone(self.desk_pipeline.get_or_init(|| Arc::new(pipeline)));
-        let smtp = SmtpAdapter { auth: Arc::clone(&self.auth), pipeline };
+        let smtp = SmtpAdapter { auth: Arc::clone(&self.auth), pipeline: Arc::clone(&pipeline) };
         let copy_observer =
             Trainer::start(&self.groups, &self.filters, self.metrics.verdicts.clone(), stop.clone());
         let mailboxes =
             Mailboxes { groups: Arc::clone(&self.groups), watchers, disk: self.disk, copy_observer };
+        let routes =
+            self.portal.assemble(&self.config, &self.auth, &mailboxes, &pipeline, &self.metrics, stop);
         let services = Services {
             config: Arc::clone(&self.config),
             tls: self.public_tls.server_config(),
@@ -564,7 +556,7 @@ impl Mail {
             imap: Arc::new(imap),
             metrics: self.metrics,
         };
-        tasks.spawn(serve_mail(self.groups, listeners, services, sockets, served, stop.clone()));
+        tasks.spawn(serve_mail(self.groups, listeners, services, routes, sockets, served, stop.clone()));
         tasks
     }
 }
@@ -612,6 +604,7 @@ async fn serve_mail(
     groups: Arc<Groups>,
     listeners: MailListeners<SmtpAdapter, ImapAdapter>,
     services: Services,
+    routes: UserRoutes,
     sockets: Vec<(Port, TcpListener)>,
     served: Arc<AtomicBool>,
     stop: CancellationToken,
@@ -621,10 +614,11 @@ async fn serve_mail(
             return;
         }
     }
+    let requests = routes.open();
     served.store(true, Relaxed);
     tracing::info!("serving mail");
     let (of_services, of_mail) = sockets.into_iter().partition(|(port, _)| services::PORTS.contains(port));
-    tokio::join!(services.serve(of_services, stop.clone()), listeners.serve(of_mail, stop));
+    tokio::join!(services.serve(of_services, stop.clone()), listeners.serve(of_mail, stop), requests);
 }
 
 fn consensus_config(
@@ -652,7 +646,7 @@ fn consensus_config(
 }
 
 /// Runs a server; that it ends is only logged, for the node's own end is decided elsewhere.
-fn spawn<E: std::fmt::Display>(
+pub(crate) fn spawn<E: std::fmt::Display>(
     name: &'static str,
     server: impl Future<Output = Result<(), E>> + Send + 'static,
 ) {

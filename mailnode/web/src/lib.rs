@@ -4,11 +4,13 @@
 //! Probes and metrics are internal and are served by `quorumail-server`.
 
 mod autodiscover;
+pub mod deferred;
 mod devices;
 pub mod discovery;
 mod form_token;
 mod help;
 pub mod listener;
+pub mod metrics;
 mod origin;
 mod page;
 mod password;
@@ -17,5 +19,6 @@ pub mod quarantine;
 mod security;
 mod self_service;
 mod sign_in;
+mod slow_client;
 mod sso;
 pub mod unsubscribe;

@@ -1,39 +1,91 @@
-//! HTTP and HTTPS of the public parts, the latter with the certificate that mail is served with. Bounded in connections and in time.
+//! Serves HTTP/1.1, with or without TLS. Connections are limited in number, and end when they are idle or too slow.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
 
-use axum::{Extension, Router, extract::ConnectInfo};
-use hyper::server::conn::http1;
+use axum::{
+    Router,
+    extract::ConnectInfo,
+    http::{HeaderValue, Request, StatusCode, header},
+    response::Response,
+};
+use hyper::{
+    body::Incoming,
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::graceful::{GracefulShutdown, Watcher},
     service::TowerToHyperService,
 };
-use quorumail_listener::{Accepted, Listener};
+use prometheus::Registry;
+use quorumail_listener::{Accepted, Gate, Listener};
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-/// Connections at the same time; more wait to be accepted.
-const MAX_CONNECTIONS: usize = 128;
-/// How long a client may take to agree on TLS, and then for the head of a request.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a connection may last: answers are a few hundred bytes.
-const LIFE: Duration = Duration::from_secs(60);
-/// Longest head of a request, in bytes. A bearer token may take half of it.
-const MAX_HEAD: usize = 32 << 10;
-/// How long requests that are under way may take at the end.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Until the next try when no connection can be accepted, as without file descriptors.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(200);
+use crate::{
+    metrics::{self, HttpMetrics},
+    slow_client::{RequestBody, Socket},
+};
 
-/// Serves until cancelled; without TLS where there is no configuration for it.
+/// Longest head of a request, in bytes. A bearer token may have 16 KiB.
+const MAX_HEAD: usize = 32 << 10;
+/// For requests in progress at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Before the next attempt when no connection can be accepted, as without file descriptors.
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The limits of one listener.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Open connections. Further ones are closed at once.
+    pub connections: usize,
+    /// The same for one IPv4 address or IPv6 /64.
+    pub connections_per_address: usize,
+    /// For the TLS handshake, and then for the head of the first request.
+    pub handshake_timeout: Duration,
+    /// From a response to the complete head of the next request.
+    pub idle_timeout: Duration,
+    /// How long a request body or a response may wait for the client.
+    pub stall_timeout: Duration,
+}
+
+impl Limits {
+    /// For webmail and JMAP. A browser keeps a push stream and up to five other connections, and a whole office may share
+    /// one address. Connections stay idle for longer than the 60 seconds of common proxies, so that those close first.
+    pub const WEBMAIL: Self = Self {
+        connections: 10_000,
+        connections_per_address: 2000,
+        handshake_timeout: Duration::from_secs(10),
+        idle_timeout: Duration::from_secs(75),
+        stall_timeout: Duration::from_secs(60),
+    };
+    /// For a listener that serves only short documents.
+    pub const DOCUMENTS: Self = Self {
+        connections: 1024,
+        connections_per_address: 256,
+        handshake_timeout: Duration::from_secs(10),
+        idle_timeout: Duration::from_secs(10),
+        stall_timeout: Duration::from_secs(10),
+    };
+}
+
+/// Serves until cancelled, with [`Limits::DOCUMENTS`] and without exporting metrics.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
@@ -45,66 +97,124 @@ pub async fn serve(
 
 /// Like [`serve`], for a listener that may trust PROXY headers.
 pub async fn serve_listener(
-    mut listener: Listener,
+    listener: Listener,
     tls: Option<Arc<ServerConfig>>,
     router: Router,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let (acceptor, connections) = (tls.map(TlsAcceptor::from), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
-    let graceful = GracefulShutdown::new();
-    loop {
-        let accepted = async {
-            let permit = Arc::clone(&connections).acquire_owned().await;
-            (permit, listener.accept().await)
-        };
-        let (permit, accepted) = tokio::select! {
-            () = stop.cancelled() => break,
-            accepted = accepted => accepted,
-        };
-        let Accepted { stream, client, .. } = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection; trying again");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
-                continue;
+    let metrics = HttpMetrics::new(&Registry::new());
+    Server::new(tls, router, Limits::DOCUMENTS, metrics).serve(listener, stop).await
+}
+
+/// Serves one listener. Handlers find the client's address in the extension `ConnectInfo<SocketAddr>`.
+pub struct Server {
+    tls: Option<TlsAcceptor>,
+    router: TowerToHyperService<Router>,
+    limits: Limits,
+    metrics: HttpMetrics,
+}
+
+impl Server {
+    /// Without `tls` it serves plain HTTP.
+    pub fn new(tls: Option<Arc<ServerConfig>>, router: Router, limits: Limits, metrics: HttpMetrics) -> Self {
+        // Builds the routes once rather than for each request.
+        let router = TowerToHyperService::new(router.with_state(()));
+        Self { tls: tls.map(TlsAcceptor::from), router, limits, metrics }
+    }
+
+    /// Serves until cancelled.
+    pub async fn serve(self, mut listener: Listener, stop: CancellationToken) -> std::io::Result<()> {
+        let name = if self.tls.is_some() { "https" } else { "web" };
+        let gate = Gate::new(self.limits.connections, self.limits.connections_per_address);
+        let (open, graceful) = (self.metrics.connections(name), GracefulShutdown::new());
+        let server = Arc::new(self);
+        while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+            let Accepted { stream, client, .. } = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept a connection; trying again");
+                    sleep(ACCEPT_RETRY_INTERVAL).await;
+                    continue;
+                }
+            };
+            let admission = match gate.enter(client.ip()) {
+                Ok(admission) => admission,
+                Err(limit) => {
+                    server.metrics.refused(name, limit);
+                    continue;
+                }
+            };
+            let (connection, open) =
+                (Arc::clone(&server).connection(stream, client, graceful.watcher()), open.clone());
+            tokio::spawn(async move {
+                open.inc();
+                connection.await;
+                drop(admission);
+                open.dec();
+            });
+        }
+        drop(listener);
+        let _ = timeout(SHUTDOWN_TIMEOUT, graceful.shutdown()).await;
+        Ok(())
+    }
+
+    async fn connection(self: Arc<Self>, stream: TcpStream, client: SocketAddr, watcher: Watcher) {
+        // Otherwise the end of a response waits for the acknowledgement of its start.
+        let _ = stream.set_nodelay(true);
+        let socket = Socket::new(stream, self.limits.stall_timeout);
+        let Some(tls) = self.tls.clone() else { return self.requests(socket, client, watcher).await };
+        match timeout(self.limits.handshake_timeout, tls.accept(socket)).await {
+            Ok(Ok(stream)) => self.requests(stream, client, watcher).await,
+            Ok(Err(error)) => tracing::debug!(%client, %error, "TLS handshake with a client failed"),
+            Err(_) => tracing::debug!(%client, "TLS handshake with a client timed out"),
+        }
+    }
+
+    async fn requests<S>(self: Arc<Self>, stream: S, client: SocketAddr, watcher: Watcher)
+    where
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let (limits, has_request) = (self.limits, Arc::new(AtomicBool::new(false)));
+        let seen = Arc::clone(&has_request);
+        let service = service_fn(move |request: Request<Incoming>| {
+            seen.store(true, Relaxed);
+            Arc::clone(&self).respond(request, client)
+        });
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new()).header_read_timeout(limits.idle_timeout).max_buf_size(MAX_HEAD);
+        let no_first_request = async {
+            sleep(limits.handshake_timeout).await;
+            if has_request.load(Relaxed) {
+                std::future::pending::<()>().await;
             }
         };
-        let serving = connection(stream, client, acceptor.clone(), router.clone(), graceful.watcher());
-        tokio::spawn(async move {
-            let _permit = permit;
-            let _ = timeout(LIFE, serving).await;
-        });
+        tokio::select! {
+            served = watcher.watch(http.serve_connection(TokioIo::new(stream), service)) => {
+                if let Err(error) = served {
+                    tracing::debug!(%client, %error, "a connection ended early");
+                }
+            }
+            () = no_first_request => tracing::debug!(%client, "a client sent no request in time"),
+        }
     }
-    drop(listener);
-    let _ = timeout(SHUTDOWN_TIMEOUT, graceful.shutdown()).await;
-    Ok(())
-}
 
-async fn connection(
-    stream: TcpStream,
-    client: SocketAddr,
-    acceptor: Option<TlsAcceptor>,
-    router: Router,
-    watcher: Watcher,
-) {
-    let Some(acceptor) = acceptor else { return answer(stream, client, router, watcher).await };
-    let stream = match timeout(CLIENT_TIMEOUT, acceptor.accept(stream)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return tracing::debug!(%client, %error, "TLS handshake with a client failed"),
-        Err(_) => return tracing::debug!(%client, "TLS handshake with a client timed out"),
-    };
-    answer(stream, client, router, watcher).await;
-}
-
-async fn answer<S>(stream: S, client: SocketAddr, router: Router, watcher: Watcher)
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(CLIENT_TIMEOUT).max_buf_size(MAX_HEAD);
-    let router = router.layer(Extension(ConnectInfo(client)));
-    let served = http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
-    if let Err(error) = watcher.watch(served).await {
-        tracing::debug!(%client, %error, "a connection ended early");
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        client: SocketAddr,
+    ) -> Result<Response, Infallible> {
+        let (route, started) = (metrics::route(request.uri().path()), Instant::now());
+        let mut request = request.map(|body| RequestBody::new(body, self.limits.stall_timeout));
+        request.extensions_mut().insert(ConnectInfo(client));
+        let mut response = self.router.call(request).await?;
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            // A load balancer can send a new connection to a healthy node.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        self.metrics.responded(route, response.status(), started.elapsed());
+        Ok(response)
     }
 }
+
+#[cfg(test)]
+mod tests;

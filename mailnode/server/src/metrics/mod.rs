@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use prometheus::{Encoder as _, Registry, TextEncoder};
 use quorumail_filter::metrics::FilterMetrics;
+use quorumail_jmap::metrics::JmapMetrics;
 use quorumail_lists::metrics::ListMetrics;
 pub use quorumail_lists::metrics::PostOutcome;
 use quorumail_maintenance::metrics::{DeletedMailMetrics, MailboxCareMetrics};
@@ -22,6 +23,7 @@ use quorumail_pipeline::metrics::{
 use quorumail_pipeline::reports::ReportMetrics;
 use quorumail_quarantine::metrics::QuarantineMetrics;
 use quorumail_trace::metrics::TraceMetrics;
+use quorumail_web::metrics::HttpMetrics;
 use sampled::Sources;
 pub(crate) use services::ServiceMetrics;
 
@@ -31,6 +33,8 @@ pub struct Metrics {
     smtp: smtp::Smtp,
     imap: imap::Imap,
     pub(crate) services: ServiceMetrics,
+    pub(crate) http: HttpMetrics,
+    pub(crate) jmap: JmapMetrics,
     pub(crate) mailbox_care: MailboxCareMetrics,
     pub(crate) deleted_mail: DeletedMailMetrics,
     pub(crate) delivery: Arc<DeliveryMetrics>,
@@ -64,6 +68,8 @@ impl Default for Metrics {
         let authentication = AuthenticationMetrics::new(&registry);
         Self {
             services: ServiceMetrics::new(&registry),
+            http: HttpMetrics::new(&registry),
+            jmap: JmapMetrics::new(&registry),
             mailbox_care: MailboxCareMetrics::new(&registry),
             registry,
             smtp,

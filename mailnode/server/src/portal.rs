@@ -1,0 +1,127 @@
+//! The public HTTP and HTTPS listeners, and what users reach there: JMAP, webmail, the account pages and the guides.
+
+use std::sync::Arc;
+
+use axum::{Router, response::Redirect, routing::get};
+use quorumail_access::{auth::Authenticator, mailbox::Mailboxes, password_change::Passwords};
+use quorumail_config::Config;
+use quorumail_jmap::{Jmap, OpenRequests};
+use quorumail_listener::Listener;
+use quorumail_pipeline::Pipeline;
+use quorumail_quarantine::Quarantine;
+use quorumail_session::Gate;
+use quorumail_web::{
+    deferred::DeferredRoutes,
+    discovery::Public,
+    listener::{Limits, Server},
+    portal::{self, Portal},
+    quarantine::ReleasePages,
+    unsubscribe::Links,
+};
+use rustls::ServerConfig;
+use tokio::net::TcpListener;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::{metrics::Metrics, node::spawn};
+
+/// The routes of the HTTPS listener that are opened while the node starts.
+#[derive(Default)]
+pub(crate) struct Pages {
+    pub(crate) links: Arc<Links>,
+    pub(crate) releases: Arc<ReleasePages>,
+    deferred: Arc<DeferredRoutes>,
+}
+
+impl Pages {
+    /// Serves the sockets for HTTP and HTTPS until `stop` is cancelled.
+    pub(crate) fn listen(
+        config: &Config,
+        sockets: [TcpListener; 2],
+        tls: Arc<ServerConfig>,
+        public: &Arc<Public>,
+        metrics: &Metrics,
+        stop: &CancellationToken,
+    ) -> Self {
+        let pages = Self::default();
+        let [web, https] =
+            sockets.map(|socket| Listener::new(socket, &config.proxy_protocol.trusted_networks));
+        let plain = Server::new(None, public.routes(), Limits::DOCUMENTS, metrics.http.clone());
+        spawn("web", plain.serve(web, stop.clone()));
+        let routes = public.routes().merge(Arc::clone(&pages.links).routes());
+        let routes = Arc::clone(&pages.deferred).behind(routes.merge(Arc::clone(&pages.releases).routes()));
+        let secure = Server::new(Some(tls), routes, Limits::WEBMAIL, metrics.http.clone());
+        spawn("https", secure.serve(https, stop.clone()));
+        pages
+    }
+}
+
+/// The parts of the portal that exist before mail is served.
+pub(crate) struct PortalParts {
+    pub(crate) pages: Pages,
+    pub(crate) passwords: Arc<Passwords>,
+    pub(crate) quarantine: Arc<Quarantine>,
+}
+
+/// The users' routes, ready to be served.
+pub(crate) struct UserRoutes {
+    router: Router,
+    deferred: Arc<DeferredRoutes>,
+    requests: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl PortalParts {
+    pub(crate) fn assemble(
+        self,
+        config: &Config,
+        auth: &Arc<Authenticator>,
+        mailboxes: &Mailboxes,
+        pipeline: &Arc<Pipeline>,
+        metrics: &Metrics,
+        stop: &CancellationToken,
+    ) -> UserRoutes {
+        let (groups, requests) = (&mailboxes.groups, TaskTracker::new());
+        let gate = Gate::new(Arc::clone(groups), Arc::clone(auth));
+        let jmap = Jmap {
+            groups: Arc::clone(groups),
+            mailboxes: mailboxes.clone(),
+            gate: gate.clone(),
+            pipeline: Arc::clone(pipeline),
+            hostname: config.hostname.clone(),
+            max_message_size: config.smtp.max_message_size,
+            metrics: metrics.jmap.clone(),
+            open: OpenRequests::default(),
+            tasks: requests.clone(),
+            stop: stop.clone(),
+        };
+        let portal = Portal {
+            groups: Arc::clone(groups),
+            mailboxes: mailboxes.clone(),
+            auth: Arc::clone(auth),
+            passwords: self.passwords,
+            gate,
+            quarantine: self.quarantine,
+            pipeline: Arc::clone(pipeline),
+            hostname: config.hostname.clone(),
+        };
+        let router = Router::new()
+            .route("/", get(async || Redirect::temporary("/mail/")))
+            .merge(quorumail_jmap::routes(Arc::new(jmap)))
+            .merge(quorumail_webmail::routes())
+            .merge(portal::routes(Arc::new(portal)));
+        UserRoutes { router, deferred: self.pages.deferred, requests, stop: stop.clone() }
+    }
+}
+
+impl UserRoutes {
+    /// Starts to serve them. The future ends at shutdown, once the JMAP requests in progress have finished.
+    pub(crate) fn open(self) -> impl Future<Output = ()> {
+        let Self { router, deferred, requests, stop } = self;
+        deferred.open(router, stop.clone());
+        async move {
+            stop.cancelled().await;
+            requests.close();
+            requests.wait().await;
+        }
+    }
+}
