@@ -1,1 +1,94 @@
-// The entry point.
+// The entry point: loads the session and the first page, and connects the parts.
+
+import { h, render } from "../vendor/preact.js";
+import { openComposer } from "./compose/open.js";
+import { describeError } from "./format.js";
+import { call, connection, currentSession, loadSession, ownAccountId, retryNow, session } from "./jmap/client.js";
+import { listenForChanges } from "./jmap/push.js";
+import { hasPendingWrites } from "./mail/cache.js";
+import { hasBulkChanges } from "./mail/changes.js";
+import { folders, loadFolders, loadQuota } from "./mail/folders.js";
+import { openList, refresh, startView, view } from "./mail/view.js";
+import { navigate, route } from "./route.js";
+import { adoptSettings, recall, remember, settings } from "./settings.js";
+import { listenForShortcuts } from "./shortcuts.js";
+import { LANGUAGE } from "./texts/index.js";
+import { App, Starting, loginUrl } from "./views/app.js";
+
+const root = /** @type {HTMLElement} */ (document.getElementById("app"));
+
+/** @param {string} theme */
+function applyTheme(theme) {
+  document.documentElement.dataset.theme = theme;
+}
+
+/** Loads the folders of the accounts that have none yet. */
+function loadNewAccounts() {
+  for (const accountId of Object.keys(currentSession().accounts)) {
+    if (!folders.value[accountId]) loadFolders(accountId).catch(console.error);
+  }
+}
+
+async function loadFirstPage() {
+  await loadSession();
+  const accountId = ownAccountId();
+  // The Inbox's query of the last visit lets the list load together with the folders, one round trip earlier.
+  const lastQuery = recall("inbox");
+  if (lastQuery?.accountId === accountId && !location.hash.slice(1)) openList(lastQuery);
+  const [stored] = await Promise.all([call("Settings/get", { accountId }), loadFolders(accountId)]);
+  adoptSettings(stored.settings);
+  startView();
+  const { folder, list } = view.value;
+  if (folder?.role === "inbox" && folder.accountId === accountId) remember("inbox", list?.query);
+}
+
+function stayUpToDate() {
+  loadNewAccounts();
+  session.subscribe(loadNewAccounts);
+  loadQuota().catch(console.error);
+  listenForChanges((changes) => {
+    for (const [accountId, states] of Object.entries(changes)) {
+      refresh(accountId, states);
+      if (states.Quota) loadQuota().catch(console.error);
+    }
+  });
+  // Phones suspend a page in the background, and its stream with it.
+  document.addEventListener("visibilitychange", () => {
+    if (document.hidden) return;
+    retryNow();
+    refresh(view.value.accountId);
+  });
+  addEventListener("beforeunload", (event) => {
+    if (connection.value !== "signedOut" && (hasPendingWrites() || hasBulkChanges())) event.preventDefault();
+  });
+}
+
+function openMailto() {
+  const { mailto, ...rest } = route.value;
+  if (!mailto?.toLowerCase().startsWith("mailto:")) return;
+  navigate(rest, { replace: true });
+  void openComposer({ mode: "mailto", url: mailto });
+}
+
+async function start() {
+  document.documentElement.lang = LANGUAGE;
+  applyTheme(recall("theme") ?? "system");
+  settings.subscribe(({ theme }) => {
+    applyTheme(theme);
+    remember("theme", theme);
+  });
+  addEventListener("online", retryNow);
+  // With a draft on the page, a banner offers to sign in again in another tab instead.
+  connection.subscribe((state) => {
+    if (state === "signedOut" && !document.querySelector(".composer")) location.replace(loginUrl());
+  });
+  render(h(Starting, null), root);
+  await loadFirstPage();
+  render(h(App, null), root);
+  listenForShortcuts();
+  stayUpToDate();
+  openMailto();
+  route.subscribe(openMailto);
+}
+
+start().catch((error) => render(h(Starting, { problem: describeError(error) }), root));

@@ -47,3 +47,28 @@ export function updateSettings(changes) {
   saving = saved.catch(() => {});
   return saved;
 }
+
+/**
+ * Keeps a value in this browser only. It must be dispensable: storage may be full or turned off.
+ * @param {string} key
+ * @param {unknown} value
+ */
+export function remember(key, value) {
+  try {
+    localStorage.setItem(`webmail.${key}`, JSON.stringify(value));
+  } catch (error) {
+    console.warn(error);
+  }
+}
+
+/**
+ * @param {string} key
+ * @returns {any} the remembered value, or null
+ */
+export function recall(key) {
+  try {
+    return JSON.parse(localStorage.getItem(`webmail.${key}`) ?? "null");
+  } catch {
+    return null;
+  }
+}

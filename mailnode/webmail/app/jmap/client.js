@@ -215,7 +215,7 @@ export function checkSet(response, ignored = []) {
  * @param {Record<string, string>} values
  */
 export function expand(template, values) {
-  return template.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(values[name] ?? ""));
+  return template.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent((values[name] ?? "").toWellFormed()));
 }
 
 /**

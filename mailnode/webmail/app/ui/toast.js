@@ -35,10 +35,13 @@ export function toast(text, options = {}) {
   return () => dismiss(id);
 }
 
-/** @param {unknown} error */
-export function showError(error) {
+/**
+ * @param {unknown} error
+ * @param {string} [key] that of the toast to replace
+ */
+export function showError(error, key = "error") {
   if (error instanceof DOMException && error.name === "AbortError") return;
-  toast(describeError(error), { error: true, key: "error" });
+  toast(describeError(error), { error: true, key });
 }
 
 /** @param {number} id */
@@ -54,7 +57,7 @@ function ToastView({ id, text, action, seconds, error }) {
     if (paused) return undefined;
     const timer = setTimeout(() => dismiss(id), (seconds ?? DEFAULT_SECONDS) * 1000);
     return () => clearTimeout(timer);
-  }, [paused]);
+  }, [paused, id]);
   const [enter, leave] = [() => setAttended(true), () => setAttended(false)];
   const run = () => {
     dismiss(id);
@@ -69,5 +72,5 @@ function ToastView({ id, text, action, seconds, error }) {
 
 export function ToastHost() {
   return h("div", { class: "toasts", role: "status", "aria-atomic": false },
-    useStore(toasts).map((each) => h(ToastView, { ...each, key: String(each.id) })));
+    useStore(toasts).map((each) => h(ToastView, { ...each, key: each.key ?? String(each.id) })));
 }

@@ -1,0 +1,133 @@
+// Keyboard shortcuts, and the dialog that lists them.
+
+/** @import { CommandName } from "./mail/commands.js" */
+/** @import { Role } from "./mail/folders.js" */
+/** @import { TextKey } from "./texts/index.js" */
+
+import { h } from "../vendor/preact.js";
+import { openComposer } from "./compose/open.js";
+import { undo } from "./mail/changes.js";
+import { commandsFor, currentTarget } from "./mail/commands.js";
+import { folderWithRole } from "./mail/folders.js";
+import {
+  NO_SELECTION, cursor, folderRoute, openEmails, openRow, selectAll, selectedCount, selection, toggleRow, view,
+} from "./mail/view.js";
+import { listRoute, navigate, route } from "./route.js";
+import { settings } from "./settings.js";
+import { t } from "./texts/index.js";
+import { openDialog } from "./ui/dialog.js";
+
+/** The second key of a sequence must follow within this time. */
+const SEQUENCE_TIMEOUT_MS = 2000;
+
+/** @typedef {[keys: string[], text: TextKey, run: () => unknown]} Shortcut a space separates keys of a sequence */
+
+/** @type {[TextKey, Shortcut[]][]} */
+const GROUPS = [
+  ["shortcuts.navigation", [
+    [["j"], "shortcuts.next", () => step(1, true)],
+    [["k"], "shortcuts.previous", () => step(-1, true)],
+    [["o"], "shortcuts.open", () => openRow(cursor.value.index)],
+    [["u", "Escape"], "conversation.back", back],
+    [["/"], "search.label", () => document.getElementById("search")?.focus()],
+    [["g i"], "folder.inbox", () => goTo("inbox")],
+    [["g d"], "folder.drafts", () => goTo("drafts")],
+    [["g s"], "folder.sent", () => goTo("sent")],
+    [["g a"], "folder.archive", () => goTo("archive")],
+    [["?"], "shortcuts.title", showShortcuts],
+  ]],
+  ["shortcuts.organising", [
+    [["x"], "shortcuts.select", () => toggleRow(cursor.value.index)],
+    [["* a"], "list.selectAll", selectAll],
+    [["e"], "command.archive", () => run("archive")],
+    [["#", "Delete"], "command.delete", () => run("delete")],
+    [["!"], "command.junk", () => run("junk")],
+    [["v"], "command.move", () => run("move")],
+    [["s"], "command.flag", () => run("flag")],
+    [["I"], "command.read", () => run("read")],
+    [["U"], "command.unread", () => run("unread")],
+    [["z"], "common.undo", undo],
+  ]],
+  ["shortcuts.writing", [
+    [["c"], "command.new", () => openComposer({ mode: "new" })],
+    [["r"], "command.reply", () => answer("reply")],
+    [["a"], "command.replyAll", () => answer("replyAll")],
+    [["f"], "command.forward", () => answer("forward")],
+  ]],
+];
+const SHORTCUTS = GROUPS.flatMap(([, all]) => all);
+const ACTIONS = new Map(SHORTCUTS.flatMap(([keys, , action]) => keys.map((key) => [key, action])));
+
+/**
+ * Moves the cursor.
+ * @param {number} rows
+ * @param {boolean} follows whether an open conversation gives way to that of the new row
+ */
+function step(rows, follows) {
+  const total = view.value.list?.total;
+  if (!total) return;
+  const index = Math.min(Math.max(cursor.value.index + rows, 0), total - 1);
+  if (follows && route.value.thread) openRow(index, { replace: true });
+  cursor.set({ index, focus: true });
+}
+
+function back() {
+  if (route.value.thread) navigate(listRoute());
+  else if (selectedCount() > 0) selection.set(NO_SELECTION);
+}
+
+/** @param {Role} role */
+function goTo(role) {
+  const folder = folderWithRole(view.value.accountId, role);
+  if (folder) navigate(folderRoute(folder));
+}
+
+/** @param {CommandName} name */
+function run(name) {
+  const target = currentTarget();
+  if (target) commandsFor(target)[name]?.run();
+}
+
+/** @param {"reply" | "replyAll" | "forward"} mode */
+function answer(mode) {
+  const email = openEmails().findLast(({ keywords }) => !keywords.$draft);
+  if (email) void openComposer({ mode, accountId: view.value.accountId, emailId: email.id });
+}
+
+export function listenForShortcuts() {
+  let previous = { key: "", at: 0 };
+  document.addEventListener("keydown", (event) => {
+    const { key, target, timeStamp } = event;
+    const element = target instanceof Element ? target : document.body;
+    // AltGr, which some layouts need for "#", arrives as Ctrl and Alt.
+    const modified = event.metaKey || event.ctrlKey !== event.altKey;
+    const typing = element.closest("input:not([type=checkbox]), textarea, select, [contenteditable], .composer");
+    const isTaken = event.defaultPrevented || document.querySelector("dialog[open]");
+    if (isTaken || modified || typing || key === "Shift") return;
+
+    if ((key === "ArrowDown" || key === "ArrowUp") && element.closest(".rows")) {
+      event.preventDefault();
+      step(key === "ArrowDown" ? 1 : -1, false);
+      return;
+    }
+    if (!settings.value.shortcuts && key !== "Escape") return;
+    const sequence = timeStamp - previous.at < SEQUENCE_TIMEOUT_MS && ACTIONS.get(`${previous.key} ${key}`);
+    const action = sequence || ACTIONS.get(key);
+    previous = { key, at: timeStamp };
+    // A key that is held down must not delete one conversation after another.
+    if (!action || (event.repeat && key !== "j" && key !== "k")) return;
+    event.preventDefault();
+    action();
+  });
+}
+
+export function showShortcuts() {
+  /** @param {string} key */
+  const cap = (key) => h("kbd", null, /^[A-Z]$/.test(key) ? t("shortcuts.shift", { key }) : key);
+  /** @param {Shortcut} shortcut */
+  const row = ([keys, text]) => h("div", null,
+    h("dt", null, t(text)),
+    h("dd", null, keys.map((each, index) => [index > 0 && t("shortcuts.or"), each.split(" ").map(cap)])));
+  void openDialog(t("shortcuts.title"), () => h("div", { class: "shortcuts" },
+    GROUPS.map(([title, all]) => h("section", null, h("h3", null, t(title)), h("dl", null, all.map(row))))), "wide");
+}
