@@ -134,6 +134,8 @@ impl ChangesArgs {
     pub(crate) fn max_changes(&self) -> Result<usize, MethodError> {
         match self.max_changes {
             Some(0) => Err(MethodError::invalid_arguments("maxChanges must be greater than 0")),
+            // Clients pass the ids to a /get by reference.
+            None => Ok(MAX_OBJECTS_IN_GET),
             wanted => Ok(capped(wanted)),
         }
     }
