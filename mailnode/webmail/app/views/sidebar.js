@@ -149,6 +149,8 @@ function AccountFolders({ accountId, name }) {
   });
 
   if (accountId !== ownAccountId()) {
+    // An account may be shared only for sending.
+    if (all.length === 0) return null;
     const isOpen = !hidden.has(accountId);
     const onClick = () => toggleCollapsed(accountId);
     return h("div", { class: "account", "data-account": name },
