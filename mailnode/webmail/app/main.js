@@ -58,6 +58,8 @@ function stayUpToDate() {
     retryNow();
     refresh(view.value.accountId);
   });
+  // Back must not show the mail of a user who has signed out since.
+  addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
   addEventListener("beforeunload", (event) => {
     if (connection.value !== "signedOut" && (hasPendingWrites() || hasBulkChanges())) event.preventDefault();
   });

@@ -18,9 +18,14 @@ const IDLE_TIMEOUT_MS = 2.5 * PING_SECONDS * 1000;
  */
 export function listenForChanges(onChange) {
   const channel = new BroadcastChannel(NAME);
-  channel.onmessage = ({ data }) => onChange(data);
+  /** @type {Changes} all that this tab's stream has reported */
+  const states = {};
+  // A new tab asks for the current states with null, because it has missed the stream's first event.
+  channel.onmessage = ({ data }) => (data ? onChange(data) : channel.postMessage(states));
+  channel.postMessage(null);
   /** @param {Changes} changes */
   const report = (changes) => {
+    for (const [id, changed] of Object.entries(changes)) states[id] = { ...states[id], ...changed };
     channel.postMessage(changes);
     onChange(changes);
   };

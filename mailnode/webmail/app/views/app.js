@@ -38,7 +38,7 @@ function ConnectionBanner() {
 export function Starting({ problem }) {
   const onRetry = () => location.reload();
   return h("main", { class: "starting" },
-    h(ConnectionBanner, null),
+    useStore(connection) === "offline" && h(ConnectionBanner, null),
     problem ? h(Placeholder, { icon: "warning", title: t("app.failed"), text: problem, onRetry }) : h(Loading, null));
 }
 
