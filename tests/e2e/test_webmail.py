@@ -121,11 +121,13 @@ def offline(page):
         block([])
 
 
-def test_the_first_load_is_small_and_fetches_all_modules_at_once(dev, page):
+def test_the_first_load_is_small_and_fetches_all_files_at_once(dev, page):
     entries = page.script("return performance.getEntries().filter(e => e.responseEnd).map(e => e.toJSON())")
     assert 20_000 < sum(entry["encodedBodySize"] for entry in entries) < 300 * 1024
-    preloaded = page.script("return [...document.querySelectorAll('link[rel=modulepreload]')].map(e => e.href)")
-    assert {entry["name"] for entry in entries if entry["name"].endswith(".js")} == set(preloaded)
+    # The page names every file, and there are no more than a browser fetches at once.
+    named = page.script("return [...document.head.querySelectorAll('link, script')].map(e => e.href ?? e.src)")
+    assert {entry["name"] for entry in entries if "/mail/assets/" in entry["name"]} <= set(named)
+    assert len(named) <= 6
 
     # The path for mail programs' settings lies under /mail/ too.
     request = urllib.request.Request(f"{portal.url(dev)}/mail/config-v1.1.xml", headers={"Host": "example.org"})

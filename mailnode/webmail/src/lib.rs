@@ -1,7 +1,7 @@
 //! Serves the webmail at `/mail/`: a JMAP client that runs in the browser.
 //!
-//! The application is the ES modules of `app/` and the libraries of `vendor/`, which `build.rs` embeds as they are. The
-//! files are public. Mail reaches the application only through JMAP, which checks the session.
+//! The application is the ES modules of `app/` and the libraries of `vendor/`, which the build script embeds. The files
+//! are public. Mail reaches the application only through JMAP, which checks the session.
 
 use axum::{
     Router,

@@ -39,7 +39,7 @@ function toggleCollapsed(id) {
   remember("collapsed", [...ids]);
 }
 
-/** @param {{floating?: boolean}} props */
+/** @param {{floating: boolean}} props */
 export function NewMessageButton({ floating }) {
   const onClick = () => openComposer({ mode: "new" });
   return h("button", { type: "button", class: `button primary new-message${floating ? " floating" : ""}`, onClick },
@@ -208,7 +208,7 @@ export function Sidebar({ isDrawer, onClose }) {
     if (target instanceof Element && target.closest(".folder-link, .new-message")) onClose();
   };
   return h("nav", { ref, class: "sidebar", "aria-label": t("folder.all"), onKeyDown, onClick },
-    h(NewMessageButton, {}),
+    h(NewMessageButton, { floating: false }),
     h("div", { class: "accounts" },
       accounts.map(([id, { name }]) => h(AccountFolders, { key: id, accountId: id, name }))),
     h(QuotaMeter, null));

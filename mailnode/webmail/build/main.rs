@@ -1,7 +1,9 @@
-//! Embeds `app/` and `vendor/`: compresses each file, joins the stylesheets, and fills in the page.
+//! Embeds `app/` and `vendor/`: joins the modules and the stylesheets, compresses each file, and fills in the page.
+
+mod bundle;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     env,
     error::Error,
     fmt::Write as _,
@@ -17,7 +19,6 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 type Files = BTreeMap<String, String>;
 
 const PAGE: &str = "app/index.html";
-const ENTRY: &str = "app/main.js";
 const STYLESHEET: &str = "app/style.css";
 
 fn main() -> Result<()> {
@@ -27,12 +28,13 @@ fn main() -> Result<()> {
         writeln!(std::io::stdout(), "cargo::rerun-if-changed={directory}")?;
         files.extend(read_tree(directory)?);
     }
-    let version = version(&files);
     let template = files.remove(PAGE).ok_or("app/index.html is missing")?;
     join_stylesheets(&mut files);
+    let libraries = bundle::bundle(&mut files)?;
+    let version = version(&files);
 
     let base = format!("/mail/assets/{version}");
-    let preloads: Vec<String> = static_imports(&files)?
+    let preloads: Vec<String> = libraries
         .iter()
         .map(|module| format!("<link rel=\"modulepreload\" href=\"{base}/{module}\">"))
         .collect();
@@ -93,41 +95,6 @@ fn join_stylesheets(files: &mut Files) {
     paths.sort_by_key(|path| !path.starts_with("app/styles/"));
     let joined = paths.iter().filter_map(|path| files.remove(path)).collect();
     files.insert(STYLESHEET.to_owned(), joined);
-}
-
-/// The modules that the entry point needs before it runs. Preloading them saves a round trip for each level of imports.
-fn static_imports(files: &Files) -> Result<BTreeSet<String>> {
-    let mut modules = BTreeSet::new();
-    let mut pending = vec![ENTRY.to_owned()];
-    while let Some(module) = pending.pop() {
-        let text = files.get(&module).ok_or_else(|| format!("{module} is imported but does not exist"))?;
-        if modules.insert(module.clone()) && module.starts_with("app/") {
-            pending.extend(text.lines().filter_map(specifier).map(|relative| resolve(&module, relative)));
-        }
-    }
-    Ok(modules)
-}
-
-/// The relative path in the last line of an `import` or `export ... from` statement.
-fn specifier(line: &str) -> Option<&str> {
-    let (statement, path) = line.strip_suffix("\";")?.rsplit_once(" from \"")?;
-    let is_import = ["import ", "export ", "}"].iter().any(|start| statement.starts_with(start));
-    (is_import && path.starts_with('.')).then_some(path)
-}
-
-fn resolve(module: &str, relative: &str) -> String {
-    let mut segments: Vec<&str> = module.split('/').collect();
-    segments.pop();
-    for segment in relative.split('/') {
-        match segment {
-            "." => {}
-            ".." => {
-                segments.pop();
-            }
-            name => segments.push(name),
-        }
-    }
-    segments.join("/")
 }
 
 /// Writes a file and its compressed form to `out`, and returns the `Asset` expression that includes them.
