@@ -51,7 +51,7 @@ export function parseAddresses(text) {
   };
   for (const [, raw = "", separator] of text.matchAll(/((?:"[^"\n]*"|<[^<>\n]*>|[^,;\t\r\n])+)(,?)/g)) {
     const piece = raw.trim();
-    const named = [...piece.matchAll(/([^<>]*)<([^<>]*)>/g)];
+    const named = [...piece.matchAll(/([^<>]*)<([^<>]*)>/gy)];
     if (named.length > 0) {
       for (const [, name = "", email = ""] of named) {
         // Outlook copies `Doe, Jane <jane@example.org>` without quotes.

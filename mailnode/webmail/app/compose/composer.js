@@ -58,6 +58,7 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
 
   /** @type {(files: Iterable<File>, mayInline: boolean) => void} */
   const addFiles = (files, mayInline) => {
+    /** @type {string[]} */
     const refusals = [];
     for (const file of isLocked ? [] : files) {
       const added = controller.attach(file, mayInline && INLINE_IMAGE.test(file.type));
@@ -248,6 +249,7 @@ function Original({ controller, editor, quote }) {
     controller.change({ quote: "" });
     editor?.focus();
   };
+  const ignoreLinks = (/** @type {Event} */ event) => event.preventDefault();
   const toggle = { type: /** @type {const} */ ("button"), "aria-expanded": isOpen, onClick: () => setOpen(!isOpen) };
   return h("div", { class: "original" },
     h("div", { class: "original-actions" },
@@ -255,6 +257,5 @@ function Original({ controller, editor, quote }) {
         h(Icon, { name: isOpen ? "up" : "down" }), t("compose.original")),
       isOpen && h("button", { type: "button", class: "link-button", onClick: edit }, t("compose.editOriginal")),
       isOpen && h("button", { type: "button", class: "link-button", onClick: remove }, t("compose.removeOriginal"))),
-    // A click on a link must not leave the page.
-    isOpen && h("div", { ref: preview, class: "rich-text", onClick: (event) => event.preventDefault() }));
+    isOpen && h("div", { ref: preview, class: "rich-text", onClick: ignoreLinks }));
 }

@@ -144,17 +144,16 @@ export class DraftController {
 
   /** Saves now, and keeps trying for as long as the draft is open and no node answers. */
   saveInBackground() {
-    this.#save(false).catch(async (error) => {
+    this.#save().catch(async (error) => {
       if (!isTemporary(error)) return;
       await backOff(this.#failures);
       this.saveInBackground();
     });
   }
 
-  /** @param {boolean} isFinal saves even without changes, for the date of sending */
-  #save(isFinal) {
+  #save() {
     const saved = this.#saves.then(async () => {
-      if (this.#isClosed || this.draft.isSubmitted || (!isFinal && this.#version === this.#savedVersion)) return;
+      if (this.#isClosed || this.draft.isSubmitted || this.#version === this.#savedVersion) return;
       const version = this.#version;
       this.#changedAt = Date.now();
       try {
@@ -308,9 +307,9 @@ export class DraftController {
     try {
       if (!wasSubmitted) {
         await Promise.all(this.#transfers);
-        // Repeated until nothing has changed during the save, so that exactly what is shown is sent.
-        do await persist(SEND_ATTEMPTS, () => this.#save(true));
-        while (this.#version !== this.#savedVersion);
+        // The date of sending is a change too.
+        this.#version++;
+        while (this.#version !== this.#savedVersion) await persist(SEND_ATTEMPTS, () => this.#save());
         const missing = this.attachments.find(({ blobId }) => !blobId);
         if (missing) throw new JmapError("missingFile", missing.name);
         this.#amend({ isSubmitted: true });
@@ -343,7 +342,7 @@ export class DraftController {
     if (phase === "unconfirmed") return true;
     this.#set({ phase: "closing" });
     await Promise.all(this.#transfers);
-    const isSaved = await persist(CLOSE_ATTEMPTS, () => this.#save(false)).then(() => true, () => false);
+    const isSaved = await persist(CLOSE_ATTEMPTS, () => this.#save()).then(() => true, () => false);
     this.#set({ phase });
     if (this.state.value.saving === "retrying") this.saveInBackground();
     return isSaved && this.#version === this.#savedVersion;

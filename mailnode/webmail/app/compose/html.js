@@ -82,9 +82,8 @@ export function toEditable(html, imageUrl) {
     if (cid && url) {
       image.setAttribute(CID, cid);
       image.setAttribute("src", url);
-    } else if (!EMBEDDED_IMAGE.test(image.getAttribute("src") ?? "")) {
-      image.replaceWith(image.alt);
-    }
+    } else if (EMBEDDED_IMAGE.test(image.getAttribute("src") ?? "")) image.removeAttribute(CID);
+    else image.replaceWith(image.alt);
     image.alt ||= "";
   }
   const fragment = document.createDocumentFragment();

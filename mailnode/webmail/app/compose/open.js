@@ -13,13 +13,16 @@ import { readBackup } from "./backup.js";
 /** The rendered composer, if one is open. */
 export const composerWindow = new Store(/** @type {ComponentChildren} */ (null));
 
+/** Loaded this long after the start at the latest, so that writing works during an outage and after an upgrade. */
+const PRELOAD_DELAY_MS = 15_000;
+
 let failedLoads = 0;
 
 /** Browsers remember a failed import, so each further attempt uses another URL. */
 function load() {
   /** @type {Promise<typeof import("./window.js")>} */
   const module = failedLoads === 0 ? import("./window.js") : import(`./window.js?attempt=${failedLoads}`);
-  return module;
+  return module.catch(() => void failedLoads++);
 }
 
 /**
@@ -27,7 +30,7 @@ function load() {
  * @param {ComposeRequest} request
  */
 export async function openComposer(request) {
-  const module = await load().catch(() => void failedLoads++);
+  const module = await load();
   if (module) await module.open(request).catch(showError);
   else toast(t("compose.loadFailed"), { error: true, key: "error" });
 }
@@ -38,6 +41,7 @@ export function ComposerHost() {
   useEffect(() => {
     const draft = isSignedIn ? readBackup() : null;
     if (draft) openComposer({ mode: "resume", draft });
+    if (isSignedIn) setTimeout(load, PRELOAD_DELAY_MS);
   }, [isSignedIn]);
   return useStore(composerWindow);
 }

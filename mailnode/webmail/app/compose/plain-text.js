@@ -40,6 +40,8 @@ export function toPlainText(root) {
   let prefix = "";
   /** Replaces the end of the prefix on the next line. */
   let marker = "";
+  /** @type {Map<Element | null, number>} */
+  const itemCounts = new Map();
 
   const endLine = () => {
     const start = prefix.slice(0, prefix.length - marker.length) + marker;
@@ -78,8 +80,8 @@ export function toPlainText(root) {
     else if (tag === "BLOCKQUOTE") prefix += "> ";
     else if (tag === "LI") {
       const list = node.parentElement;
-      const items = list?.tagName === "OL" ? [...list.children].filter((item) => item.tagName === "LI") : null;
-      marker = items ? `${items.indexOf(node) + 1}. ` : "- ";
+      itemCounts.set(list, (itemCounts.get(list) ?? 0) + 1);
+      marker = list?.tagName === "OL" ? `${itemCounts.get(list)}. ` : "- ";
       prefix += " ".repeat(marker.length);
     } else if (/^[OU]L$/.test(tag) && /^[OU]L$/.test(node.parentElement?.tagName ?? "")) prefix += "  ";
 

@@ -30,10 +30,10 @@ export async function submit(draft, { accountId, folders }, { holdSeconds, isRet
       ["EmailSubmission/get", { accountId, ids: [] }],
       ["EmailSubmission/query", { accountId, filter: { emailIds: [emailId] } }],
       ["EmailSubmission/get", { accountId, "#ids": resultOf(1, "EmailSubmission/query", "/ids") }],
-    ], ONCE);
+    ], ONCE).catch(leavesOpen);
     const earlier = found.list.find(({ undoStatus }) => undoStatus !== "canceled");
     if (earlier) {
-      await call("Email/set", { accountId, update: { [emailId]: sent } }, ONCE);
+      await call("Email/set", { accountId, update: { [emailId]: sent } }, ONCE).catch(leavesOpen);
       return earlier;
     }
     // Guards against an earlier attempt that completes only now.
@@ -46,16 +46,22 @@ export async function submit(draft, { accountId, folders }, { holdSeconds, isRet
   const [response, after] = await request([
     ["EmailSubmission/set", { accountId, ifInState, create, onSuccessUpdateEmail: { "#send": sent } }],
     ["Email/get", { accountId, ids: [emailId], properties: ["mailboxIds"] }],
-  ], ONCE).catch((error) => {
-    // Only a refusal of the submission itself proves that nothing was sent.
-    throw new JmapError(error.type ?? "network", error.message, true);
-  });
+  ], ONCE).catch(leavesOpen);
   checkSet(response);
   // The move is a step of its own, which can fail.
   if (after.list[0]?.mailboxIds[folders.drafts]) {
     call("Email/set", { accountId, update: { [emailId]: sent } }).catch(console.error);
   }
   return response.created.send;
+}
+
+/**
+ * Only a refusal of the submission itself proves that nothing was sent, so every other error counts as temporary.
+ * @param {Error} error
+ * @returns {never}
+ */
+function leavesOpen(error) {
+  throw new JmapError("unconfirmed", error.message, true);
 }
 
 /**
