@@ -7,10 +7,12 @@ import email.policy
 import socket
 import threading
 
+from selenium.webdriver import ActionChains
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 
 import mail
-from console import PASSWORD, eventually
+from console import PASSWORD
 
 # A PNG of one pixel.
 PIXEL = base64.b64decode(
@@ -47,7 +49,7 @@ class Composer:
 
     def __init__(self, page):
         self.page, self.driver = page, page.driver
-        page.wait("return document.querySelector('.composer')?.contains(document.activeElement)")
+        page.until(lambda: page.script("return document.activeElement.closest('.composer')"), "the composer")
 
     def element(self, selector):
         return self.driver.find_element(By.CSS_SELECTOR, f".composer {selector}")
@@ -76,7 +78,11 @@ class Composer:
     def type(self, *keys):
         """Types at the editor's cursor."""
         self.driver.execute_script("arguments[0].focus()", self.editor)
-        self.page.focused.send_keys(*keys)
+        self.page.keys(*keys)
+
+    def shortcut(self, key):
+        """Presses a key with Ctrl."""
+        ActionChains(self.driver).key_down(Keys.CONTROL).send_keys(key).key_up(Keys.CONTROL).perform()
 
     def press(self, label):
         self.page.find(".composer button", label).click()
@@ -90,10 +96,10 @@ class Composer:
         self.driver.execute_script(LOSE_RESPONSE, text)
 
     def wait_for(self, text):
-        eventually(lambda: text in self.element("").text or None)
+        self.page.until(lambda: text in self.element("").text, repr(text))
 
     def wait_until_closed(self):
-        self.page.wait("return !document.querySelector('.composer')")
+        self.page.until(lambda: not self.page.all(".composer"), "the composer to close")
 
     def send(self):
         self.press("Send")

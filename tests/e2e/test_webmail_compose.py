@@ -46,7 +46,7 @@ def browser(dev, balancer):
 
 @pytest.fixture
 def page(browser):
-    browser.driver.execute_script("sessionStorage.clear()")
+    # Unsaved text of the previous test would be reopened.
     browser.open("/help/")
     browser.driver.execute_script("sessionStorage.clear()")
     browser.open("/mail/")
@@ -87,8 +87,8 @@ def test_a_formatted_message_reaches_all_recipients_with_a_text_alternative(dev,
     composer.press("Link")
     page.focused.send_keys("example.net/plan", Keys.ENTER)
     page.audit_page()
-    page.screenshot("webmail-compose")
-    composer.type(Keys.CONTROL, Keys.ENTER)
+    page.capture("webmail-compose")
+    composer.shortcut(Keys.ENTER)
     composer.wait_until_closed()
 
     message = received(dev, BOB, "Plan for <Friday>")
@@ -113,7 +113,7 @@ def test_mistakes_are_explained_and_nothing_is_sent(dev, page):
     composer.press("Send")
     composer.wait_for("The message was not sent. The server says: nobody@example.org")
     page.audit_page()
-    page.screenshot("webmail-compose-error")
+    page.capture("webmail-compose-error")
     assert not stored(dev, BOB, "INBOX", "Mistakes")
     composer.press("Remove nobody@example.org")
     composer.send()
@@ -128,10 +128,10 @@ def test_a_reply_to_all_comes_from_the_address_that_was_written_to(dev, page):
     composer = answer(page, "Offer", "Reply all")
     assert SALES in composer.sender
     assert (composer.recipients("to"), composer.recipients("cc")) == ([f"Bob Baker {BOB}"], [CAROL])
-    page.focused.send_keys("Ten.")
+    page.keys("Ten.")
     composer.press("Original message")
     composer.wait_for("What does it cost?")
-    page.screenshot("webmail-reply")
+    page.capture("webmail-reply")
     composer.send()
 
     reply = received(dev, CAROL, "Re: Offer")
@@ -175,22 +175,22 @@ def test_a_draft_keeps_its_files_is_never_duplicated_and_can_be_reopened(dev, pa
     composer.transfer("paste", composer.editor, files=[("pasted.png", "image/png", PIXEL)])
     composer.press("Remove unwanted.bin")
     composer.lose_response_to('"draft":')
-    composer.type(Keys.CONTROL, "s")
+    composer.shortcut("s")
     page.wait("return window.isResponseLost")
     composer.type("Second. ")
     composer.wait_for("Draft saved")
     page.audit_page()
-    page.screenshot("webmail-compose-files")
+    page.capture("webmail-compose-files")
     composer.press("Save and close")
     composer.wait_until_closed()
     [draft] = stored(dev, ALICE, "Drafts", "Files")
     assert "\\Draft" in draft.flags
 
-    page.open_folder("Drafts")
     page.open_draft("Files")
     composer = Composer(page)
     page.wait("return document.querySelector('.composer .editor img')?.naturalWidth === 1")
-    composer.type("Third. ", Keys.CONTROL, "s")
+    composer.type("Third. ")
+    composer.shortcut("s")
     eventually(lambda: ["Third." in text_of(each) for each in stored(dev, ALICE, "Drafts", "Files")] == [True])
     composer.send()
     message = received(dev, BOB, "Files")
@@ -258,7 +258,7 @@ def test_each_address_has_its_signature(dev, page, request):
     page.press("Save signature")
     page.wait_for_text("Saved.")
     page.audit_page()
-    page.screenshot("webmail-signature")
+    page.capture("webmail-signature")
     page.focused.send_keys(Keys.ESCAPE)
 
     composer = new_message(page)

@@ -16,7 +16,8 @@ const DATA_TYPES: [&str; 6] = ["png", "gif", "jpeg", "jpg", "webp", "bmp"];
 
 pub(crate) struct Images {
     allow_remote: bool,
-    inline: HashMap<String, String>,
+    /// By Content-ID: the URL, and whether the document refers to it.
+    inline: HashMap<String, (String, AtomicBool)>,
     inline_references: AtomicUsize,
     has_remote: AtomicBool,
 }
@@ -25,7 +26,7 @@ impl Images {
     pub(crate) fn new(allow_remote: bool, inline: HashMap<String, String>) -> Self {
         Self {
             allow_remote,
-            inline,
+            inline: inline.into_iter().map(|(id, url)| (id, (url, AtomicBool::new(false)))).collect(),
             inline_references: AtomicUsize::new(0),
             has_remote: AtomicBool::new(false),
         }
@@ -36,13 +37,20 @@ impl Images {
         self.has_remote.load(Ordering::Relaxed)
     }
 
+    /// Whether [`Images::resolve`] has seen a reference to this Content-ID.
+    pub(crate) fn is_used(&self, content_id: &str) -> bool {
+        self.inline.get(content_id).is_some_and(|(_, is_used)| is_used.load(Ordering::Relaxed))
+    }
+
     /// The URL to load in place of `source`, if any. It is safe in a quoted CSS string within `<style>`.
     pub(crate) fn resolve(&self, source: &str) -> Option<String> {
         let source = source.trim();
         let (scheme, rest) = source.split_once(':')?;
         let url = match scheme.to_ascii_lowercase().as_str() {
             "cid" => {
-                let url = self.inline.get(rest).or_else(|| self.inline.get(&percent_decode(rest)))?;
+                let (url, is_used) =
+                    self.inline.get(rest).or_else(|| self.inline.get(&percent_decode(rest)))?;
+                is_used.store(true, Ordering::Relaxed);
                 let count = self.inline_references.fetch_add(1, Ordering::Relaxed);
                 (count < MAX_INLINE_REFERENCES).then(|| url.clone())?
             }

@@ -109,6 +109,23 @@ impl Document {
         }
     }
 
+    /// Appends a link to a part that cannot be displayed. `url` comes from the caller, not from the message.
+    pub fn push_download(&mut self, url: &str, name: &str) {
+        let link = format!(
+            "<p><a href=\"{}\" target=\"_blank\" rel=\"noopener\">{}</a></p>",
+            escape(url),
+            escape(name)
+        );
+        if self.budget.spend(link.len() + 2 * ELEMENT_COST) {
+            self.body.push_str(&link);
+        }
+    }
+
+    /// Whether the HTML so far shows the image with this Content-ID.
+    pub fn shows_image(&self, content_id: &str) -> bool {
+        self.context.images.is_used(content_id)
+    }
+
     /// Completes the document.
     pub fn finish(self) -> Rendered {
         // Colours were chosen for a white page, so only a message without any can follow a dark theme.

@@ -21,17 +21,25 @@ pub(super) fn render(message: &[u8], account_id: &str, blob_id: &str, remote_ima
         structure.leaves().into_iter().filter_map(|part| Some((part.cid.clone()?, url(part)?))).collect();
     let mut document =
         Document::new(Options { remote_images, inline_images, collapse_quotes: is_reply(message) });
-    let parts = structure.bodies().html;
-    let has_html = parts.iter().any(|part| part.media_type == "text/html");
-    for part in parts {
+    for part in structure.bodies().html {
+        let name = part.name.as_deref().unwrap_or(&part.media_type);
         match (part.media_type.as_str(), url(part)) {
             ("text/html", _) => document.push_html(&part.text(message)),
             ("text/plain", _) => document.push_text(&part.text(message), text_format(message, part)),
             // Some senders put the images that their HTML refers to into a multipart/mixed.
-            (_, Some(url)) if !(has_html && part.cid.is_some()) => {
-                document.push_image(&url, part.name.as_deref().unwrap_or_default());
+            _ if part.cid.as_deref().is_some_and(|cid| document.shows_image(cid)) => {}
+            (_, Some(url)) => document.push_image(&url, name),
+            // Audio, video and other image formats, which clients do not list among the attachments.
+            (_, None) => {
+                let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-".contains(c);
+                let file: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
+                let (id, file) = (part.id.as_deref().unwrap_or_default(), file.trim_start_matches('.'));
+                let file = if file.is_empty() { "attachment" } else { file };
+                let url = format!(
+                    "/jmap/download/{account_id}/{blob_id}-{id}/{file}?type=application/octet-stream"
+                );
+                document.push_download(&url, file);
             }
-            _ => {}
         }
     }
     document.finish()
