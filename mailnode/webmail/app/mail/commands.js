@@ -168,8 +168,10 @@ export function commandsFor(target) {
     const question = { title: t("delete.title"), text: t("delete.text"), action: t("command.deletePermanently") };
     commands.archive = moving("archive", t("command.archive"));
     commands.junk = isIn("junk") ? moving("inbox", t("command.notJunk")) : moving("junk", t("command.junk"));
+    // A search may also match mail outside the Trash that is not loaded, or that has left it since.
+    const doomed = isIn("trash") ? { ...target, folder: homes[0] } : target;
     commands.delete = moving("trash", t("command.delete")) ??
-      { label: question.action, icon: "trash", run: () => deletePermanently(target, question) };
+      { label: question.action, icon: "trash", run: () => deletePermanently(doomed, question) };
     const move = async () => {
       const destination = await pickFolder(accountId, folder);
       if (destination) await moveTo(target, destination);
