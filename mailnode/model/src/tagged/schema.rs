@@ -256,6 +256,8 @@ oneofs! {
         210 => ChangeSecurity { 1 => mailbox, 2 => by, 3 => change },
         220 => SetMailSettings { 1 => mailbox, 2 => settings, 3 => restore },
         230 => KeepUpload { 1 => upload, 2 => until },
+        235 => PostponeQueued { 1 => id, 2 => due, 3 => until },
+        236 => CancelQueued { 1 => id, 2 => due, 3 => commit },
     }
     SecurityChange {
         1 => EnableTotp(totp),
@@ -270,8 +272,6 @@ oneofs! {
         10 => TouchSession(hash),
         11 => EndSessions(hashes),
         12 => Restore(security),
-        235 => PostponeQueued { 1 => id, 2 => due, 3 => until },
-        236 => CancelQueued { 1 => id, 2 => due, 3 => commit },
     }
     AclChange {
         1 => Set { 1 => folder, 2 => grantee, 3 => remove, 4 => add },
