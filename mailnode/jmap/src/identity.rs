@@ -98,7 +98,7 @@ impl Identities {
         let (pipeline, user) = (&call.jmap.pipeline, &call.user.account);
         let mut list = Vec::new();
         for (name, address) in pipeline.sender_addresses(user) {
-            let id = format!("I{}", content_state(&address.key().into()));
+            let id = format!("I{}", content_state(&Value::String(address.key())));
             let mut identity = defaults(&id, &name, &address, false);
             let own = saved.remove(&id).unwrap_or_default();
             identity.extend(own.into_iter().filter(|(name, _)| is_editable(name)));

@@ -165,7 +165,7 @@ async fn copy_one(
 /// Fills in the blobs. They are read one at a time, under a single reservation that also covers the result.
 async fn assemble(account: &Account, segments: Vec<Segment>) -> Result<(Bytes, Reservation), SetError> {
     let limit = account.jmap.max_message_size;
-    let (mut found, mut missing, mut estimate, mut largest) = (HashMap::new(), Vec::new(), 0, 0);
+    let (mut found, mut missing, mut estimate, mut largest) = (HashMap::new(), Vec::new(), 0usize, 0usize);
     for segment in &segments {
         match segment {
             Segment::Literal(bytes) => estimate += bytes.len(),
@@ -183,7 +183,7 @@ async fn assemble(account: &Account, segments: Vec<Segment>) -> Result<(Bytes, R
         return Err(blobs_not_found(missing));
     }
     let memory = account.jmap.memory().replicate(estimate.min(limit) + 2 * largest, 1).await?;
-    let mut raw = Vec::with_capacity(estimate.min(limit));
+    let mut raw: Vec<u8> = Vec::with_capacity(estimate.min(limit));
     for segment in segments {
         match segment {
             Segment::Literal(bytes) => raw.extend(bytes),
@@ -192,7 +192,8 @@ async fn assemble(account: &Account, segments: Vec<Segment>) -> Result<(Bytes, R
                     missing.push(id);
                     continue;
                 };
-                if raw.len() + content.len() / 3 * if is_message { 3 } else { 4 } > limit {
+                let encoded = if is_message { content.len() } else { content.len() / 3 * 4 };
+                if raw.len() + encoded > limit {
                     return Err(too_large(limit));
                 }
                 raw = blocking(move || {

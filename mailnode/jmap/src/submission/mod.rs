@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use quorumail_store::{RecordCommit, mailbox_data};
 use serde::Deserialize;
-use serde_json::json;
 
 use self::history::{History, Record, Stage};
 use crate::{
@@ -123,7 +122,7 @@ async fn update(call: &Call<'_>, id: &str, patch: &Object) -> Result<String, Set
     let current = record.to_json(history.now());
     let mut cancels = false;
     for (name, value) in patch.iter().filter(|(name, value)| current.get(name.as_str()) != Some(*value)) {
-        cancels = name == "undoStatus" && *value == json!("canceled");
+        cancels = name == "undoStatus" && *value == "canceled";
         if !cancels {
             return Err(SetError::invalid(name, "only undoStatus can be changed, and only to canceled"));
         }
