@@ -131,15 +131,16 @@ impl Mailbox<'_, '_> {
         Ok(Applied::Done)
     }
 
-    /// Records, at the MODSEQ that was last given, that messages entered or left a folder.
+    /// Records that messages entered or left a folder. `mod_seq` is the folder's highest MODSEQ after that.
     pub(crate) fn record_emails<'m>(
         &mut self,
         folder: FolderId,
+        mod_seq: ModSeq,
         entered: bool,
         messages: impl IntoIterator<Item = (Uid, &'m Message)>,
     ) -> Result<(), StoreError> {
         let Some(mut head) = head(&*self.txn, self.id)? else { return Ok(()) };
-        let (prefix, mod_seq) = (keys::mailbox(keys::EMAIL_EVENT, self.id), ModSeq(self.head.mod_seq));
+        let prefix = keys::mailbox(keys::EMAIL_EVENT, self.id);
         for (uid, message) in messages {
             let event = Event { entered, body: message.body, received: message.internal_date };
             self.txn.put(EventKey { mod_seq, folder, uid }.under(&prefix), records::encode(&event));
@@ -159,7 +160,8 @@ impl Mailbox<'_, '_> {
         messages: &[(Uid, Message)],
     ) -> Result<(), StoreError> {
         let visible = messages.iter().filter(|(_, message)| !message.flags.deleted());
-        self.record_emails(folder, false, visible.map(|(uid, message)| (*uid, message)))
+        let mod_seq = ModSeq(self.head.mod_seq);
+        self.record_emails(folder, mod_seq, false, visible.map(|(uid, message)| (*uid, message)))
     }
 
     /// Records that a folder is deleted with these last messages, which otherwise takes no MODSEQ.

@@ -194,7 +194,7 @@ impl Mailbox<'_, '_> {
         self.head.bytes += u64::from(message.body.len);
         self.count_flags(folder, uid, &message.flags, true);
         if !message.flags.deleted() {
-            self.record_emails(folder.id, true, [(uid, message)])?;
+            self.record_emails(folder.id, message.mod_seq, true, [(uid, message)])?;
         }
         self.list_keywords(folder.id, &message.flags)
     }
@@ -393,7 +393,8 @@ impl Mailbox<'_, '_> {
             self.count_flags(folder, uid, new, true);
         }
         if old.deleted() != new.deleted() {
-            self.record_emails(folder.id, old.deleted(), [(uid, message)])?;
+            let mod_seq = ModSeq(self.head.mod_seq);
+            self.record_emails(folder.id, mod_seq, old.deleted(), [(uid, message)])?;
         }
         Ok(())
     }

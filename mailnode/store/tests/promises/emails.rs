@@ -290,3 +290,22 @@ fn a_move_does_not_read_the_message_again() {
     node.run(copy(archive, &[Uid(1)], "INBOX", true, NO_QUOTA)).unwrap();
     assert_eq!(listed(&node), [id]);
 }
+
+#[test]
+fn a_guest_is_told_once_of_mail_that_is_brought_back_into_several_folders() {
+    let mut node = started();
+    let guest: Visible = Some([INBOX_NUMBER].into());
+    deliver(&mut node, "Archive", 1, 1);
+    let id = deliver(&mut node, "INBOX", 2, 2);
+    node.run(Op::DeleteFolder { mailbox: MAILBOX, folder: "Archive".to_owned() }).unwrap();
+    destroy(&mut node, &[Uid(1)]);
+    let before = state(&node, &guest);
+    // Recreating the folder takes a MODSEQ in the middle of the command.
+    let numbers = node.deleted(0).iter().map(|message| message.number).collect();
+    node.run(Op::Undelete { mailbox: MAILBOX, numbers, below: String::new(), quota: NO_QUOTA }).unwrap();
+    assert_eq!(all_changes(&node, &guest, Kind::Email, &before, 9).unwrap().created, [id]);
+
+    let after = state(&node, &guest);
+    let later = deliver(&mut node, "INBOX", 3, 3);
+    assert_eq!(all_changes(&node, &guest, Kind::Email, &after, 9).unwrap().created, [later]);
+}
