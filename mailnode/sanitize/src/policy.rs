@@ -77,8 +77,8 @@ pub(crate) fn clean(html: &str, context: Arc<Context>) -> String {
         .tag_attributes(HashMap::new())
         .generic_attributes(ATTRIBUTES.iter().copied().collect())
         .url_schemes(LINK_SCHEMES.into_iter().chain(["cid", "data"]).collect::<HashSet<_>>())
-        // A relative URL would point at the webmail.
-        .url_relative(UrlRelative::Deny)
+        // `filter` removes the message's relative URLs. `Deny` would also remove those that it writes for `cid:`.
+        .url_relative(UrlRelative::PassThrough)
         .link_rel(Some("noopener noreferrer"))
         .set_tag_attribute_value("a", "target", "_blank")
         .attribute_filter(move |element, attribute, value| filter(&context, element, attribute, value));

@@ -81,7 +81,8 @@ pub(crate) fn to_html(text: &str, format: TextFormat, collapse_quotes: bool, bud
         }
     }
     budget.is_exhausted |= source.next().is_some();
-    html.extend([&"</blockquote>".repeat(depth), if is_collapsing { QUOTE_END } else { "" }, "</div>"]);
+    html.push_str(&"</blockquote>".repeat(depth));
+    html.extend([if is_collapsing { QUOTE_END } else { "" }, "</div>"]);
     html
 }
 

@@ -6,7 +6,8 @@ import { formatAddress, isValid, parseAddresses, parseMailto, replyRecipients } 
 const parsed = (text) => parseAddresses(text).map(formatAddress);
 
 test("pasted lists are split at any separator", () => {
-  assert.deepEqual(parsed("a@x.org, b@x.org;c@x.org\nd@x.org\te@x.org f@x.org,"), [..."abcdef"].map((n) => `${n}@x.org`));
+  const list = "a@x.org, b@x.org;c@x.org\nd@x.org\te@x.org f@x.org,";
+  assert.deepEqual(parsed(list), [..."abcdef"].map((name) => `${name}@x.org`));
   assert.deepEqual(parsed('"Doe, Jane" <j@x.org>, Roe, Rick <r@x.org>; Al Ng al@x.org'), [
     '"Doe, Jane" <j@x.org>',
     '"Roe, Rick" <r@x.org>',
@@ -33,7 +34,8 @@ test("a reply goes to the author, or to the recipients of one's own message", ()
 });
 
 test("a mailto URL gives recipients, subject and text, and no other header field", () => {
-  assert.deepEqual(parseMailto("mailto:a+b@x.org?CC=c@x.org&subject=1+1%0D%0ABcc:%20d@x.org&body=a%0Ab?&from=e@x.org"), {
+  const url = "mailto:a+b@x.org?CC=c@x.org&subject=1+1%0D%0ABcc:%20d@x.org&body=a%0Ab?&from=e@x.org";
+  assert.deepEqual(parseMailto(url), {
     to: [{ name: null, email: "a+b@x.org" }],
     cc: [{ name: null, email: "c@x.org" }],
     bcc: [],

@@ -83,7 +83,7 @@ pub(super) fn imitates(host: &str, genuine: &str) -> bool {
 pub(super) fn mixes_scripts(host: &str) -> bool {
     idna::domain_to_unicode(host).0.split('.').any(|label| {
         label.contains(|c: char| c.is_ascii_alphabetic())
-            && label.contains(|c| matches!(c, '\u{370}'..='\u{52f}'))
+            && label.contains(|c: char| matches!(c, '\u{370}'..='\u{52f}'))
     })
 }
 

@@ -136,8 +136,10 @@ async fn move_to_junk(account: &Account, email: &Email) -> Result<bool, MailboxE
         },
         None => return Ok(false),
     };
-    for place in email.places.iter().filter(|place| Some(place.folder) != key) {
-        account.mailbox.copy(place.folder, &[place.uid], name, true).await?;
+    for place in &email.places {
+        if Some(place.folder) != key {
+            account.mailbox.copy(place.folder, &[place.uid], name, true).await?;
+        }
     }
     Ok(true)
 }

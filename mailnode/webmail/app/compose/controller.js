@@ -122,7 +122,9 @@ export class DraftController {
     const { saving, error } = this.state.value;
     const isFailing = saving === "retrying" || saving === "failed";
     const draft = { ...this.draft, ...changes };
-    this.#set({ draft, saving: isFailing ? saving : "pending", error: saving === "failed" ? error : null });
+    // Only the user's next edit dismisses an error; a finished upload must not.
+    const keepsError = saving === "failed" || Object.keys(changes).length === 0;
+    this.#set({ draft, saving: isFailing ? saving : "pending", error: keepsError ? error : null });
     this.#backupTimer ||= setTimeout(() => this.backUp(), BACKUP_DELAY_MS);
     if (saving !== "retrying") this.#schedule();
   }
@@ -215,7 +217,8 @@ export class DraftController {
    */
   imageUrl(cid) {
     const { blobId, name, type } = this.draft.attachments.find((each) => each.cid === cid) ?? {};
-    return this.#previews.get(cid) ?? (blobId ? downloadUrl(this.context.accountId, { blobId, name, type }) : undefined);
+    const stored = blobId ? downloadUrl(this.context.accountId, { blobId, name, type }) : undefined;
+    return this.#previews.get(cid) ?? stored;
   }
 
   /**
@@ -261,7 +264,8 @@ export class DraftController {
     const transfer = upload(this.context.accountId, source.file, onProgress, signal).then(
       (blobId) => {
         this.#setUpload(key, null);
-        this.change({ attachments: this.draft.attachments.map((each) => each.key === key ? { ...each, blobId } : each) });
+        this.#updateAttachments((each) => (each.key === key ? { blobId } : {}));
+        this.change({});
       },
       (error) => this.#setUpload(key, signal.aborted ? null : { progress: 0, error: explain(error) }),
     ).finally(() => this.#transfers.delete(transfer));

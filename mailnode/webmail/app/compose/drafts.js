@@ -12,7 +12,7 @@ const SEARCHED_DRAFTS = 50;
 const ONCE = { retry: false };
 
 /**
- * The attachments that go into the message, in the order of its parts. An image that was deleted from the text does not.
+ * The attachments that go into the message, in the order of its parts. An image deleted from the text does not.
  * @param {Attachment[]} attachments
  * @param {Set<string | null>} cids
  */
