@@ -56,7 +56,8 @@ impl Results {
                     "{name:?} is given as a value and a reference"
                 )));
             }
-            let reference = serde_json::from_value(arguments.remove(&marked).unwrap_or_default());
+            let reference =
+                serde_json::from_value::<Reference>(arguments.remove(&marked).unwrap_or_default());
             let value = self.lookup(&reference.map_err(|error| invalid(&error.to_string()))?)?;
             arguments.insert(name.to_owned(), value);
         }

@@ -77,7 +77,7 @@ impl<T> WithTree<T> {
             };
             let is_reachable =
                 !self.filter_as_tree || parent.is_none_or(|parent| matching.contains(&parent.key));
-            if is_reachable && filter.matches(&|tests: &Vec<Test>| tests.iter().all(&passes)) {
+            if is_reachable && filter.matches(&|tests: &Vec<Test>| tests.iter().all(passes)) {
                 matching.insert(node.key);
             }
         }
