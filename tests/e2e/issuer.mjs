@@ -26,14 +26,16 @@ service.on("beforeTokenSigning", (token, request) => {
   state.authorization = request.headers.authorization ?? null;
 });
 
-const server = createServer({ key: readFileSync(keyFile), cert: readFileSync(certificateFile) }, (request, response) => {
+const tls = { key: readFileSync(keyFile), cert: readFileSync(certificateFile) };
+const server = createServer(tls, (request, response) => {
   const url = new URL(request.url, issuer.url);
   if (state.down) {
     response.writeHead(502).end();
   } else if (url.pathname === "/authorize" && !url.searchParams.has("confirmed")) {
     // A real provider shows a page, so the browser returns from another site and withholds Strict cookies.
     url.searchParams.set("confirmed", "1");
-    response.writeHead(200, { "Content-Type": "text/html" }).end(`<a href="${url.href.replaceAll("&", "&amp;")}">Confirm</a>`);
+    const page = `<a href="${url.href.replaceAll("&", "&amp;")}">Confirm</a>`;
+    response.writeHead(200, { "Content-Type": "text/html" }).end(page);
   } else {
     service.requestHandler(request, response);
   }
