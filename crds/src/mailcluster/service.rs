@@ -144,7 +144,7 @@ pub enum PublicPort {
     Imaps,
     /// HTTP for client autoconfiguration.
     Web,
-    /// HTTPS for MTA-STS, client autoconfiguration and unsubscribe links.
+    /// HTTPS for webmail, JMAP, the account pages, MTA-STS, client autoconfiguration and unsubscribe links.
     Https,
     /// ManageSieve with STARTTLS.
     ManageSieve,
