@@ -206,7 +206,7 @@ def test_a_draft_is_valid_mime_and_no_value_injects_a_header(dev):
     found = alice.get(draft["id"], fetchTextBodyValues=True)
     assert (found["size"], found["threadId"], found["hasAttachment"]) == (draft["size"], draft["threadId"], True)
     assert [value["value"] for value in found["bodyValues"].values()] == ["Grüße\n"]
-    pdf = found["attachments"][1]
+    pdf = found["attachments"][1] | {"partId": None}
     forward = alice.draft(BOB, attachments=[pdf, {"blobId": draft["blobId"], "type": "message/rfc822"}])
     copy, attached = alice.get(forward["id"])["attachments"]
     assert (copy["size"], alice.client.download(copy["blobId"]).body) == (len(content), content)

@@ -258,7 +258,11 @@ fn groups(raw: &[u8]) -> Vec<Group> {
 fn date(raw: &[u8]) -> Option<mail_parser::DateTime> {
     let line = [raw, b"\n"].concat();
     let parsed = MessageStream::new(&line).parse_date();
-    parsed.as_datetime().cloned().filter(mail_parser::DateTime::is_valid)
+    parsed.as_datetime().cloned().filter(mail_parser::DateTime::is_valid).or_else(|| {
+        // mail-parser misses a named zone after a time without seconds.
+        let time = jiff::fmt::rfc2822::parse(std::str::from_utf8(raw).ok()?.trim()).ok()?;
+        mail_parser::DateTime::parse_rfc3339(&time.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string())
+    })
 }
 
 /// The texts between angle brackets, without white space.
