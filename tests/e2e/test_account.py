@@ -406,6 +406,8 @@ def test_a_ticket_is_opened_read_and_answered_without_its_internal_notes(world):
     browser.click("Send")
     assert "My phone shows <no> new mail" in browser.text
     (acknowledgement,) = eventually(lambda: inbox(world, ASKER, "We have received your request"))
+    # Only mail to a confirmed address repeats the subject.
+    assert b"My phone shows <no> new mail" in acknowledgement
     number = int(re.search(rb"Its number is #(\d+)", acknowledgement)[1])
     desk.json("ticket", "note", number, "-m", "Internal: asked twice before")
     desk.json("ticket", "reply", number, "-m", "Please create an app password and enter that on the phone.")
@@ -428,7 +430,7 @@ def test_a_ticket_is_opened_read_and_answered_without_its_internal_notes(world):
     session.post(f"/account/tickets/{number}", twice)
     eventually(lambda: "on its way" not in session.get(f"/account/tickets/{number}").visible)
     ticket = desk.json("ticket", "show", number)
-    assert (ticket["state"], ticket["requester"], ticket["unconfirmed"]) == ("open", ASKER, False)
+    assert (ticket["state"], ticket["requester"]) == ("open", ASKER)
     assert [event["text"] for event in ticket["history"]].count(twice["text"]) == 1
     browser.open(f"/account/tickets/{number}")
     inspect(browser, "ticket")
