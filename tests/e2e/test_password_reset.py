@@ -28,6 +28,7 @@ from console import (
 )
 from dev import BIN, Dev
 from mail import login, message, no_verification, opens, send, split
+from portal import Client, url
 
 FACTS = {"postalAddress": "12 Mill Lane, Leeds LS1 4AB", "phone": "+44 113 496 0123", "memberNumber": "M-0042"}
 NEW = "plum kettle orbit"
@@ -222,6 +223,16 @@ def test_unused_mailboxes_are_found_and_archived(console, tmp_path):
     assert unused("0s")[DORMANT]["suspended"]
     assert [b"Subject: unread" in path.read_bytes() for path in (tmp_path / DORMANT).glob("[cn]*/*")] == [True]
     assert [entry["target"] for entry in console.audit("mailbox.archive")] == [DORMANT]
+
+
+def test_one_browser_stays_signed_in_to_the_console_and_the_account_pages(console):
+    staff, user = console.login(AGENT), Client(url(console.dev))
+    # Browsers share cookies between the ports of a host, as under `make dev`.
+    user.cookies = staff.cookies
+    assert eventually(lambda: user.sign_in(AGENT).status == 303)
+    assert staff.get("/access/", follow=False).status == 200
+    staff.post("/logout")
+    assert user.get("/account/security", follow=False).status == 200
 
 
 def test_without_a_desk_a_chosen_password_outlasts_edits_restarts_and_a_lost_cluster(tmp_path):

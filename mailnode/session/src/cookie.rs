@@ -4,7 +4,8 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorumail_store::{BrowserSession, MailboxId, SecretHash};
 
-const NAME: &str = "__Host-session";
+/// Differs from the console's cookie: both may be served on one host, and browsers share cookies between its ports.
+const NAME: &str = "__Host-mail-session";
 /// `Lax`, so that a link in a mail program and the return from an identity provider find the user signed in.
 const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Lax";
 
