@@ -7,7 +7,7 @@ use askama::Template;
 use axum::{extract::Path, http::StatusCode};
 use quorumail_access::support::{self, SupportDesk};
 use quorumail_store::{
-    RecordWrite, StoredRecord,
+    RecordWrite, StoredRecord, Timestamp,
     support::{
         CLOSED_WITH_MAIL, MAX_SUBJECT_CHARS, MAX_TEXT_CHARS, TICKET_REQUESTS, TicketRequest,
         requester_prefix, ticket_events_prefix, ticket_key,
@@ -38,13 +38,18 @@ struct Ticket {
     requester: String,
     unconfirmed: bool,
     state: String,
+    received_at: String,
     updated_at: String,
 }
 
 impl Ticket {
     fn is_own(&self, visit: &Visit) -> bool {
-        self.requester == visit.user.account.address.key()
-            && parse_time(&self.updated_at) >= held_since(visit)
+        self.belongs_to(&visit.user.account.address.key(), held_since(visit))
+    }
+
+    /// A ticket from before `since` is that of a previous holder of the address, even if staff have touched it since.
+    fn belongs_to(&self, address: &str, since: Timestamp) -> bool {
+        self.requester == address && parse_time(&self.received_at) >= since
     }
 
     fn is_closed(&self) -> bool {
@@ -371,6 +376,20 @@ async fn submit(visit: &Visit, ticket: Option<&Ticket>, form: &Form) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ticket_of_the_previous_holder_stays_hidden_after_staff_close_it() {
+        let record = serde_json::json!({
+            "requester": "alice@example.org",
+            "receivedAt": "2027-01-01T00:00:00Z",
+            "updatedAt": "2027-03-01T00:00:00Z"
+        });
+        let ticket: Ticket = serde_json::from_value(record).unwrap();
+        let (before, after) = (parse_time("2026-12-01T00:00:00Z"), parse_time("2027-02-01T00:00:00Z"));
+        assert!(ticket.belongs_to("alice@example.org", before));
+        assert!(!ticket.belongs_to("alice@example.org", after));
+        assert!(!ticket.belongs_to("bob@example.org", before));
+    }
 
     #[test]
     fn the_requester_sees_only_texts_that_they_wrote_or_were_sent() {
