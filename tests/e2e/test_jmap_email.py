@@ -6,6 +6,7 @@ import re
 import smtplib
 import subprocess
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -183,6 +184,21 @@ def test_many_emails_change_with_a_few_commands(dev):
     # Each command has one MODSEQ.
     assert sum("\\Seen" in line for line in lines) == 100
     assert len({re.search(r"MODSEQ \((\d+)\)", line)[1] for line in lines}) == 1
+
+
+def test_concurrent_removals_from_two_mailboxes_leave_a_copy(dev):
+    clients = [User(dev, DORA, node) for node in (0, 1)]
+    dora = clients[0]
+    boxes = [dora.box["drafts"], dora.box["trash"]]
+    keys = [dora.add(b"Subject: %d\r\n\r\n" % n, mailboxIds=dict.fromkeys(boxes, True))["id"] for n in range(5)]
+    with ThreadPoolExecutor(2) as pool:
+        for key in keys:
+            removals = [
+                pool.submit(client.update, "Email/set", key, {f"mailboxIds/{box}": None})
+                for client, box in zip(clients, boxes, strict=True)
+            ]
+            assert [removal.result() for removal in removals] != [None, None]
+    assert dora.call("Email/get", ids=keys, properties=["mailboxIds"])["notFound"] == []
 
 
 def test_a_draft_is_valid_mime_and_no_value_injects_a_header(dev):

@@ -3,6 +3,10 @@
 //! Each round locates the emails, takes the next step for each, and merges equal steps into one command. It ends when
 //! every email is as requested, so a message that another client has moved in the meantime is found again. A copy is
 //! expunged only in a round that has seen the email in all its new mailboxes.
+//!
+//! Unless the email is destroyed, a copy is first flagged `\Deleted`, which hides it, and expunged only if the next
+//! round still finds another copy. Of two requests that remove each other's remaining copy, at least one finds none
+//! and takes its flag back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +27,8 @@ use crate::{
     patch::unescape,
 };
 
-/// Copy, move, keywords, expunge and the final check, and as many again for changes by other clients.
-const MAX_ROUNDS: usize = 10;
+/// Copy, move, keywords, hide, expunge and the final check, and as many again for changes by other clients.
+const MAX_ROUNDS: usize = 12;
 /// Commands in flight. Raft commits concurrent ones together.
 const COMMANDS_AT_ONCE: usize = 32;
 /// Messages of one command.
@@ -46,7 +50,12 @@ pub(super) struct Change {
     /// Other properties, which must equal the current ones (RFC 8620 5.3).
     immutable: Object,
     destroys: bool,
+    /// The copies that the previous round has flagged `\Deleted`.
+    hidden: Vec<Message>,
 }
+
+/// One copy of an email.
+type Message = (FolderKey, Uid);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Action {
@@ -170,6 +179,34 @@ impl Change {
     }
 
     /// The actions of this round; none once the email is as requested.
+    fn advance(
+        &mut self,
+        email: Option<&Email>,
+        rights: impl Fn(FolderKey) -> Rights,
+    ) -> Result<Vec<(Message, Action)>, SetError> {
+        let hidden = std::mem::take(&mut self.hidden);
+        if !hidden.is_empty() {
+            let is_other = |place: &Place| !hidden.contains(&(place.folder, place.uid));
+            let has_other = email.is_some_and(|email| email.places.iter().any(is_other));
+            let action = if has_other { Action::Expunge } else { Action::RemoveFlags(deleted()) };
+            return Ok(hidden.into_iter().map(|message| (message, action.clone())).collect());
+        }
+        let Some(email) = email else {
+            return if self.destroys { Ok(Vec::new()) } else { Err(SetError::not_found()) };
+        };
+        let mut step = Vec::new();
+        for (place, mut action) in self.next_step(email, rights)? {
+            let message = (place.folder, place.uid);
+            if action == Action::Expunge && !self.destroys {
+                self.hidden.push(message);
+                action = Action::AddFlags(deleted());
+            }
+            step.push((message, action));
+        }
+        Ok(step)
+    }
+
+    /// The next actions that bring the email closer to the request.
     fn next_step<'e>(
         &self,
         email: &'e Email,
@@ -220,8 +257,8 @@ pub(super) async fn run(
         for ((id, mut change), email) in open.into_iter().zip(emails) {
             match plan(account, &mut change, email.as_ref(), round == 0) {
                 Ok(step) if !step.is_empty() => {
-                    for (place, action) in step {
-                        commands.entry((place.folder, action)).or_default().insert(place.uid, next.len());
+                    for ((folder, uid), action) in step {
+                        commands.entry((folder, action)).or_default().insert(uid, next.len());
                     }
                     next.push((id, change));
                 }
@@ -241,19 +278,16 @@ pub(super) async fn run(
     outcomes
 }
 
-fn plan<'e>(
+fn plan(
     account: &Account,
     change: &mut Change,
-    email: Option<&'e Email>,
+    email: Option<&Email>,
     is_first: bool,
-) -> Result<Vec<(&'e Place, Action)>, SetError> {
-    let Some(email) = email else {
-        return if change.destroys && !is_first { Ok(Vec::new()) } else { Err(SetError::not_found()) };
-    };
+) -> Result<Vec<(Message, Action)>, SetError> {
     if is_first {
-        change.prepare(account, email)?;
+        change.prepare(account, email.ok_or_else(SetError::not_found)?)?;
     }
-    change.next_step(email, |key| account.folder_by_key(key).map_or(Rights::NONE, |folder| folder.rights))
+    change.advance(email, |key| account.folder_by_key(key).map_or(Rights::NONE, |folder| folder.rights))
 }
 
 /// Returns the failures by the positions of their emails.
@@ -305,8 +339,12 @@ async fn execute(
 
 /// As an IMAP client does it, so the messages can be undeleted in the same way.
 pub(super) async fn expunge(mailbox: &Mailbox, folder: FolderKey, uids: &[Uid]) -> Result<(), MailboxError> {
-    mailbox.store(folder, uids, StoreFlags::Add, Flags::from([Flag("\\Deleted".to_owned())]), None).await?;
+    mailbox.store(folder, uids, StoreFlags::Add, deleted(), None).await?;
     mailbox.expunge(folder, Some(uids)).await.map(drop)
+}
+
+fn deleted() -> Flags {
+    Flags::from([Flag("\\Deleted".to_owned())])
 }
 
 /// Reads the property `mailboxIds`.
@@ -349,17 +387,21 @@ mod tests {
 
     use super::*;
 
-    /// The next actions for an email in the folders `current` that is to be in `wanted`, each with its source folder.
-    fn step(current: &[u64], wanted: &[u64]) -> Result<Vec<(u64, Action)>, SetError> {
+    fn email_in(current: &[u64]) -> Email {
         let place = |folder: &u64| Place { folder: FolderKey(*folder), uid: Uid(1), flags: Flags::new() };
-        let email = Email {
+        Email {
             id: String::new(),
             thread_id: String::new(),
             received: Timestamp(0),
             size: 0,
             has_attachment: false,
             places: current.iter().map(place).collect(),
-        };
+        }
+    }
+
+    /// The next actions for an email in the folders `current` that is to be in `wanted`, each with its source folder.
+    fn step(current: &[u64], wanted: &[u64]) -> Result<Vec<(u64, Action)>, SetError> {
+        let email = email_in(current);
         let folders =
             Edit { whole: Some(wanted.iter().copied().map(FolderKey).collect()), ..Edit::default() };
         let step = Change { folders, ..Change::default() }.next_step(&email, |_| Rights::ALL)?;
@@ -375,5 +417,19 @@ mod tests {
         assert_eq!(step(&[2, 3], &[3]).unwrap(), [(2, Action::Expunge)]);
         assert!(step(&[3], &[3]).unwrap().is_empty());
         assert_eq!(step(&[1], &[]).unwrap_err().kind, "invalidProperties");
+    }
+
+    #[test]
+    fn a_copy_is_expunged_only_if_another_is_left_after_it_was_hidden() {
+        let first = (FolderKey(1), Uid(1));
+        for (left, action) in
+            [(Some(email_in(&[2])), Action::Expunge), (None, Action::RemoveFlags(deleted()))]
+        {
+            let folders = Edit { remove: BTreeSet::from([FolderKey(1)]), ..Edit::default() };
+            let mut change = Change { folders, ..Change::default() };
+            let step = change.advance(Some(&email_in(&[1, 2])), |_| Rights::ALL).unwrap();
+            assert_eq!(step, [(first, Action::AddFlags(deleted()))]);
+            assert_eq!(change.advance(left.as_ref(), |_| Rights::ALL).unwrap(), [(first, action)]);
+        }
     }
 }
