@@ -402,6 +402,15 @@ def test_a_submission_is_refused_as_smtp_refuses_it(dev, user, sender, author, t
     assert user == MUTE or refusal["description"].removeprefix(f"{to}: ") in str(smtp.value)
 
 
+def test_concurrent_identical_submissions_become_one(dev):
+    clients = [User(dev, DORA, node) for node in (0, 1, 2)]
+    draft, later = clients[0].draft(ALICE), envelope(DORA, ALICE, HOLDFOR="3600")
+    with ThreadPoolExecutor(3) as pool:
+        [key] = set(pool.map(lambda client: client.send(draft, later)["id"], clients))
+    assert clients[1].call("EmailSubmission/query", filter={"emailIds": [draft["id"]]})["ids"] == [key]
+    assert clients[2].update("EmailSubmission/set", key, {"undoStatus": "canceled"}) is None
+
+
 def test_the_sending_limit_holds_a_submission(dev):
     printer = User(dev, PRINTER)
     sent = printer.send(printer.draft(ALICE, BOB))

@@ -1,7 +1,8 @@
 //! The recent submissions of a user, one record each, and their changes.
 //!
 //! A record is written before its message is accepted. If the outcome stays unknown, the client's retry finds the
-//! record, reuses its queue id, and so cannot send the message twice.
+//! record, reuses its queue id, and so cannot send the message twice. Records are added one at a time, so the same holds
+//! for concurrent requests.
 
 use quorumail_access::{data::MailboxData, groups, mailbox::MailboxError};
 use quorumail_store::{QueueId, RecordCondition, RecordWrite, Timestamp};
@@ -14,6 +15,10 @@ use crate::{args::Changes, dates, records};
 const KEY_PREFIX: &str = "state/jmap/submission/";
 /// Rewritten whenever old records are dropped. Changes from before its version are unknown.
 const PRUNED_KEY: &str = "state/jmap/submission/pruned";
+/// Rewritten with every new record, on the condition that it has not changed since the history was read.
+pub(super) const ADDED_KEY: &str = "state/jmap/submission-added";
+/// Attempts of a conditional write while other requests write too.
+pub(super) const MAX_ATTEMPTS: usize = 32;
 /// Beyond this many records, or this many bytes, the older half of those that are not pending is dropped.
 const MAX_RECORDS: usize = 200;
 const MAX_BYTES: usize = 1 << 20;
@@ -105,6 +110,23 @@ impl Record {
         records::unchanged(&self.key(), self.version)
     }
 
+    /// Writes the outcome of an attempt, unless a concurrent request has recorded that the message was accepted.
+    pub(super) async fn settle(&self, data: &MailboxData, outcome: RecordWrite) -> Result<(), MailboxError> {
+        let key = self.key();
+        for _ in 0..MAX_ATTEMPTS {
+            let stored = data.get(&[key.as_str()]).await?.pop();
+            let version = stored.as_ref().map_or(0, |stored| stored.version);
+            let record = stored.and_then(|stored| serde_json::from_slice::<Self>(&stored.value).ok());
+            if record.is_some_and(|record| record.stage != Stage::Accepting) {
+                return Ok(());
+            }
+            if data.commit(vec![records::unchanged(&key, version)], vec![outcome.clone()]).await? {
+                return Ok(());
+            }
+        }
+        Err(MailboxError::Unavailable)
+    }
+
     fn key(&self) -> String {
         format!("{KEY_PREFIX}{}", self.id)
     }
@@ -142,13 +164,22 @@ impl History {
         self.visible().filter(|record| record.undo_status(self.now) == "pending")
     }
 
-    /// An earlier request for the same email and envelope that is still pending, or whose outcome is unknown.
-    pub(super) fn same_request(&self, email_id: &str, envelope: &EnvelopeSpec) -> Option<&Record> {
+    /// An earlier request for the same email and envelope that is still pending, whose outcome is unknown, or that was
+    /// accepted after the [`History::version`] `since`, at which this request began.
+    pub(super) fn same_request(
+        &self,
+        email_id: &str,
+        envelope: &EnvelopeSpec,
+        since: u64,
+    ) -> Option<&Record> {
         let unknown = self.records.iter().filter(|record| {
             record.stage == Stage::Accepting && self.now < record.send_at.plus_millis(RETRY_WINDOW_MILLIS)
         });
+        let concurrent =
+            self.visible().filter(|record| record.stage == Stage::Accepted && record.version > since);
         unknown
             .chain(self.pending())
+            .chain(concurrent)
             .find(|record| record.email_id == email_id && record.envelope == *envelope)
     }
 
@@ -165,17 +196,21 @@ impl History {
         old.chain([records::put(PRUNED_KEY, &0)]).collect()
     }
 
+    /// Of the latest change that clients can see.
+    pub(super) fn version(&self) -> u64 {
+        self.accepted().map(|record| record.version).fold(self.pruned, u64::max)
+    }
+
     /// The latest version, and the latest release that has passed: a submission becomes final without a write.
     pub(super) fn state(&self) -> String {
-        let version = self.accepted().map(|record| record.version).fold(self.pruned, u64::max);
+        let version = self.version();
         format!("{version}-{}", self.released().map(|record| record.send_at.0).max().unwrap_or(0))
     }
 
     pub(super) fn changes(&self, since: &str) -> Option<Changes> {
         let (version, released) = since.split_once('-')?;
         let (version, released) = (version.parse::<u64>().ok()?, released.parse::<i64>().ok()?);
-        let latest = self.accepted().map(|record| record.version).fold(self.pruned, u64::max);
-        if version < self.pruned || version > latest {
+        if version < self.pruned || version > self.version() {
             return None;
         }
         let mut changes = Changes { new_state: self.state(), ..Changes::default() };
@@ -241,7 +276,7 @@ mod tests {
 
         let changes = now.changes(&since).unwrap();
         assert_eq!([changes.created, changes.updated, changes.destroyed], [["d"], ["a"], ["c"]]);
-        let repeats = |id| now.same_request(id, &EnvelopeSpec::default()).is_some();
+        let repeats = |id| now.same_request(id, &EnvelopeSpec::default(), now.version()).is_some();
         assert_eq!(["a", "b", "e"].map(repeats), [false, true, true]);
     }
 
@@ -250,5 +285,12 @@ mod tests {
         let records = (0..MAX_RECORDS).map(|n| record(&n.to_string(), 1, if n == 0 { 500 } else { 0 }));
         let writes = history(records.collect(), 100).pruning();
         assert_eq!((writes.len(), writes[0].key.as_str()), (MAX_RECORDS / 2 + 1, "state/jmap/submission/1"));
+    }
+
+    #[test]
+    fn a_submission_that_was_sent_during_the_request_is_not_repeated() {
+        let now = history(vec![record("a", 7, 0)], 100);
+        let repeats = |since: u64| now.same_request("a", &EnvelopeSpec::default(), since).is_some();
+        assert_eq!([6, 7].map(repeats), [true, false]);
     }
 }

@@ -64,12 +64,14 @@ pub(crate) async fn changes(call: &mut Call<'_>, args: Args) -> MethodResult {
 
 pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     let SubmissionSetArgs { set: args, on_success_update_email, on_success_destroy_email } = args.parse()?;
-    let mut response = args.begin(&read(call, &args.account_id).await?.state())?;
+    let (state, since) =
+        read(call, &args.account_id).await.map(|history| (history.state(), history.version()))?;
+    let mut response = args.begin(&state)?;
     let account = call.account(&args.account_id).await?;
     // The email of each submission that was created, updated or destroyed.
     let mut emails = HashMap::new();
     for (creation_id, object) in &args.create {
-        let outcome = send::send(call, &account, object).await.map(|record| {
+        let outcome = send::send(call, &account, object, since).await.map(|record| {
             call.created(creation_id, &record.id);
             let mut created = record.to_json(quorumail_access::groups::now());
             if let Some(created) = created.as_object_mut() {

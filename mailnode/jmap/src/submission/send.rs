@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     envelope::{EnvelopeSpec, Parsed, invalid_recipients},
-    history::{History, Record, Stage},
+    history::{ADDED_KEY, History, MAX_ATTEMPTS, Record, Stage},
 };
 use crate::{
     account::Account,
@@ -23,7 +23,7 @@ use crate::{
         stored::{self, blocking},
     },
     error::{MethodError, SetError},
-    identity,
+    identity, records,
 };
 
 /// Copies of a message while it is normalised, checked and signed.
@@ -31,8 +31,13 @@ const MESSAGE_COPIES: usize = 4;
 /// Delayed submissions of one user.
 const MAX_PENDING: usize = 100;
 
-/// Sends the email, and returns the submission's record.
-pub(super) async fn send(call: &Call<'_>, account: &Account, object: &Object) -> Result<Record, SetError> {
+/// Sends the email, and returns the submission's record. `since` is the version of the history when the call began.
+pub(super) async fn send(
+    call: &Call<'_>,
+    account: &Account,
+    object: &Object,
+    since: u64,
+) -> Result<Record, SetError> {
     if let Some(other) =
         object.keys().find(|name| !["identityId", "emailId", "envelope"].contains(&name.as_str()))
     {
@@ -73,7 +78,7 @@ pub(super) async fn send(call: &Call<'_>, account: &Account, object: &Object) ->
         first_version: None,
         version: 0,
     };
-    let record = announce(call, record).await?;
+    let record = announce(call, record, since).await?;
     if record.stage == Stage::Accepting { submit(call, record, parsed, body).await } else { Ok(record) }
 }
 
@@ -142,21 +147,27 @@ async fn check(call: &Call<'_>, envelope: &Parsed, body: &[u8]) -> Result<(), Se
 }
 
 /// Writes the record, or returns that of an earlier request which this one repeats.
-async fn announce(call: &Call<'_>, record: Record) -> Result<Record, SetError> {
+async fn announce(call: &Call<'_>, record: Record, since: u64) -> Result<Record, SetError> {
     let data = call.mailbox.data();
-    let history = History::read(&data).await?;
-    if let Some(earlier) = history.same_request(&record.email_id, &record.envelope) {
-        return Ok(earlier.clone());
+    for _ in 0..MAX_ATTEMPTS {
+        // Before the history, which may take several reads.
+        let added = data.get(&[ADDED_KEY]).await?.pop().map_or(0, |stored| stored.version);
+        let history = History::read(&data).await?;
+        if let Some(earlier) = history.same_request(&record.email_id, &record.envelope, since) {
+            return Ok(earlier.clone());
+        }
+        if record.is_delayed && history.pending().count() >= MAX_PENDING {
+            return Err(
+                SetError::new("rateLimit").describe(format!("at most {MAX_PENDING} messages can be delayed"))
+            );
+        }
+        let mut writes = history.pruning();
+        writes.extend([record.put(), records::put(ADDED_KEY, &0)]);
+        if data.commit(vec![records::unchanged(ADDED_KEY, added)], writes).await? {
+            return Ok(record);
+        }
     }
-    if record.is_delayed && history.pending().count() >= MAX_PENDING {
-        return Err(
-            SetError::new("rateLimit").describe(format!("at most {MAX_PENDING} messages can be delayed"))
-        );
-    }
-    let mut writes = history.pruning();
-    writes.push(record.put());
-    data.commit(Vec::new(), writes).await?;
-    Ok(record)
+    Err(MethodError::unavailable().into())
 }
 
 async fn submit(
@@ -188,13 +199,14 @@ async fn submit(
             record.stage = Stage::Accepted;
             record.is_delayed &= matches!(accepted, Accepted::Queued(_));
             // The message is durable, so this is a success even if the record cannot say so. It cannot be cancelled then.
-            record.is_delayed &= data.commit(Vec::new(), vec![record.put()]).await.is_ok();
+            let is_recorded = record.settle(&data, record.put()).await.is_ok();
+            record.is_delayed &= is_recorded;
             Ok(record)
         }
         // The message may have been stored, so the record stays for the client's retry.
         Err(rejection) if rejection.code == 451 => Err(refusal("serverUnavailable", &rejection)),
         Err(rejection) => {
-            drop(data.commit(Vec::new(), vec![record.delete()]).await);
+            drop(record.settle(&data, record.delete()).await);
             Err(match rejection.enhanced {
                 "5.3.4" => too_large(jmap.max_message_size),
                 "4.3.1" => refusal("serverUnavailable", &rejection),
