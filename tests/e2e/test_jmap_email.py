@@ -14,6 +14,7 @@ import jmap
 import mail
 import managesieve
 from dev import BIN, Dev, people
+from test_alerts import rot
 from test_lists import PASSWORD, mailing_list, resource
 
 NAMES = "alice bob carol dora team full mute printer away".split()
@@ -290,6 +291,30 @@ def test_odd_mime_is_readable(dev, raw, expected, text, has_problem):
         "isEncodingProblem": has_problem,
         "isTruncated": False,
     }
+
+
+def test_a_corrupt_message_does_not_hide_the_others(dev):
+    alice, words = User(dev, ALICE), uuid.uuid4().hex.encode()
+    with alice.imap() as imap:
+        for text in (b"before", words, b"after"):
+            ok(imap.append("Archive", None, None, b"Subject: neighbours\r\n\r\n" + text + b"\r\n"))
+        ok(imap.select("Archive"))
+        keys = re.findall(r"EMAILID \((\w+)\)", b" ".join(ok(imap.fetch("1:*", "(EMAILID)"))).decode())[-3:]
+    assert alice.call("Email/get", ids=keys, properties=["size"])["notFound"] == []
+
+    def replicas():
+        journals = (dev.directory / "data").glob("node-*/data/journal/*")
+        return {path.parent for path in journals if words in path.read_bytes()}
+
+    mail.wait_for(lambda: len(replicas()) == 3, what="the message on every replica")
+    repair = rot(dev, words)
+    try:
+        found = alice.call("Email/get", ids=keys, fetchTextBodyValues=True)
+        snippets = alice.call("SearchSnippet/get", filter={"text": "after"}, emailIds=keys)["list"]
+    finally:
+        repair()
+    assert ([one["preview"] for one in found["list"]], found["notFound"]) == (["before", "after"], [keys[1]])
+    assert snippets[-1]["preview"] == "<mark>after</mark>"
 
 
 def test_a_snippet_is_escaped_and_marks_the_terms(dev):

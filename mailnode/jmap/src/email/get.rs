@@ -2,6 +2,9 @@
 //!
 //! Header properties, the preview and the list of parts come from cached digests. A message is read only for body
 //! values and the headers of parts, one at a time and within the memory budget.
+//!
+//! A message that no replica can read is not found, as when the email index leaves it out, so that it does not hide
+//! the others.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -9,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorumail_access::mailbox::{FolderKey, emails::Email};
+use quorumail_access::mailbox::{FolderKey, MailboxError, emails::Email};
 use quorumail_memory::SMALL_MESSAGE;
 use quorumail_message::mime;
 use quorumail_store::{Octets, Uid};
@@ -60,6 +63,13 @@ struct Collector<'a, 'c> {
     kinds: Vec<u8>,
     objects: HashMap<String, Object>,
     bytes: usize,
+}
+
+enum Rendered {
+    Object(Object),
+    /// The message is no longer in its place.
+    Moved,
+    Unreadable,
 }
 
 pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
@@ -166,19 +176,36 @@ impl<'a, 'c> Collector<'a, 'c> {
         }
         let mut moved = Vec::new();
         for (folder, mut emails) in by_folder {
+            // Halved after each failure, until the unreadable message is alone.
+            let mut at_once = emails.len();
             while !emails.is_empty() {
-                let uids: Vec<Uid> = emails.keys().copied().collect();
-                let page =
-                    account.mailbox.messages(folder, &uids, Octets::Nothing, self.kinds.clone()).await?;
+                let uids: Vec<Uid> = emails.keys().copied().take(at_once).collect();
+                let page = match account
+                    .mailbox
+                    .messages(folder, &uids, Octets::Nothing, self.kinds.clone())
+                    .await
+                {
+                    Err(MailboxError::Unreadable) if uids.len() > 1 => {
+                        at_once = uids.len() / 2;
+                        continue;
+                    }
+                    Err(MailboxError::Unreadable) => {
+                        emails.pop_first();
+                        at_once = emails.len();
+                        continue;
+                    }
+                    page => page?,
+                };
                 for found in page {
                     let Some((_, email)) = emails.pop_first() else { break };
-                    let object = match found {
+                    let rendered = match found {
                         Some(found) => self.render(account, &email, found.digests).await?,
-                        None => None,
+                        None => Rendered::Moved,
                     };
-                    match object {
-                        Some(object) => self.add(email.id, object)?,
-                        None => moved.push(email.id),
+                    match rendered {
+                        Rendered::Object(object) => self.add(email.id, object)?,
+                        Rendered::Moved => moved.push(email.id),
+                        Rendered::Unreadable => {}
                     }
                 }
             }
@@ -192,13 +219,12 @@ impl<'a, 'c> Collector<'a, 'c> {
         self.call.check_response_size(self.bytes)
     }
 
-    /// `None` if the message is no longer in its place.
     async fn render(
         &self,
         account: &Account,
         email: &Email,
         digests: Vec<Bytes>,
-    ) -> Result<Option<Object>, MethodError> {
+    ) -> Result<Rendered, MethodError> {
         let mut digests: HashMap<u8, Bytes> = self.kinds.iter().copied().zip(digests).collect();
         let structure = match digests.remove(&STRUCTURE_DIGEST) {
             Some(json) => serde_json::from_slice(&json).map_err(|_| MethodError::new("serverFail"))?,
@@ -212,8 +238,12 @@ impl<'a, 'c> Collector<'a, 'c> {
         let memory = account.jmap.memory().load(needed, CONTENT_COPIES).await?;
         let mut raw = Bytes::new();
         if needed > 0 {
-            let Some(read) = stored::read(account, email, 0..needed).await? else { return Ok(None) };
-            raw = read;
+            raw = match stored::read(account, email, 0..needed).await {
+                Ok(Some(read)) => read,
+                Ok(None) => return Ok(Rendered::Moved),
+                Err(MailboxError::Unreadable) => return Ok(Rendered::Unreadable),
+                Err(error) => return Err(error.into()),
+            };
         }
         if is_cut {
             header = raw.slice(..mime::header_end(&raw).unwrap_or(raw.len()));
@@ -228,6 +258,6 @@ impl<'a, 'c> Collector<'a, 'c> {
         })
         .await??;
         drop(memory);
-        Ok(Some(object))
+        Ok(Rendered::Object(object))
     }
 }

@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use mail_parser::decoders::html::html_to_text;
-use quorumail_access::emails::search_terms;
+use quorumail_access::{emails::search_terms, mailbox::MailboxError};
 use quorumail_text::fold;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -67,8 +67,12 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
         if !(terms.subject.is_empty() && terms.body.is_empty()) {
             let length = SOURCE_BYTES.min(email.size as usize);
             let _memory = call.jmap.memory().load(length, 8).await?;
-            let (raw, terms) =
-                (stored::read(&account, &email, 0..length).await?.unwrap_or_default(), Arc::clone(&terms));
+            let raw = match stored::read(&account, &email, 0..length).await {
+                // RFC 8621 5: a snippet that cannot be determined is null.
+                Err(MailboxError::Unreadable) => None,
+                read => read?,
+            };
+            let (raw, terms) = (raw.unwrap_or_default(), Arc::clone(&terms));
             (subject, preview) = blocking(move || snippet(&raw, &terms)).await?;
         }
         list.push(json!({"emailId": id, "subject": subject, "preview": preview}));
