@@ -427,6 +427,12 @@ def test_a_submission_is_refused_as_smtp_refuses_it(dev, user, sender, author, t
     assert user == MUTE or refusal["description"].removeprefix(f"{to}: ") in str(smtp.value)
 
 
+def test_a_submission_with_a_huge_header_is_refused(dev):
+    alice = User(dev, ALICE)
+    raw = f"From: {ALICE}\r\nTo: {BOB}".encode() + b",\r\n a@b" * 80_000 + b"\r\n\r\nx\r\n"
+    assert alice.send(alice.add(raw, mailboxIds={alice.box["drafts"]: True}))["type"] == "invalidEmail"
+
+
 def test_concurrent_identical_submissions_become_one(dev):
     clients = [User(dev, DORA, node) for node in (0, 1, 2)]
     draft, later = clients[0].draft(ALICE), envelope(DORA, ALICE, HOLDFOR="3600")

@@ -109,7 +109,7 @@ fn evaluate(value: &Value, path: &[String], bytes_left: &mut usize) -> Result<Va
 }
 
 /// The depth is bounded by that of the JSON parser, and one level for each call.
-fn memory_of(value: &Value) -> usize {
+pub(crate) fn memory_of(value: &Value) -> usize {
     match value {
         Value::String(text) => VALUE_BYTES + text.len(),
         Value::Array(items) => VALUE_BYTES + items.iter().map(memory_of).sum::<usize>(),

@@ -21,7 +21,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    render::{BodyArgs, CONTENT, METADATA, Selection, Source, json_len},
+    render::{BodyArgs, CONTENT, METADATA, Selection, Source, response_bytes},
     stored::{self, HEADER_DIGEST, HEADER_DIGEST_BYTES, MAX_ATTEMPTS, PREVIEW_DIGEST, blocking},
 };
 use crate::{
@@ -129,7 +129,7 @@ pub(crate) async fn parse(call: &mut Call<'_>, args: Args) -> MethodResult {
         }
         let (selection, blob_id) = (Arc::clone(&selection), id.clone());
         let object = blocking(move || render_blob(&selection, &blob_id, &raw)).await??;
-        bytes += json_len(&object);
+        bytes += response_bytes(&object);
         call.check_response_size(bytes)?;
         parsed.insert(id, Value::Object(object));
     }
@@ -214,7 +214,7 @@ impl<'a, 'c> Collector<'a, 'c> {
     }
 
     fn add(&mut self, id: String, object: Object) -> Result<(), MethodError> {
-        self.bytes += json_len(&object);
+        self.bytes += response_bytes(&object);
         self.objects.insert(id, object);
         self.call.check_response_size(self.bytes)
     }

@@ -10,8 +10,14 @@ use quorumail_text::decode_header;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
+use crate::reference::memory_of;
+
 /// Bytes of a field name, an address, a message id or a URL, so that it fits on a line (RFC 5322 2.1.1).
 const MAX_ATOM_BYTES: usize = 900;
+/// Bytes of a field that are parsed as a list. An address of two bytes takes about 800 as a JSON value.
+const MAX_LIST_BYTES: usize = 128 << 10;
+/// Memory at which a list is cut: about 2,500 addresses or fields.
+const MAX_LIST_MEMORY: usize = 2 << 20;
 
 /// The properties that stand for a header field. RFC 8621 4.1.3.
 const SHORTHANDS: [(&str, &str, Form); 11] = [
@@ -97,7 +103,7 @@ impl HeaderProperty {
     pub(crate) fn read(&self, header: &[u8]) -> Value {
         let values = raw_values(header, &self.field);
         if self.all {
-            values.map(|raw| self.form.read(raw)).collect()
+            bounded(values.map(|raw| self.form.read(raw)))
         } else {
             values.last().map_or(Value::Null, |raw| self.form.read(raw))
         }
@@ -138,17 +144,18 @@ impl Form {
     }
 
     fn read(self, raw: &[u8]) -> Value {
-        let list = |items: Vec<String>| if items.is_empty() { Value::Null } else { items.into() };
+        let list = |items: Vec<String>| if items.is_empty() { Value::Null } else { bounded(items) };
         match self {
             Self::Raw => String::from_utf8_lossy(raw).replace('\0', "").into(),
             Self::Text => clean(&decode_header(raw)).into(),
-            Self::Addresses => {
-                json!(groups(raw).into_iter().flat_map(|group| group.addresses).collect::<Vec<_>>())
+            Self::Addresses => bounded(groups(list_start(raw)).into_iter().flat_map(|group| group.addresses)),
+            Self::GroupedAddresses => {
+                let group = |group: Group| json!({"name": group.name, "addresses": bounded(group.addresses)});
+                bounded(groups(list_start(raw)).into_iter().map(group))
             }
-            Self::GroupedAddresses => json!(groups(raw)),
-            Self::MessageIds => list(message_ids(raw)),
+            Self::MessageIds => list(message_ids(list_start(raw))),
             Self::Date => date(raw).map_or(Value::Null, |date| date.to_rfc3339().into()),
-            Self::Urls => list(bracketed(raw)),
+            Self::Urls => list(bracketed(list_start(raw))),
         }
     }
 
@@ -179,7 +186,30 @@ impl Form {
 /// The property `headers`: all fields in their order, raw.
 pub(crate) fn all(header: &[u8]) -> Value {
     let field = |(name, whole): (&[u8], &[u8])| json!({"name": String::from_utf8_lossy(name), "value": Form::Raw.read(raw_value(whole))});
-    mime::fields(header).map(field).collect()
+    bounded(mime::fields(header).map(field))
+}
+
+/// The items as a JSON array, cut at [`MAX_LIST_MEMORY`].
+fn bounded<T: Serialize>(items: impl IntoIterator<Item = T>) -> Value {
+    let (mut list, mut memory) = (Vec::new(), 0);
+    for item in items {
+        let value = json!(item);
+        memory += memory_of(&value);
+        list.push(value);
+        if memory >= MAX_LIST_MEMORY {
+            break;
+        }
+    }
+    Value::Array(list)
+}
+
+/// The whole items within the first [`MAX_LIST_BYTES`] of a field.
+fn list_start(raw: &[u8]) -> &[u8] {
+    if raw.len() <= MAX_LIST_BYTES {
+        return raw;
+    }
+    let end = raw[..MAX_LIST_BYTES].iter().rposition(|byte| matches!(byte, b',' | b'>'));
+    &raw[..end.map_or(0, |at| at + 1)]
 }
 
 /// The addresses in all fields of this name.

@@ -1,6 +1,6 @@
 //! The properties of an Email that follow from its message, for `Email/get` and `Email/parse`. RFC 8621 4.1, 4.2.
 
-use std::io;
+use std::{cell::Cell, io};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,6 +10,7 @@ use crate::{
     args::{Object, or_default},
     error::MethodError,
     parts::{Bodies, Part, Structure},
+    reference::memory_of,
 };
 
 /// The properties that do not depend on the message's content.
@@ -41,6 +42,10 @@ const PART_DEFAULTS: [&str; 10] =
 const MAX_PROPERTIES: usize = 100;
 /// Bytes of header that one email's properties may scan, since each header property can return all of it.
 const MAX_HEADER_WORK: usize = 16 << 20;
+/// Memory that the header properties of one email may take. The default ones stay below it with any header.
+const MAX_HEADER_MEMORY: usize = 32 << 20;
+/// How many times its length in JSON an email may take in memory, before it counts as longer.
+const MEMORY_PER_BYTE: usize = 16;
 
 /// The arguments that `Email/get` and `Email/parse` share.
 #[derive(Debug, Default, Deserialize)]
@@ -74,6 +79,25 @@ pub(super) struct Source<'a> {
     pub(super) structure: &'a Structure,
     /// The first [`Selection::bytes_needed`] of the message.
     pub(super) raw: &'a [u8],
+}
+
+/// The remainder of [`MAX_HEADER_MEMORY`].
+struct HeaderBudget(Cell<usize>);
+
+impl HeaderBudget {
+    /// The value, or null once the budget is spent.
+    fn spend(&self, read: impl FnOnce() -> Value) -> Value {
+        if self.is_spent() {
+            return Value::Null;
+        }
+        let value = read();
+        self.0.set(self.0.get().saturating_sub(memory_of(&value)));
+        value
+    }
+
+    fn is_spent(&self) -> bool {
+        self.0.get() == 0
+    }
 }
 
 impl Selection {
@@ -118,33 +142,34 @@ impl Selection {
         if self.lists_parts() {
             work += header_bytes(&source.structure.root) * header_readers(&self.part_properties);
         }
+        let too_large =
+            || MethodError::too_large("a message has too large a header for so many header properties");
         if work > MAX_HEADER_WORK {
-            return Err(MethodError::too_large(
-                "a message has too large a header for so many header properties",
-            ));
+            return Err(too_large());
         }
-        let bodies = source.structure.bodies();
+        let (bodies, budget) = (source.structure.bodies(), HeaderBudget(Cell::new(MAX_HEADER_MEMORY)));
         let mut object = Object::new();
         for (name, field) in &self.properties {
             let value = match field {
-                Some(field) => field.read(source.header),
-                None => metadata.remove(name).unwrap_or_else(|| self.content(name, source, &bodies)),
+                Some(field) => budget.spend(|| field.read(source.header)),
+                None => metadata.remove(name).unwrap_or_else(|| self.content(name, source, &bodies, &budget)),
             };
             object.insert(name.clone(), value);
         }
-        Ok(object)
+        if budget.is_spent() { Err(too_large()) } else { Ok(object) }
     }
 
     fn lists_parts(&self) -> bool {
         ["bodyStructure", "textBody", "htmlBody", "attachments"].iter().any(|name| self.wants(name))
     }
 
-    fn content(&self, name: &str, source: &Source<'_>, bodies: &Bodies<'_>) -> Value {
-        let list = |parts: &[&Part]| parts.iter().map(|part| self.part(part, source)).collect::<Value>();
+    fn content(&self, name: &str, source: &Source<'_>, bodies: &Bodies<'_>, budget: &HeaderBudget) -> Value {
+        let list =
+            |parts: &[&Part]| parts.iter().map(|part| self.part(part, source, budget)).collect::<Value>();
         match name {
-            "headers" => headers::all(source.header),
+            "headers" => budget.spend(|| headers::all(source.header)),
             "preview" => source.preview.into(),
-            "bodyStructure" => self.part(&source.structure.root, source),
+            "bodyStructure" => self.part(&source.structure.root, source, budget),
             "textBody" => list(&bodies.text),
             "htmlBody" => list(&bodies.html),
             "attachments" => list(&bodies.attachments),
@@ -159,12 +184,12 @@ impl Selection {
     }
 
     /// The depth is bounded by that of a [`Structure`].
-    fn part(&self, part: &Part, source: &Source<'_>) -> Value {
+    fn part(&self, part: &Part, source: &Source<'_>, budget: &HeaderBudget) -> Value {
         let header = source.raw.get(part.header.clone()).unwrap_or_default();
         let mut object = Object::new();
         for (name, field) in &self.part_properties {
             let value = match (field, name.as_str()) {
-                (Some(field), _) => field.read(header),
+                (Some(field), _) => budget.spend(|| field.read(header)),
                 (_, "partId") => json!(part.id),
                 (_, "blobId") => json!(part.id.as_ref().map(|id| format!("{}-{id}", source.blob_id))),
                 (_, "size") => part.size.into(),
@@ -175,7 +200,7 @@ impl Selection {
                 (_, "cid") => json!(part.cid),
                 (_, "language") => json!(part.language),
                 (_, "location") => json!(part.location),
-                (_, "headers") => headers::all(header),
+                (_, "headers") => budget.spend(|| headers::all(header)),
                 _ => Value::Null,
             };
             object.insert(name.clone(), value);
@@ -184,7 +209,7 @@ impl Selection {
         if part.id.is_none() {
             object.insert(
                 "subParts".to_owned(),
-                part.parts.iter().map(|part| self.part(part, source)).collect(),
+                part.parts.iter().map(|part| self.part(part, source, budget)).collect(),
             );
         }
         Value::Object(object)
@@ -227,8 +252,13 @@ impl Selection {
     }
 }
 
+/// What an email counts against the size of the response.
+pub(super) fn response_bytes(object: &Object) -> usize {
+    json_len(object).max(object.values().map(memory_of).sum::<usize>() / MEMORY_PER_BYTE)
+}
+
 /// The length of an object in JSON.
-pub(super) fn json_len(object: &Object) -> usize {
+fn json_len(object: &Object) -> usize {
     struct Counter(usize);
     impl io::Write for Counter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -308,5 +338,27 @@ mod tests {
         assert_eq!(needed, 0);
         let (parts, _) = rendered("htmlBody", json!({"bodyProperties": ["header:content-type"]}));
         assert_eq!(parts[1], json!({"header:content-type": " image/png"}));
+    }
+
+    #[test]
+    fn a_huge_header_takes_bounded_memory() {
+        let header = format!("To: {}\r\n{}", "a@b,".repeat(10_000), "a:\r\n".repeat(10_000));
+        let structure = Structure::of(MESSAGE);
+        let source =
+            Source { blob_id: "M1", header: header.as_bytes(), preview: "", structure: &structure, raw: b"" };
+        let render = |properties: Vec<String>| {
+            Selection::new(properties, BodyArgs::default()).unwrap().render(Object::new(), &source)
+        };
+        for name in ["to", "headers", "header:a:asGroupedAddresses:all"] {
+            let object = render(vec![name.to_owned()]).unwrap();
+            assert!(object[name].as_array().unwrap().len() >= 1000, "{name}");
+            assert!(memory_of(&object[name]) < 3 << 20, "{name}");
+        }
+        let forms = ["asAddresses", "asAddresses:all", "asGroupedAddresses", "asGroupedAddresses:all"];
+        let spellings =
+            ["to", "To", "tO", "TO"].map(|field| forms.map(|form| format!("header:{field}:{form}")));
+        let mut many = spellings.concat();
+        many.push("headers".to_owned());
+        assert_eq!(render(many).unwrap_err().kind, "requestTooLarge");
     }
 }

@@ -28,6 +28,8 @@ use crate::{
 
 /// Copies of a message while it is normalised, checked and signed.
 const MESSAGE_COPIES: usize = 4;
+/// Bytes of a message's header. Its addresses take many times as much when they are parsed.
+const MAX_HEADER_BYTES: usize = 512 << 10;
 /// Delayed submissions of one user.
 const MAX_PENDING: usize = 100;
 
@@ -89,6 +91,10 @@ fn envelope(
     identity: &Address,
     header: &[u8],
 ) -> Result<EnvelopeSpec, SetError> {
+    if header.len() > MAX_HEADER_BYTES {
+        let text = format!("the header may have at most {MAX_HEADER_BYTES} bytes");
+        return Err(SetError::new("invalidEmail").describe(text).with("properties", vec!["headers"]));
+    }
     let authors = headers::addresses(header, "From");
     if authors.is_empty() {
         let error = SetError::new("invalidEmail").describe("the message has no From address");
