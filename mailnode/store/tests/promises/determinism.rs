@@ -198,6 +198,22 @@ pub fn partition_op() -> impl Strategy<Value = Op> {
     ]
 }
 
+/// What JMAP adds. It is not part of [`partition_op`], whose operations also run below level 3.
+fn jmap_op() -> impl Strategy<Value = Op> {
+    let time = || (0..50i64).prop_map(Timestamp);
+    let queued = || (0..6u128).prop_map(QueueId);
+    prop_oneof![
+        4 => (1..=MAILBOXES, 0..3u128).prop_map(|(id, secret)| Op::TrackEmails { mailbox: MailboxId(id), secret }),
+        1 => (0..3u128, time()).prop_map(|(id, until)| Op::KeepUpload { upload: UploadId(id), until }),
+        1 => (queued(), time(), time()).prop_map(|(id, due, until)| Op::PostponeQueued { id, due, until }),
+        1 => (queued(), time()).prop_map(|(id, due)| {
+            let write = RecordWrite { key: "state/cancelled".to_owned(), value: Some("1".into()), version: 0 };
+            let space = mailbox_data::space(MailboxId(1));
+            Op::CancelQueued { id, due, commit: RecordCommit { space, conditions: Vec::new(), writes: vec![write] } }
+        }),
+    ]
+}
+
 /// A log: some ids come twice, indexes have gaps (entries of consensus itself).
 pub fn log(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Vec<(u64, Command)>> {
     let one = (op, 0..400u128, 0..100i64, vec(any::<u8>(), 0..40), 1..3u64);
@@ -278,7 +294,13 @@ pub fn check(group: u32, log: &[(u64, Command)], sizes: &[usize], cut: prop::sam
     let reached = cut.checked_sub(1).map_or(0, |last| log[last].0);
     assert_eq!(restarted.position(group), reached);
     let upload = |(_, command): &&(u64, Command)| {
-        matches!(command.op, Op::WithUpload { .. } | Op::WithSharedBody { .. } | Op::RestoreMessages { .. })
+        matches!(
+            command.op,
+            Op::WithUpload { .. }
+                | Op::WithSharedBody { .. }
+                | Op::RestoreMessages { .. }
+                | Op::KeepUpload { .. }
+        )
     };
     let from = cut - log[..cut].iter().rev().take(again).take_while(|entry| !upload(entry)).count();
     assert_eq!(in_batches(&restarted, group, &log[from..], sizes), outcomes[from..]);
@@ -327,6 +349,16 @@ proptest! {
     #[test]
     fn state_machine_is_deterministic(
         log in log(partition_op()),
+        sizes in vec(1..9usize, 1..4),
+        cut in any::<prop::sample::Index>(),
+        again in 0..5usize,
+    ) {
+        check(GROUP, &log, &sizes, cut, again);
+    }
+
+    #[test]
+    fn state_machine_is_deterministic_with_jmap(
+        log in log(prop_oneof![3 => partition_op(), 1 => jmap_op()]),
         sizes in vec(1..9usize, 1..4),
         cut in any::<prop::sample::Index>(),
         again in 0..5usize,

@@ -35,6 +35,7 @@ mod search;
 mod security;
 mod shared_bodies;
 mod snapshots;
+mod tagged_formats;
 mod unknown_fields;
 mod uploads;
 mod vault;
