@@ -357,7 +357,7 @@ mod tests {
         let forms = ["asAddresses", "asAddresses:all", "asGroupedAddresses", "asGroupedAddresses:all"];
         let spellings =
             ["to", "To", "tO", "TO"].map(|field| forms.map(|form| format!("header:{field}:{form}")));
-        let mut many = spellings.concat();
+        let mut many: Vec<String> = spellings.concat();
         many.push("headers".to_owned());
         assert_eq!(render(many).unwrap_err().kind, "requestTooLarge");
     }

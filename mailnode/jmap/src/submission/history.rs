@@ -1,8 +1,8 @@
 //! The recent submissions of a user, one record each, and their changes.
 //!
 //! A record is written before its message is accepted. If the outcome stays unknown, the client's retry finds the
-//! record, reuses its queue id, and so cannot send the message twice. Records are added one at a time, so the same holds
-//! for concurrent requests.
+//! record, reuses its queue id, and so cannot send the message twice. Records are added one at a time, so the same
+//! holds for concurrent requests.
 
 use quorumail_access::{data::MailboxData, groups, mailbox::MailboxError};
 use quorumail_store::{QueueId, RecordCondition, RecordWrite, Timestamp};
