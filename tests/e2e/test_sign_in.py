@@ -32,7 +32,7 @@ from portal import LOGIN, SCRIPT, Client, sign_in, signed_in, totp, url
 from test_password_reset import NEW, cli, subjects, submission
 
 SECURITY = "/account/security"
-COOKIE = "__Host-session"
+COOKIE = "__Host-mail-session"
 NAMES = ("mobile", "guessed", "forgetful", "changing", "leaving", "careful", "slowed")
 MOBILE, GUESSED, FORGETFUL, CHANGING, LEAVING, CAREFUL, SLOWED = (f"{name}@example.org" for name in NAMES)
 SENDER = "sender@example.org"
