@@ -30,7 +30,7 @@ MECHANISMS = ["OAUTHBEARER", "XOAUTH2"]
 SOURCES = (f"127.0.1.{n}" for n in itertools.count(1))
 
 
-def mail_cluster(issuer, nodes, **sso):
+def mail_cluster(issuer, nodes, /, **sso):
     spec = {"nodes": nodes, "partitions": 2, "sso": issuer.spec() | sso, "allowedNamespaces": ["club"]}
     spec["allowedDomains"] = [{"namespace": "club", "domains": ["club.example"]}]
     return manifest("MailCluster", "mail", spec)

@@ -24,7 +24,15 @@ const ATTRIBUTES = [...STRUCTURE_ATTRIBUTES, ...LAYOUT_ATTRIBUTES, QUOTE, STYLE]
 const LINK = /^(?:https?|mailto|tel):/i;
 const EMBEDDED_IMAGE = /^data:image\/(?:png|gif|jpeg|webp);base64,/;
 const UNSAFE_DECLARATION = /\\|url\s*\(|image-set|expression|position|behavior|binding/i;
+/** In a tag: a quoted value, or the name of an attribute that the Content-Security-Policy refuses. */
+const VALUE_OR_INLINE_CODE = /=\s*(?:"[^"]*"|'[^']*')|(?<=[\s"'/])(?:style|on[a-z]+)(?=\s*=)/gi;
 const QUOTE_STYLE = "margin:0 0 0 0.8ex;border-left:2px solid #b8bec6;padding-left:1ex";
+
+/** @param {string} match of VALUE_OR_INLINE_CODE */
+function renameInlineCode(match) {
+  if (match.startsWith("=")) return match;
+  return match.toLowerCase() === "style" ? STYLE : "data-qm-handler";
+}
 
 /**
  * Parses HTML into a document that loads and runs nothing, with allowed elements and attributes only.
@@ -34,7 +42,7 @@ function parse(html) {
   // These two steps only keep CSP violations out of the console. DOMPurify does not rely on them.
   const quiet = html
     .replace(/<style\b[^]*?(?:<\/style[^<>]*>?|$)|<(?:base|link|meta)\b[^<>]*>/gi, "")
-    .replace(/<[a-z][^<>]*>/gi, (tag) => tag.replace(/([\s"'/])style\s*=/gi, `$1${STYLE}=`));
+    .replace(/<[a-z][^<>]*>/gi, (tag) => tag.replace(VALUE_OR_INLINE_CODE, renameInlineCode));
   const allowed = { ALLOWED_TAGS: TAGS, ALLOWED_ATTR: ATTRIBUTES, ALLOW_DATA_ATTR: false, ALLOW_ARIA_ATTR: false };
   const options = { ...allowed, ADD_URI_SAFE_ATTR: [CID, STYLE], RETURN_DOM: /** @type {const} */ (true) };
   const body = /** @type {HTMLElement} */ (DOMPurify.sanitize(quiet, options));
