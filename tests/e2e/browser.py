@@ -33,6 +33,8 @@ FLAGS = [
     "--disable-sync",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.*, EXCLUDE localhost",
     "--hide-scrollbars",
+    # Without a mouse, headless Chromium would get the styles for touch screens.
+    "--blink-settings=primaryHoverType=2,availableHoverTypes=2,primaryPointerType=4,availablePointerTypes=4",
 ]
 
 # The visible element whose text is arguments[1], else the first that begins with it. Those in <main> come first.
