@@ -1103,6 +1103,14 @@ spec:
                     xn--bcher-kva.example
                   rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                     && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
+              allowUserForwarding:
+                description: |-
+                  Whether the user may forward mail. `false` also stops the user's existing forwarding and the `redirect` of the
+                  user's Sieve scripts; `forwarding` and `sieve` of this resource still apply. Defaults to the MailDomain's
+                  `allowUserForwarding`. If neither is set, the account page offers forwarding unless a SupportDesk has
+                  `permissions` approvers.
+                nullable: true
+                type: boolean
               autoReply:
                 description: |-
                   Out-of-office reply. Each sender gets it at most once in 7 days. A `vacation` action of the Sieve script takes
@@ -3073,6 +3081,89 @@ spec:
                         type: integer
                     type: object
                 type: object
+              sso:
+                description: |-
+                  Single sign-on with an OpenID Connect provider, for the web pages, the console, IMAP, SMTP and JMAP. Passwords
+                  keep working.
+                nullable: true
+                properties:
+                  addressClaim:
+                    description: The claim that holds the address of the user's mailbox.
+                      Defaults to `email`.
+                    maxLength: 256
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  audiences:
+                    description: The audiences (`aud`) accepted in tokens that IMAP,
+                      SMTP and JMAP clients present. Defaults to clientId.
+                    items:
+                      maxLength: 512
+                      minLength: 1
+                      type: string
+                    maxItems: 16
+                    type: array
+                  caSecretRef:
+                    description: |-
+                      Secret whose key `ca.crt` holds the PEM CA bundle for the provider's certificate. Defaults to the CAs that the
+                      image trusts.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  clientId:
+                    description: The ID of the client that is registered with the
+                      provider.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                  clientSecretRef:
+                    description: The client's secret. Omit it for a public client.
+                      A changed value is used without a restart.
+                    nullable: true
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  displayName:
+                    description: The provider's name on the login pages, after "Sign
+                      in with". Defaults to "single sign-on".
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  issuer:
+                    description: |-
+                      The provider's issuer URL, exactly as in its tokens, such as `https://login.example.org/realms/staff`. It is
+                      trusted to name the users of every domain of this cluster.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: sso.issuer must be an https:// URL without a query,
+                        as in https://login.example.org/realms/staff
+                      rule: self.matches(r'^(https://[A-Za-z0-9.:\[\]-]+|http://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?)(/[A-Za-z0-9._~%:/-]*)?$')
+                required:
+                - clientId
+                - issuer
+                type: object
               storage:
                 default:
                   deletionPolicy: Retain
@@ -3221,6 +3312,18 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a duration such as 90s, 1h30m or 5d
                       rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                type: object
+              welcome:
+                description: Sends each new mailbox a welcome message after its first
+                  login; `{}` sends the standard one. Off by default.
+                nullable: true
+                properties:
+                  text:
+                    description: Your own words, as plain text. They stand before
+                      the links.
+                    maxLength: 4000
+                    nullable: true
+                    type: string
                 type: object
             type: object
           status:
@@ -3494,6 +3597,25 @@ spec:
                 - message: every alias must be a host name in lower case, as in example.com,
                     or xn--bcher-kva.example for bücher.example
                   rule: self.all(a, a.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
+              allowUserForwarding:
+                description: Whether users may forward their mail, for mailboxes in
+                  the domain that set no `allowUserForwarding` of their own.
+                nullable: true
+                type: boolean
+              autodiscover:
+                description: |-
+                  The SRV records by which Outlook (`_autodiscover._tcp`) and JMAP clients (`_jmap._tcp`) find the mailnodes. No
+                  records if unset; leave it so while Exchange or Microsoft 365 serves some of the domain's users.
+                nullable: true
+                properties:
+                  host:
+                    default: false
+                    description: |-
+                      Also list a CNAME record at `autodiscover.<domain>`, for versions of Outlook that do not look up SRV records.
+                      The MailCluster's certificate must cover that name; one from `tls.issuerRef` does once the record is published,
+                      except for a tenant's domain.
+                    type: boolean
+                type: object
               catchAll:
                 description: |-
                   Address of the mailbox that receives mail for unknown addresses in the domain. If unset, or while that mailbox

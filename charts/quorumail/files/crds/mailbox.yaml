@@ -88,6 +88,14 @@ spec:
                 x-kubernetes-validations:
                 - message: every alias must be local-part@domain in lower case and ASCII, as in sales@example.org, with an international domain as xn--bcher-kva.example
                   rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
+              allowUserForwarding:
+                description: |-
+                  Whether the user may forward mail. `false` also stops the user's existing forwarding and the `redirect` of the
+                  user's Sieve scripts; `forwarding` and `sieve` of this resource still apply. Defaults to the MailDomain's
+                  `allowUserForwarding`. If neither is set, the account page offers forwarding unless a SupportDesk has
+                  `permissions` approvers.
+                nullable: true
+                type: boolean
               autoReply:
                 description: |-
                   Out-of-office reply. Each sender gets it at most once in 7 days. A `vacation` action of the Sieve script takes

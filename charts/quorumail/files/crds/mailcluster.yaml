@@ -1290,6 +1290,83 @@ spec:
                         type: integer
                     type: object
                 type: object
+              sso:
+                description: |-
+                  Single sign-on with an OpenID Connect provider, for the web pages, the console, IMAP, SMTP and JMAP. Passwords
+                  keep working.
+                nullable: true
+                properties:
+                  addressClaim:
+                    description: The claim that holds the address of the user's mailbox. Defaults to `email`.
+                    maxLength: 256
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  audiences:
+                    description: The audiences (`aud`) accepted in tokens that IMAP, SMTP and JMAP clients present. Defaults to clientId.
+                    items:
+                      maxLength: 512
+                      minLength: 1
+                      type: string
+                    maxItems: 16
+                    type: array
+                  caSecretRef:
+                    description: |-
+                      Secret whose key `ca.crt` holds the PEM CA bundle for the provider's certificate. Defaults to the CAs that the
+                      image trusts.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  clientId:
+                    description: The ID of the client that is registered with the provider.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                  clientSecretRef:
+                    description: The client's secret. Omit it for a public client. A changed value is used without a restart.
+                    nullable: true
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  displayName:
+                    description: The provider's name on the login pages, after "Sign in with". Defaults to "single sign-on".
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  issuer:
+                    description: |-
+                      The provider's issuer URL, exactly as in its tokens, such as `https://login.example.org/realms/staff`. It is
+                      trusted to name the users of every domain of this cluster.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: sso.issuer must be an https:// URL without a query, as in https://login.example.org/realms/staff
+                      rule: self.matches(r'^(https://[A-Za-z0-9.:\[\]-]+|http://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?)(/[A-Za-z0-9._~%:/-]*)?$')
+                required:
+                - clientId
+                - issuer
+                type: object
               storage:
                 default:
                   deletionPolicy: Retain
@@ -1418,6 +1495,16 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a duration such as 90s, 1h30m or 5d
                       rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                type: object
+              welcome:
+                description: Sends each new mailbox a welcome message after its first login; `{}` sends the standard one. Off by default.
+                nullable: true
+                properties:
+                  text:
+                    description: Your own words, as plain text. They stand before the links.
+                    maxLength: 4000
+                    nullable: true
+                    type: string
                 type: object
             type: object
           status:

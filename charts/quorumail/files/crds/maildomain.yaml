@@ -58,6 +58,24 @@ spec:
                 x-kubernetes-validations:
                 - message: every alias must be a host name in lower case, as in example.com, or xn--bcher-kva.example for bücher.example
                   rule: self.all(a, a.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
+              allowUserForwarding:
+                description: Whether users may forward their mail, for mailboxes in the domain that set no `allowUserForwarding` of their own.
+                nullable: true
+                type: boolean
+              autodiscover:
+                description: |-
+                  The SRV records by which Outlook (`_autodiscover._tcp`) and JMAP clients (`_jmap._tcp`) find the mailnodes. No
+                  records if unset; leave it so while Exchange or Microsoft 365 serves some of the domain's users.
+                nullable: true
+                properties:
+                  host:
+                    default: false
+                    description: |-
+                      Also list a CNAME record at `autodiscover.<domain>`, for versions of Outlook that do not look up SRV records.
+                      The MailCluster's certificate must cover that name; one from `tls.issuerRef` does once the record is published,
+                      except for a tenant's domain.
+                    type: boolean
+                type: object
               catchAll:
                 description: |-
                   Address of the mailbox that receives mail for unknown addresses in the domain. If unset, or while that mailbox
