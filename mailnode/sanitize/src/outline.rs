@@ -15,6 +15,11 @@ use crate::{
 const MAX_DEPTH: usize = 200;
 /// Most tokens that are read, including those that produce no output.
 const MAX_TOKENS: usize = 400_000;
+/// After this many rescans in a part, no text is joined to the one before it. The parser joins texts even across tags,
+/// when it moves them out of a table.
+const MAX_JOINED_RESCANS: usize = 1000;
+/// Ends a text node without being visible.
+const TEXT_BREAK: &str = "<wbr>";
 
 /// Left out with their content.
 const HIDDEN: [&str; 6] = ["svg", "math", "template", "select", "datalist", "xml"];
@@ -28,7 +33,7 @@ pub(crate) struct Outline<'a> {
 
 pub(crate) fn outline<'a>(html: &'a str, collapse_quotes: bool, budget: &mut Budget) -> Outline<'a> {
     let mut writer =
-        Writer { html: String::new(), open: Vec::new(), budget, has_content: false, quote: None };
+        Writer { html: String::new(), open: Vec::new(), budget, has_content: false, quote: None, rescans: 0 };
     let (mut style_sheets, mut body) = (Vec::new(), None);
     let mut tokens = Tokens(html);
     let mut count = 0;
@@ -92,15 +97,31 @@ struct Writer<'a> {
     has_content: bool,
     /// The quotation that ends the output so far.
     quote: Option<Range<usize>>,
+    /// The characters so far that [cause a rescan](policy::causes_rescan).
+    rescans: usize,
 }
 
 impl Writer<'_> {
     fn text(&mut self, text: &str) {
+        let needs_break = self.rescans > MAX_JOINED_RESCANS && text.contains(policy::causes_rescan);
+        if needs_break && self.budget.spend(size(TEXT_BREAK)) {
+            self.html.push_str(TEXT_BREAK);
+        }
         let text = self.budget.take(text);
         if text.split("&nbsp;").any(|piece| !piece.trim().is_empty()) {
             (self.has_content, self.quote) = (true, None);
         }
-        self.html.push_str(&text.replace('<', "&lt;"));
+        let mut written = 0;
+        for (number, (at, _)) in text.match_indices(policy::causes_rescan).enumerate() {
+            self.rescans += 1;
+            // These breaks are too rare to matter for the budget.
+            if number > 0 && number.is_multiple_of(policy::MAX_RESCANS) {
+                self.html.push_str(&text[written..at].replace('<', "&lt;"));
+                self.html.push_str(TEXT_BREAK);
+                written = at;
+            }
+        }
+        self.html.push_str(&text[written..].replace('<', "&lt;"));
     }
 
     fn start(&mut self, tag: &Tag<'_>) {

@@ -14,6 +14,10 @@ use url::Url;
 
 use crate::{css, images::Images};
 
+/// Most characters of one text node or attribute value that [cause a rescan](causes_rescan). Without a limit,
+/// serialising takes quadratic time.
+pub(crate) const MAX_RESCANS: usize = 256;
+
 /// Elements that the parser reopens when a block closes them. HTML standard 13.2.4.2.
 pub(crate) const FORMATTING: &[&str] =
     &["a", "b", "big", "code", "em", "font", "i", "s", "small", "strike", "strong", "tt", "u"];
@@ -69,6 +73,11 @@ pub(crate) fn is_attribute(name: &str) -> bool {
     ATTRIBUTES.contains(&name)
 }
 
+/// Whether html5ever's serialiser scans the rest of the text or value again at this character.
+pub(crate) fn causes_rescan(character: char) -> bool {
+    matches!(character, '&' | '\u{80}'..='\u{bf}')
+}
+
 /// Sanitises a fragment.
 pub(crate) fn clean(html: &str, context: Arc<Context>) -> String {
     let mut builder = Builder::empty();
@@ -81,7 +90,10 @@ pub(crate) fn clean(html: &str, context: Arc<Context>) -> String {
         .url_relative(UrlRelative::PassThrough)
         .link_rel(Some("noopener noreferrer"))
         .set_tag_attribute_value("a", "target", "_blank")
-        .attribute_filter(move |element, attribute, value| filter(&context, element, attribute, value));
+        .attribute_filter(move |element, attribute, value| {
+            filter(&context, element, attribute, value)
+                .filter(|value| value.matches(causes_rescan).nth(MAX_RESCANS).is_none())
+        });
     builder.clean(html).to_string()
 }
 

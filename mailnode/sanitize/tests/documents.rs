@@ -184,6 +184,20 @@ fn flowed_lines_are_joined() {
     assert!(body(&text("one \ntwo", TextFormat::Fixed)).contains("one \ntwo"));
 }
 
+/// The serialiser needs time quadratic in the escapes of one text or value.
+#[test]
+fn many_escapes_are_spread_over_text_nodes_and_drop_an_attribute() {
+    let moved_out_of_a_table = format!("<table>{}", "&\u{a0}&\u{a0}<tr>".repeat(2500));
+    for source in ["&\u{a0}".repeat(5000), moved_out_of_a_table] {
+        let rendered = html(&source);
+        let escapes = body(&rendered).split('<').map(|text| text.matches('&').count());
+        assert_eq!(escapes.clone().sum::<usize>(), 10_000);
+        assert!(escapes.max() < Some(1300));
+    }
+    let image = |escapes: usize| html(&format!("<img alt='{}'>", "&".repeat(escapes))).html;
+    assert!(image(256).contains("alt=\"&amp;") && !image(257).contains("alt=\"&amp;"));
+}
+
 #[test]
 fn huge_and_deeply_nested_mail_is_cut_to_a_bounded_document() {
     let formatting: String = (0..150).map(|n| format!("<b title={n}{}>", "x".repeat(2000))).collect();
@@ -203,7 +217,7 @@ fn huge_and_deeply_nested_mail_is_cut_to_a_bounded_document() {
         let rendered = html(&source);
         assert!(rendered.html.len() < 12 << 20, "{} bytes for {}", rendered.html.len(), &source[..30]);
         let mut depth = 0_usize;
-        for tag in body(&rendered).split('<').skip(1) {
+        for tag in body(&rendered).split('<').skip(1).filter(|tag| !tag.starts_with("wbr>")) {
             depth = if tag.starts_with('/') { depth.saturating_sub(1) } else { depth + 1 };
             assert!(depth < 512, "too deep: {}", &source[..30]);
         }
