@@ -349,9 +349,10 @@ mod tests {
         for minute in 0..4 {
             ours.push(backup(&repository, "here", nightly(), minute).await);
         }
-        let mut others = vec![backup(&repository, "lost", nightly(), 0).await];
-        others.push(backup(&repository, "here", Trigger::Manual(String::new()), 0).await);
-        others.push(backup(&repository, "here", Trigger::Policy("other".to_owned()), 0).await);
+        // Backups that start in the same millisecond may get the same name.
+        let mut others = vec![backup(&repository, "lost", nightly(), -1).await];
+        others.push(backup(&repository, "here", Trigger::Manual(String::new()), -2).await);
+        others.push(backup(&repository, "here", Trigger::Policy("other".to_owned()), -3).await);
         let policy: BackupPolicy = serde_yaml::from_str(POLICY).unwrap();
 
         let nothing = Location::Directory(dir.path().join("nothing"));
