@@ -12,7 +12,7 @@ import layout
     ("client", "replica", "client must not depend on consensus"),
     ("core", "backup", "core depends on store"),
     ("delivery", "store", "delivery must not depend on store"),
-    ("webmail", "access", "webmail has no row"),
+    ("unlisted", "access", "unlisted has no row"),
 ])
 def test_a_forbidden_dependency_is_reported(crate, dependency, message):
     graph = layout.workspace()
