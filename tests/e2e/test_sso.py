@@ -363,17 +363,20 @@ def test_a_node_starts_and_takes_passwords_while_the_provider_is_down(issuer, tm
         issuer.set(down=False)
 
 
-@pytest.mark.parametrize(
-    "sso, complaint",
-    [
-        ({"issuer": "http://id.example.invalid"}, "must be an https:// URL"),
-        ({"clientSecretRef": {"name": "sso"}}, "spec.sso.clientSecretRef needs a Secret sso with the key `password`"),
-    ],
-)
-def test_a_wrong_configuration_is_explained(issuer, tmp_path, sso, complaint):
-    dev = Dev(tmp_path, {"all.yaml": documents([mail_cluster(issuer, 1, **sso), issuer.secret()])}, nodes=1)
+def configured(issuer, directory, /, **sso):
+    return Dev(directory, {"all.yaml": documents([mail_cluster(issuer, 1, **sso), issuer.secret()])}, nodes=1)
+
+
+def test_an_issuer_without_tls_is_refused_like_any_invalid_resource(issuer, tmp_path):
+    with configured(issuer, tmp_path, issuer="http://id.example.invalid") as dev:
+        eventually(lambda: "must be an https:// URL" in logs(dev))
+        assert "id.example.invalid" not in (tmp_path / "data" / "node-0" / "mailnode.yaml").read_text()
+
+
+def test_a_missing_client_secret_is_explained(issuer, tmp_path):
+    dev = configured(issuer, tmp_path, clientSecretRef={"name": "sso"})
     try:
         assert dev.process.wait(60) != 0
     finally:
         dev.stop()
-    assert complaint in logs(dev)
+    assert "spec.sso.clientSecretRef needs a Secret sso with the key `password`" in logs(dev)
