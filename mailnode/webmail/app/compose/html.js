@@ -39,8 +39,10 @@ function renameInlineCode(match) {
  * @param {string} html
  */
 function parse(html) {
-  // These two steps only keep CSP violations out of the console. DOMPurify does not rely on them.
+  // These steps only avoid CSP violations. DOMPurify does not rely on them.
   const quiet = html
+    // Chromium tries to load media even in a document that is never displayed.
+    .replace(/<(?=(?:audio|video)\b)/gi, "<qm-")
     .replace(/<style\b[^]*?(?:<\/style[^<>]*>?|$)|<(?:base|link|meta)\b[^<>]*>/gi, "")
     .replace(/<[a-z][^<>]*>/gi, (tag) => tag.replace(VALUE_OR_INLINE_CODE, renameInlineCode));
   const allowed = { ALLOWED_TAGS: TAGS, ALLOWED_ATTR: ATTRIBUTES, ALLOW_DATA_ATTR: false, ALLOW_ARIA_ATTR: false };
