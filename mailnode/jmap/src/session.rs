@@ -29,17 +29,6 @@ use crate::{
 
 /// For the directory to show the latest shares. Without its majority, this node's replica will do.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(1);
-const EMAIL_SORT_OPTIONS: [&str; 9] = [
-    "receivedAt",
-    "size",
-    "from",
-    "to",
-    "subject",
-    "sentAt",
-    "hasKeyword",
-    "allInThreadHaveKeyword",
-    "someInThreadHaveKeyword",
-];
 
 pub(crate) async fn get(
     State(jmap): State<Arc<Jmap>>,
@@ -115,7 +104,7 @@ fn account(jmap: &Jmap, owner: &MailboxRecord, user: &User) -> Value {
             "maxSizeMailboxName": MAX_NAME_BYTES,
             // Base64 with its line ends takes 78 bytes for 57.
             "maxSizeAttachmentsPerEmail": jmap.max_message_size / 78 * 57,
-            "emailQuerySortOptions": EMAIL_SORT_OPTIONS,
+            "emailQuerySortOptions": crate::search::SORT_PROPERTIES,
             "mayCreateTopLevelMailbox": is_own || may_create_at_top(jmap, owner, user),
         },
     });

@@ -25,6 +25,7 @@ use quorumail_store::{QuarantinedMessage, Refusal, Timestamp};
 pub use hold::{Hold, hold, hold_copy, is_available};
 pub use manage::{MessageId, Releaser};
 pub use quorumail_store::QuarantineReason;
+pub use text::one_line;
 
 use crate::metrics::QuarantineMetrics;
 

@@ -53,7 +53,7 @@ fn defanged(text: &str) -> String {
 
 /// At most `max_chars` characters on one line, without terminal escapes and without characters that reorder or hide
 /// text (Unicode UAX 9).
-pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
+pub fn one_line(text: &str, max_chars: usize) -> String {
     let is_invisible = |c: &char| matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
     let visible = text.trim().chars().filter(|c| !is_invisible(c));

@@ -22,7 +22,7 @@ const MAX_TEXT_TERMS: usize = 32;
 const MAX_TEXT_BYTES: usize = 1024;
 /// The header fields that the `text` condition searches, besides the body.
 const TEXT_FIELDS: [&str; 5] = ["from", "to", "cc", "bcc", "subject"];
-const SORT_PROPERTIES: [&str; 9] = [
+pub(crate) const SORT_PROPERTIES: [&str; 9] = [
     "receivedAt",
     "size",
     "from",

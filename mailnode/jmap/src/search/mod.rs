@@ -2,6 +2,8 @@
 
 mod criteria;
 
+pub(crate) use criteria::SORT_PROPERTIES;
+
 use quorumail_access::emails::{Emails, EmailsError, Kind, ObjectId, Window};
 use serde::Deserialize;
 use serde_json::json;

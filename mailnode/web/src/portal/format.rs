@@ -1,5 +1,6 @@
 //! Sizes, times and other users' text as the pages show them.
 
+pub(crate) use quorumail_quarantine::one_line;
 use quorumail_store::Timestamp;
 
 /// A size such as `1.5 MiB`.
@@ -29,14 +30,6 @@ pub(crate) fn sentence(text: &str) -> String {
     let mut characters = text.trim_end_matches('.').chars();
     let first = characters.next().into_iter().flat_map(char::to_uppercase);
     first.chain(characters).chain(['.']).collect()
-}
-
-/// At most `max_chars` characters on one line, without those that reorder or hide text (Unicode UAX 9).
-pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
-    let is_invisible = |c: &char| matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
-    let visible = text.trim().chars().filter(|c| !is_invisible(c));
-    visible.map(|c| if is_break(c) { ' ' } else { c }).take(max_chars).collect()
 }
 
 #[cfg(test)]
