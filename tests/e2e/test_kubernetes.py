@@ -591,13 +591,15 @@ def test_an_update_to_another_image_loses_nothing_and_takes_one_pod_at_a_time(se
     assert (judged, judged_by_gitops(service)) == ({("InProgress", "Progressing")}, ("Current", "Healthy"))
 
 
-# One that cannot be had, and pods that start and end again and again.
+# One that cannot be had, and pods that start and end again and again. The limit is well below the 15 MiB with which a
+# mailnode starts: at that limit it thrashes for a long time before it is killed.
 NOT_WELL = {"image": {"image": "quorumail/quorumail:there-is-no-such-version"},
-            "memory": {"resources": {"requests": {"memory": "16Mi"}, "limits": {"memory": "16Mi"}}}}
+            "memory": {"resources": {"requests": {"memory": "8Mi"}, "limits": {"memory": "8Mi"}}}}
 
 
 @pytest.mark.parametrize("what", NOT_WELL)
 def test_an_update_that_does_not_get_well_is_taken_back(service, what):
+    mail.wait_for(lambda: settled(service), within=120, every=1, what="a revision to roll back to")
     before, spec = uids(service), service.get("-n", NAMESPACE, "mailcluster", "mail")["spec"]
     resources = spec.get("resources") and {"limits": None, **spec["resources"]}
 
@@ -612,10 +614,12 @@ def test_an_update_that_does_not_get_well_is_taken_back(service, what):
         assert "rolled back" in told["message"] and "correct the spec" in told["message"], told
         assert judged_by_gitops(service) == ("Failed", "Degraded")
 
-    assert_mail_went_on(watch_mail(service, update))
-    after = uids(service)
-    assert sum(before[pod] != after[pod] for pod in before) == 1, (before, after)
-    change(service, {"image": spec.get("image"), "resources": resources, "update": None})
+    try:
+        assert_mail_went_on(watch_mail(service, update))
+        after = uids(service)
+        assert sum(before[pod] != after[pod] for pod in before) == 1, (before, after)
+    finally:
+        change(service, {"image": spec.get("image"), "resources": resources, "update": None})
     mail.wait_for(lambda: settled(service) and service.condition("mailcluster", "mail", "Degraded").get("status") == "False",
                   within=120, every=1, what="the cluster as it was before")
     assert uids(service) == after
