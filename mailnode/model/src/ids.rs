@@ -54,6 +54,10 @@ number! {
     BodyId(u64)
 }
 number! {
+    /// One move of a mailbox between partitions. Later moves of that mailbox have higher ones.
+    MoveId(u64)
+}
+number! {
     /// Tells a cluster from others that had its name: a random number that lives and ends with its replicas. 0: it was
     /// founded before there were such numbers.
     Founding(u64)

@@ -21,6 +21,7 @@ mod limits;
 mod lists;
 mod mail_settings;
 pub mod mailbox_data;
+mod moves;
 mod op;
 mod outcome;
 mod parameters;
@@ -55,8 +56,8 @@ pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
 pub use ids::{
-    BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, PartitionId, QueueId, Timestamp, Uid,
-    UidValidity, UploadId,
+    BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, MoveId, PartitionId, QueueId,
+    Timestamp, Uid, UidValidity, UploadId,
 };
 pub use legacy::COMMAND_FORMAT;
 pub use levels::{
@@ -69,6 +70,10 @@ pub use limits::{
 };
 pub use lists::{ListPart, ListPost, PostState, Subscriber, SubscriberChange};
 pub use mail_settings::{MAX_USER_FORWARDED_TO, MAX_USER_SENDERS, MailSettings};
+pub use moves::{
+    MAX_MOVE_REASON_BYTES, MAX_UNFINISHED_MOVES, MoveChange, MovePhase, MoveRecord, MoveStep, MovedRecord,
+    Residence, ResidenceState,
+};
 pub use op::{FolderSource, MessageKey, Op, RestorePlace, StagedMessage, UploadedMessage};
 pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
 pub use quarantine::{

@@ -568,6 +568,33 @@ pub enum Op {
         /// Random; authenticates the mailbox's state strings.
         secret: u128,
     },
+
+    // ---- moving a mailbox between partitions, from level 3 ----
+    /// To the directory: changes the record of a mailbox's move.
+    ChangeMove {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// What to do.
+        change: crate::MoveChange,
+    },
+    /// To the source or the target of a move: takes a step.
+    StepMove {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// Which move.
+        id: crate::MoveId,
+        /// What to do.
+        step: crate::MoveStep,
+    },
+    /// Ties an operation that names no mailbox to one: it is refused unless this partition serves the mailbox, and its
+    /// remembered outcome moves with the mailbox. So does the upload of an [`Op::KeepUpload`]. May be wrapped in
+    /// [`Op::WithUpload`].
+    ForMailbox {
+        /// Target mailbox.
+        mailbox: MailboxId,
+        /// What to do.
+        op: Box<Op>,
+    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.
@@ -643,7 +670,7 @@ impl Op {
         match self {
             Self::WithUpload { upload, .. } => vec![*upload],
             Self::WithSharedBody { shared, .. } => shared.upload.into_iter().collect(),
-            Self::Unfiltered { op, .. } => op.uploads(),
+            Self::Unfiltered { op, .. } | Self::ForMailbox { op, .. } => op.uploads(),
             Self::RestoreMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             Self::AppendMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             Self::DropUploads(uploads) => uploads.clone(),

@@ -121,6 +121,8 @@ pub enum Applied {
     LeftQuarantine(Vec<(u64, Option<crate::QueueId>)>),
     /// Of [`Op::StoreFlagRanges`].
     StoredRanges(crate::StoredRanges),
+    /// Of [`MoveChange::Request`](crate::MoveChange::Request).
+    MoveRequested(crate::MoveId),
 }
 
 /// Why a command was refused; nothing was changed.
@@ -144,4 +146,11 @@ pub enum Refusal {
     /// The command makes no sense (a bad folder name, INBOX deleted ...).
     #[error("{0}")]
     Invalid(String),
+    /// The mailbox is frozen for a move, or has not arrived yet. Look up its partition again and repeat the command. Not
+    /// remembered, and the command's uploads are kept.
+    #[error("the mailbox is being moved to another partition")]
+    Moving,
+    /// The mailbox has left this partition. Look up its partition again and repeat the command. Not remembered.
+    #[error("the mailbox has moved to another partition")]
+    Moved,
 }

@@ -318,6 +318,8 @@ pub enum Reply {
     FolderCounts(Option<crate::FolderCounts>),
     /// Of [`Query::Flags`].
     Flags(crate::FlagTable),
+    /// The mailbox has left this partition or has not arrived yet. Look up its partition again. From level 3.
+    Moved,
 }
 
 /// A folder as SELECT shows it.
@@ -373,6 +375,11 @@ impl Query {
 }
 
 impl Reply {
+    /// Whether these bytes are [`Reply::Moved`], which also answers body, search and email queries.
+    pub fn is_moved(bytes: &[u8]) -> bool {
+        bytes.len() == 2 && matches!(Self::decode(bytes), Ok(Self::Moved))
+    }
+
     /// The bytes that travel between nodes.
     pub fn encode(&self) -> Bytes {
         let (reply, trailer) = (encode(REPLY_FORMAT, self), crate::parameters::trailer(self));

@@ -13,16 +13,16 @@ use super::{
     wire::{Fields, WireType, write_field},
 };
 use crate::{
-    AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BrowserSession, Command, CommandError,
-    CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId, FolderSource,
-    Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret, LoginHistory,
-    MailSettings, MailboxId, MailboxRecord, MessageKey, ModSeq, Op, PartitionId, PasswordChange,
-    PasswordOverride, Permissions, PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason,
-    QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
-    RecordCondition, RecordWrite, RestorePlace, Retention, Rights, SecretHash, SecurityChange, Share,
-    SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport,
-    StoredRetiredList, StoredSessions, StsMode, SubscriberChange, Subscription, Timestamp, Totp, Uid,
-    UidRange, UidValidity, UploadId, UploadedMessage,
+    AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BodyId, BrowserSession, Command,
+    CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
+    FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
+    LoginHistory, MailSettings, MailboxId, MailboxRecord, MessageKey, ModSeq, MoveChange, MoveId, MovePhase,
+    MoveRecord, MoveStep, MovedRecord, Op, PartitionId, PasswordChange, PasswordOverride, Permissions,
+    PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass,
+    QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace,
+    Retention, Rights, SecretHash, SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags,
+    StoredAcl, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StoredSessions, StsMode,
+    SubscriberChange, Subscription, Timestamp, Totp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -108,6 +108,17 @@ messages! {
         6 => client,
         7 => browser,
     }
+    MoveRecord {
+        1 => mailbox,
+        2 => id,
+        3 => from,
+        4 => to,
+        5 => phase,
+        6 => attempt,
+        7 => requested,
+        8 => changed,
+        9 => reason,
+    }
     StoredAcl { 1 => entries }
     AclEntry { 1 => folder, 2 => grantee, 3 => rights }
 }
@@ -164,6 +175,7 @@ messages! {
     RecordCondition { 1 => key, 2 => version }
     RecordWrite { 1 => key, 2 => value, 3 => version }
     StagedMessage { 1 => upload, 2 => flags, 3 => internal_date }
+    MovedRecord { 1 => key, 2 => value }
     UidRange { 1 => first, 2 => last }
     MessageKey { 1 => folder, 2 => uid }
     SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
@@ -258,6 +270,30 @@ oneofs! {
         230 => KeepUpload { 1 => upload, 2 => until },
         235 => PostponeQueued { 1 => id, 2 => due, 3 => until },
         236 => CancelQueued { 1 => id, 2 => due, 3 => commit },
+        240 => ChangeMove { 1 => mailbox, 2 => change },
+        241 => StepMove { 1 => mailbox, 2 => id, 3 => step },
+        242 => ForMailbox { 1 => mailbox, 2 => op },
+    }
+    MoveChange {
+        1 => Request { 1 => to, 2 => partitions },
+        2 => Start(id),
+        3 => Retry { 1 => id, 2 => attempt },
+        4 => Switch { 1 => id, 2 => attempt },
+        5 => Cancel { 1 => id, 2 => reason },
+        6 => Finish(id),
+    }
+    MoveStep {
+        1 => Track,
+        2 => Freeze { 1 => attempt, 2 => max_changes },
+        3 => Thaw { 1 => attempt },
+        4 => Release { 1 => to },
+        5 => Resume,
+        6 => Prepare,
+        7 => Body(body),
+        8 => Records { 1 => from, 2 => next, 3 => records, 4 => is_last },
+        9 => Open,
+        10 => Discard { 1 => to },
+        11 => Clean,
     }
     SecurityChange {
         1 => EnableTotp(totp),
@@ -311,6 +347,7 @@ oneofs! {
 enums! {
     DkimAlgorithm { 0 => Rsa, 1 => Ed25519 }
     ListRole { 0 => Member, 1 => Moderator, 2 => Owner }
+    MovePhase { 0 => Queued, 1 => Copying, 2 => Switched, 3 => Undoing, 4 => Done, 5 => Undone }
     Posting { 0 => Members, 1 => Moderated, 2 => Anyone, 3 => Owners }
     QuarantineReason { 0 => Spam, 1 => Policy, 2 => Malware, 3 => BlockedAttachment }
     QueueClass { 0 => Local, 1 => Remote, 2 => Bad, 3 => Held }
@@ -323,6 +360,7 @@ enums! {
 }
 
 newtypes! {
+    BodyId(u64),
     CommandId(u128),
     ContentHash([u8; 32]),
     Flag(String),
@@ -332,6 +370,7 @@ newtypes! {
     ListSecret([u8; 32]),
     MailboxId(u64),
     ModSeq(u64),
+    MoveId(u64),
     PartitionId(u32),
     QuarantineKey([u8; 32]),
     QueueId(u128),
