@@ -21,10 +21,6 @@ pub const FOLDER_ORDER_KEY: &str = "jmap/sort-order";
 pub const SCRIPT_PREFIX: &str = "sieve/script/";
 /// Prefix of the subscriptions to names.
 pub const SUBSCRIPTION_PREFIX: &str = "subscription/";
-/// The list of a user's uploads. Each entry has [`UPLOAD_ENTRY_BYTES`] and starts with the upload's id, big endian.
-pub const UPLOADS_KEY: &str = "state/jmap/uploads";
-/// Length of an entry of that list.
-pub const UPLOAD_ENTRY_BYTES: usize = 28;
 const SPACE_PREFIX: &str = "mailbox/";
 const FOLDER_PREFIX: &str = "folder/";
 

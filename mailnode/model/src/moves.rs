@@ -34,6 +34,8 @@ pub struct MoveRecord {
     pub changed: Timestamp,
     /// Why it is being undone or was undone; empty otherwise.
     pub reason: String,
+    /// The partition that the mailbox was created in. Its queue entries and uploads stay there.
+    pub home: PartitionId,
 }
 
 /// The phases of a move: `Queued`, `Copying`, then either `Switched` and `Done`, or `Undoing` and `Undone`.
@@ -221,7 +223,6 @@ impl Op {
             }
             Self::OpenMailbox(mailbox)
             | Self::PurgeMailbox(mailbox)
-            | Self::ForMailbox { mailbox, .. }
             | Self::Unfiltered { mailbox, .. }
             | Self::Append { mailbox, .. }
             | Self::AppendMessages { mailbox, .. }
@@ -287,7 +288,7 @@ impl Op {
 }
 
 impl crate::Query {
-    /// The mailboxes whose partition must answer this query.
+    /// The mailboxes whose partition must answer this query. A single quarantine state is that of one mailbox.
     pub fn mailboxes(&self) -> Vec<MailboxId> {
         use crate::QuarantineQuery;
         match self {
@@ -306,6 +307,7 @@ impl crate::Query {
             | Self::Flags { mailbox, .. }
             | Self::Quarantine(
                 QuarantineQuery::Message { mailbox, .. }
+                | QuarantineQuery::States { from: mailbox, limit: 1 }
                 | QuarantineQuery::Messages { mailbox: Some(mailbox), .. },
             ) => vec![*mailbox],
             Self::Usage(mailboxes) => mailboxes.clone(),

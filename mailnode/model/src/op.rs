@@ -586,15 +586,6 @@ pub enum Op {
         /// What to do.
         step: crate::MoveStep,
     },
-    /// Ties an operation that names no mailbox to one: it is refused unless this partition serves the mailbox, and its
-    /// remembered outcome moves with the mailbox. So does the upload of an [`Op::KeepUpload`]. May be wrapped in
-    /// [`Op::WithUpload`].
-    ForMailbox {
-        /// Target mailbox.
-        mailbox: MailboxId,
-        /// What to do.
-        op: Box<Op>,
-    },
 }
 
 /// A message whose body came before, as the one [`Op::Chunk`] of an upload.
@@ -670,7 +661,7 @@ impl Op {
         match self {
             Self::WithUpload { upload, .. } => vec![*upload],
             Self::WithSharedBody { shared, .. } => shared.upload.into_iter().collect(),
-            Self::Unfiltered { op, .. } | Self::ForMailbox { op, .. } => op.uploads(),
+            Self::Unfiltered { op, .. } => op.uploads(),
             Self::RestoreMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             Self::AppendMessages { messages, .. } => messages.iter().map(|message| message.upload).collect(),
             Self::DropUploads(uploads) => uploads.clone(),

@@ -150,7 +150,8 @@ pub enum Refusal {
     /// remembered, and the command's uploads are kept.
     #[error("the mailbox is being moved to another partition")]
     Moving,
-    /// The mailbox has left this partition. Look up its partition again and repeat the command. Not remembered.
+    /// The mailbox has left this partition. Look up its partition again and repeat the command. Not
+    /// remembered, and the command's uploads are kept.
     #[error("the mailbox has moved to another partition")]
     Moved,
 }

@@ -118,6 +118,7 @@ messages! {
         7 => requested,
         8 => changed,
         9 => reason,
+        10 => home,
     }
     StoredAcl { 1 => entries }
     AclEntry { 1 => folder, 2 => grantee, 3 => rights }
@@ -272,7 +273,6 @@ oneofs! {
         236 => CancelQueued { 1 => id, 2 => due, 3 => commit },
         240 => ChangeMove { 1 => mailbox, 2 => change },
         241 => StepMove { 1 => mailbox, 2 => id, 3 => step },
-        242 => ForMailbox { 1 => mailbox, 2 => op },
     }
     MoveChange {
         1 => Request { 1 => to, 2 => partitions },
