@@ -54,6 +54,12 @@ pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
             "Bytes of commands received from leaders.",
             metrics.append_bytes_received,
         ),
+        (
+            "peer_frames_sent_total",
+            "Appends, heartbeats, forwarded requests and responses sent to peers.",
+            metrics.peer_frames_sent,
+        ),
+        ("peer_batches_sent_total", "Batches of frames sent to peers.", metrics.peer_batches_sent),
         ("peer_connects_total", "Streams opened to peers.", metrics.peer_connects),
         ("peer_failures_total", "Failed calls to peers.", metrics.peer_failures),
         (

@@ -6,11 +6,14 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::Stream;
 use quorumail_proto::peer::{LaneFrame, LaneReply, forward_reply, lane_frame, lane_reply};
 use tokio::sync::mpsc;
+
+use crate::metrics::Counters;
 
 /// A batch that has come to so many bytes takes no further message, so that it is not held in memory for the sake of
 /// one that is kept. A larger message goes as the last of its batch.
@@ -54,11 +57,17 @@ pub(crate) struct Batches<T> {
     batch: Vec<T>,
     bytes: usize,
     gave_way: bool,
+    counters: Option<Arc<Counters>>,
 }
 
 impl<T: Weight> Batches<T> {
     pub(crate) fn new(queue: mpsc::Receiver<T>) -> Batches<T> {
-        Batches { queue, batch: Vec::new(), bytes: 0, gave_way: false }
+        Batches { queue, batch: Vec::new(), bytes: 0, gave_way: false, counters: None }
+    }
+
+    /// Counts the batches and their messages as sent.
+    pub(crate) fn counted(self, counters: Arc<Counters>) -> Batches<T> {
+        Batches { counters: Some(counters), ..self }
     }
 
     fn is_full(&self) -> bool {
@@ -89,7 +98,13 @@ impl<T: Weight + Unpin> Stream for Batches<T> {
         }
         (self.bytes, self.gave_way) = (0, false);
         let batch = std::mem::take(&mut self.batch);
-        Poll::Ready(if batch.is_empty() { None } else { Some(batch) })
+        if batch.is_empty() {
+            return Poll::Ready(None);
+        }
+        if let Some(counters) = &self.counters {
+            counters.batch_sent(batch.len());
+        }
+        Poll::Ready(Some(batch))
     }
 }
 
@@ -115,7 +130,8 @@ mod tests {
     #[tokio::test]
     async fn what_is_ready_at_the_same_time_goes_together_and_in_order() {
         let (sender, queue) = mpsc::channel(8);
-        let mut batches = Batches::new(queue);
+        let counters = Arc::new(Counters::default());
+        let mut batches = Batches::new(queue).counted(counters.clone());
         for message in 1..=3 {
             sender.send(message).await.unwrap();
         }
@@ -130,6 +146,8 @@ mod tests {
         drop(sender);
         assert_eq!(batches.next().await, Some(vec![6]));
         assert_eq!(batches.next().await, None);
+        let metrics = counters.snapshot();
+        assert_eq!((metrics.peer_frames_sent, metrics.peer_batches_sent), (6, 3));
     }
 
     #[tokio::test]

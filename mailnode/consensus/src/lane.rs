@@ -192,7 +192,7 @@ async fn open(
 ) -> Result<Arc<Stream>, String> {
     let channel = connector.channel(&peer).map_err(|error| error.to_string())?;
     let (frames, queue) = mpsc::channel(QUEUED_FRAMES);
-    let batches = Batches::new(queue).map(|frames| LaneFrames { frames });
+    let batches = Batches::new(queue).counted(counters.clone()).map(|frames| LaneFrames { frames });
     let replies = client(peer.id, channel).lane(batches).await;
     let mut replies = replies.map_err(|status| status_text(&status))?.into_inner();
     counters.connected();

@@ -31,6 +31,8 @@ pub(crate) struct Counters {
     append_frames_sent: AtomicU64,
     append_bytes_sent: AtomicU64,
     append_bytes_received: AtomicU64,
+    peer_frames_sent: AtomicU64,
+    peer_batches_sent: AtomicU64,
     peer_connects: AtomicU64,
     peer_failures: AtomicU64,
     snapshots_sent: AtomicU64,
@@ -101,6 +103,11 @@ impl Counters {
         self.append_bytes_received.fetch_add(bytes as u64, Relaxed);
     }
 
+    pub(crate) fn batch_sent(&self, frames: usize) {
+        self.peer_frames_sent.fetch_add(frames as u64, Relaxed);
+        self.peer_batches_sent.fetch_add(1, Relaxed);
+    }
+
     pub(crate) fn connected(&self) {
         self.peer_connects.fetch_add(1, Relaxed);
     }
@@ -168,6 +175,8 @@ impl Counters {
             append_frames_sent: get(&self.append_frames_sent),
             append_bytes_sent: get(&self.append_bytes_sent),
             append_bytes_received: get(&self.append_bytes_received),
+            peer_frames_sent: get(&self.peer_frames_sent),
+            peer_batches_sent: get(&self.peer_batches_sent),
             peer_connects: get(&self.peer_connects),
             peer_failures: get(&self.peer_failures),
             snapshots_sent: get(&self.snapshots_sent),
@@ -231,6 +240,10 @@ pub struct Metrics {
     pub append_bytes_sent: u64,
     /// Bytes of commands in append requests received.
     pub append_bytes_received: u64,
+    /// Appends, heartbeats, forwarded requests and responses sent to peers.
+    pub peer_frames_sent: u64,
+    /// Batches in which they were passed to the transport.
+    pub peer_batches_sent: u64,
     /// Streams to peers opened.
     pub peer_connects: u64,
     /// Calls to peers that failed in transport.

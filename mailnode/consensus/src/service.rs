@@ -91,7 +91,8 @@ impl Peer for PeerService {
             forwarded: Arc::new(Semaphore::new(FORWARDED_AT_ONCE)),
         };
         tokio::spawn(receiver.run(request.into_inner()));
-        let replies = Batches::new(queue).map(|replies| Ok(LaneReplies { replies }));
+        let batches = Batches::new(queue).counted(self.0.core.counters.clone());
+        let replies = batches.map(|replies| Ok(LaneReplies { replies }));
         Ok(Response::new(replies.boxed()))
     }
 
