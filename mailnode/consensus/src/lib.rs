@@ -30,6 +30,7 @@ mod batches;
 mod bodies;
 mod bootstrap;
 mod checkpoint;
+mod commit_deferral;
 mod committed;
 mod components;
 mod config;

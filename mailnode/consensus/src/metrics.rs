@@ -29,6 +29,7 @@ pub(crate) struct Counters {
     leads_lost: AtomicU64,
     transfers: AtomicU64,
     append_frames_sent: AtomicU64,
+    commits_deferred: AtomicU64,
     append_bytes_sent: AtomicU64,
     append_bytes_received: AtomicU64,
     peer_frames_sent: AtomicU64,
@@ -97,6 +98,10 @@ impl Counters {
     pub(crate) fn append_sent(&self, bytes: usize) {
         self.append_frames_sent.fetch_add(1, Relaxed);
         self.append_bytes_sent.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(crate) fn commit_deferred(&self) {
+        self.commits_deferred.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn append_received(&self, bytes: usize) {
@@ -173,6 +178,7 @@ impl Counters {
             leads_lost: get(&self.leads_lost),
             transfers: get(&self.transfers),
             append_frames_sent: get(&self.append_frames_sent),
+            commits_deferred: get(&self.commits_deferred),
             append_bytes_sent: get(&self.append_bytes_sent),
             append_bytes_received: get(&self.append_bytes_received),
             peer_frames_sent: get(&self.peer_frames_sent),
@@ -238,6 +244,8 @@ pub struct Metrics {
     pub append_frames_sent: u64,
     /// Bytes of commands in them.
     pub append_bytes_sent: u64,
+    /// Empty appends that were held back because they only announced a commit in a busy group.
+    pub commits_deferred: u64,
     /// Bytes of commands in append requests received.
     pub append_bytes_received: u64,
     /// Appends, heartbeats, forwarded requests and responses sent to peers.

@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::MissedTickBehavior;
 
 use crate::adapter::{Snapshot, SnapshotData};
+use crate::commit_deferral::defer_commits;
 use crate::lane::{SESSION_REQUESTS, Session, SessionReply};
 use crate::link::{Link, Links};
 use crate::log::PURGED;
@@ -203,10 +204,28 @@ async fn beat(
     }
 }
 
+/// The engine's requests, up to the first whose entries have been purged. Must be polled in the scope of [`PURGED`].
+///
+/// The session then ends without an error, which would make the engine abandon what it has begun since, such as a
+/// snapshot.
+fn until_purged<S>(input: S, session: u64) -> BoxStream<'static, AppendRequest>
+where
+    S: Stream<Item = AppendRequest> + Send + 'static,
+{
+    let requests = input.take_while(move |request| {
+        let purged = PURGED.with(Cell::take);
+        if purged {
+            tracing::debug!(session, after = ?request.prev_log_id, "the entries to be sent have been purged");
+        }
+        std::future::ready(!purged)
+    });
+    requests.boxed()
+}
+
 /// Sends what the engine produces, as fast as the window allows, until it has no more, or what it would send is purged, or
 /// the stream breaks. Runs in the scope of [`PURGED`].
 async fn pump<S>(
-    mut input: S,
+    input: S,
     (session, frames): (u64, mpsc::Sender<LaneFrame>),
     group: GroupId,
     link: Arc<Link>,
@@ -214,13 +233,8 @@ async fn pump<S>(
 ) where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
-    while let Some(request) = input.next().await {
-        // There is nothing to go on with from here. The session ends without an error, which would have the engine give up
-        // whatever it has begun since, such as a snapshot; it goes on with that.
-        if PURGED.with(Cell::take) {
-            tracing::debug!(session, after = ?request.prev_log_id, "the entries to be sent have been purged");
-            return;
-        }
+    let mut requests = defer_commits(until_purged(input, session), group, link.counters.clone());
+    while let Some(request) = requests.next().await {
         let (append, bytes) = wire::encode_append(group.0, request);
         let room = link.log.room(bytes).await;
         // Queued before it is sent: its answer, or the news that there will be none, finds it there.
