@@ -24,6 +24,7 @@
 //! 5. The interfaces: `service` for peers; `node`, `bodies`, `committed` and `retire` for the server.
 
 mod adapter;
+mod append_pacing;
 mod availability;
 mod background;
 mod batches;

@@ -9,6 +9,7 @@ use quorumail_proto::peer::{ForwardReply, ForwardRequest, LaneFrame, lane_frame,
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
+use crate::append_pacing::AppendPacer;
 use crate::config::Connector;
 use crate::lane::{Calls, Lane, client, status_text};
 use crate::machine::{NodeId, StateMachine};
@@ -24,6 +25,7 @@ pub(crate) struct Link {
     connector: Arc<dyn Connector>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) log: Lane,
+    pub(crate) pacer: Arc<AppendPacer>,
     pub(crate) heartbeats: Lane,
     commands: Lane,
     channel: Mutex<Option<Channel>>,
@@ -46,6 +48,7 @@ impl Link {
             log: Lane::new(peer.clone(), connector.clone(), counters.clone()),
             heartbeats: Lane::new(peer.clone(), connector.clone(), counters.clone()),
             commands: Lane::new(peer.clone(), connector.clone(), counters.clone()),
+            pacer: Arc::default(),
             channel: Mutex::new(None),
             pulse: PeerPulse::default(),
             pulsing: AtomicBool::new(false),

@@ -32,6 +32,7 @@ pub(crate) struct Counters {
     commits_deferred: AtomicU64,
     append_bytes_sent: AtomicU64,
     append_bytes_received: AtomicU64,
+    appends_paced: AtomicU64,
     peer_frames_sent: AtomicU64,
     peer_batches_sent: AtomicU64,
     peer_connects: AtomicU64,
@@ -108,6 +109,10 @@ impl Counters {
         self.append_bytes_received.fetch_add(bytes as u64, Relaxed);
     }
 
+    pub(crate) fn append_paced(&self) {
+        self.appends_paced.fetch_add(1, Relaxed);
+    }
+
     pub(crate) fn batch_sent(&self, frames: usize) {
         self.peer_frames_sent.fetch_add(frames as u64, Relaxed);
         self.peer_batches_sent.fetch_add(1, Relaxed);
@@ -181,6 +186,7 @@ impl Counters {
             commits_deferred: get(&self.commits_deferred),
             append_bytes_sent: get(&self.append_bytes_sent),
             append_bytes_received: get(&self.append_bytes_received),
+            appends_paced: get(&self.appends_paced),
             peer_frames_sent: get(&self.peer_frames_sent),
             peer_batches_sent: get(&self.peer_batches_sent),
             peer_connects: get(&self.peer_connects),
@@ -248,6 +254,8 @@ pub struct Metrics {
     pub commits_deferred: u64,
     /// Bytes of commands in append requests received.
     pub append_bytes_received: u64,
+    /// Appends that waited for the next round to a busy peer.
+    pub appends_paced: u64,
     /// Appends, heartbeats, forwarded requests and responses sent to peers.
     pub peer_frames_sent: u64,
     /// Batches in which they were passed to the transport.

@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::MissedTickBehavior;
 
 use crate::adapter::{Snapshot, SnapshotData};
+use crate::append_pacing::Unanswered;
 use crate::commit_deferral::defer_commits;
 use crate::lane::{SESSION_REQUESTS, Session, SessionReply};
 use crate::link::{Link, Links};
@@ -137,6 +138,7 @@ impl NetTransferLeader<TypeConfig> for Network {
 /// A request that has been sent: what it holds is freed when it is answered.
 struct InFlight {
     _room: OwnedSemaphorePermit,
+    _unanswered: Option<Unanswered>,
 }
 
 /// The answers of a session, in order.
@@ -233,12 +235,12 @@ async fn pump<S>(
 ) where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
-    let mut requests = defer_commits(until_purged(input, session), group, link.counters.clone());
-    while let Some(request) = requests.next().await {
+    let mut requests = defer_commits(until_purged(input, session), group, link.counters.clone()).peekable();
+    while let Some((request, unanswered)) = link.pacer.next_request(&mut requests, &link.counters).await {
         let (append, bytes) = wire::encode_append(group.0, request);
         let room = link.log.room(bytes).await;
         // Queued before it is sent: its answer, or the news that there will be none, finds it there.
-        if in_flight.send(InFlight { _room: room }).await.is_err() {
+        if in_flight.send(InFlight { _room: room, _unanswered: unanswered }).await.is_err() {
             return;
         }
         link.counters.append_sent(bytes);
