@@ -62,7 +62,8 @@ pub struct Groups {
     pub consensus: Consensus,
     /// The replicas that this node holds.
     pub store: Store,
-    /// Number of partitions of the cluster.
+    /// The number of partitions that the cluster was created with. Keys are hashed over these, so that they keep their
+    /// partition when the cluster grows. For the current number, see [`Groups::partition_count`].
     pub partitions: u32,
     memory: Arc<Budget>,
     barrier: Barrier,
@@ -374,9 +375,14 @@ impl Groups {
         GroupId(partition.0)
     }
 
-    /// All partitions.
+    /// The number of partitions in use, as of this node's directory replica. It only grows.
+    pub fn partition_count(&self) -> u32 {
+        self.consensus.partitions()
+    }
+
+    /// All partitions in use at the time of the call.
     pub fn partitions(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (1..=self.partitions).map(GroupId)
+        (1..=self.partition_count()).map(GroupId)
     }
 
     /// Where a message is queued: in turn over the partitions that this node leads, because then it is written by the
@@ -385,7 +391,7 @@ impl Groups {
         let turn = self.spread.fetch_add(1, Ordering::Relaxed);
         let led: Vec<GroupId> =
             self.consensus.led_groups().into_iter().filter(|group| *group != DIRECTORY).collect();
-        let count = if led.is_empty() { u64::from(self.partitions) } else { led.len() as u64 };
+        let count = if led.is_empty() { u64::from(self.partition_count()) } else { led.len() as u64 };
         let chosen = u32::try_from(turn % count).expect("there are fewer than 2^32 partitions");
         led.get(chosen as usize).copied().unwrap_or(GroupId(chosen + 1))
     }

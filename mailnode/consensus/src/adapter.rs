@@ -11,6 +11,7 @@ use quorumail_journal::mutation::{self, Mutation};
 use tokio::sync::watch;
 
 use crate::fatal::Fatal;
+use crate::layout::{self, Layout};
 use crate::level::{FIRST_LEVEL, LevelError, Levels};
 use crate::log::{BATCH_BYTES, GroupLog};
 use crate::machine::{Committed, GroupId, MachineError, SnapshotWriter, StateMachine};
@@ -37,23 +38,27 @@ pub(crate) struct Applied {
     pub(crate) membership: StoredMembership,
     /// The format level that stands there.
     pub(crate) level: u32,
+    /// Only for the directory of a cluster that has grown. It follows the other fields.
+    #[serde(skip)]
+    pub(crate) layout: Option<Arc<Layout>>,
 }
 
 impl Default for Applied {
     fn default() -> Applied {
-        Applied { last: None, membership: StoredMembership::default(), level: FIRST_LEVEL }
+        Applied { last: None, membership: StoredMembership::default(), level: FIRST_LEVEL, layout: None }
     }
 }
 
 impl Applied {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![POSITION_FORMAT]).expect("a position can always be encoded")
+        layout::encode_with(vec![POSITION_FORMAT], self, self.layout.as_deref())
     }
 
     pub(crate) fn decode(group: GroupId, bytes: &[u8]) -> Result<Applied, MachineError> {
         let wrong = |reason: String| MachineError { group: group.0, reason };
         match bytes.split_first() {
-            Some((&POSITION_FORMAT, rest)) => postcard::from_bytes(rest)
+            Some((&POSITION_FORMAT, rest)) => layout::decode_with::<Applied>(rest)
+                .map(|(applied, layout)| Applied { layout, ..applied })
                 .map_err(|error| wrong(format!("position cannot be decoded: {error}"))),
             Some((format, _)) => Err(wrong(format!(
                 "position has format {format}, but this version supports format {POSITION_FORMAT}"
@@ -78,8 +83,8 @@ pub fn applied_index(position: &[u8]) -> Option<u64> {
 pub(crate) enum SnapshotData {
     /// To be opened and streamed by whoever sends it.
     OnDemand,
-    /// Received in full, not yet in force; with the format level that stands where it was taken.
-    Received(Box<dyn SnapshotWriter>, u32),
+    /// Received in full, not yet in force; with the format level and the layout at its position.
+    Received(Box<dyn SnapshotWriter>, u32, Option<Arc<Layout>>),
 }
 
 /// The state machine of one group as the engine sees it.
@@ -160,6 +165,9 @@ impl Adapter {
                     self.applied.level = self.applied.level.max(level);
                     self.check_level()?;
                     tracing::info!(group = self.group.0, level, "the group is at a higher format level");
+                }
+                Payload::Normal(Command::Growth(mark)) => {
+                    self.applied.layout = Layout::after(self.applied.layout.as_deref(), mark).map(Arc::new);
                 }
                 Payload::Normal(Command::Normal(command)) => {
                     self.check_level()?;
@@ -258,10 +266,11 @@ impl RaftStateMachine<TypeConfig> for Adapter {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let SnapshotData::Received(writer, level) = snapshot else {
+        let SnapshotData::Received(writer, level, layout) = snapshot else {
             return Err(io::Error::other("only a received snapshot can be installed"));
         };
-        let installed = Applied { last: meta.last_log_id, membership: meta.last_membership.clone(), level };
+        let installed =
+            Applied { last: meta.last_log_id, membership: meta.last_membership.clone(), level, layout };
         assert!(self.applied.last <= installed.last, "a snapshot never takes the state back");
         assert!(self.applied.level <= level, "nor the format level");
         let (group, position) = (self.group, installed.encode());

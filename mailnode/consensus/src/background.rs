@@ -14,10 +14,11 @@ const TOPOLOGY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Spawns all tasks; they end when the node stops. `incarnation` distinguishes this process from earlier ones.
 pub(crate) fn spawn(node: &Components, incarnation: u64) {
-    let Components { core, handshake, checkpointer, coordinator, .. } = node;
+    let Components { core, handshake, checkpointer, coordinator, growth, .. } = node;
     for group in core.groups() {
         replica_tasks::spawn(core, handshake, &group);
-        if core.founding[&group.id].voters[0] == core.config.node && !group.log.is_initialised() {
+        let founder = core.founding.get(&group.id).map(|placed| placed.voters[0]);
+        if founder == Some(core.config.node) && !group.log.is_initialised() {
             core.run_until(group.stop.clone(), bootstrap(core.clone(), handshake.clone(), group.clone()));
         }
     }
@@ -27,6 +28,8 @@ pub(crate) fn spawn(node: &Components, incarnation: u64) {
     core.run(leadership::supervise(core.clone(), handshake.clone()));
     core.run(spread_topology(core.clone(), handshake.clone(), incarnation));
     core.run(coordinator.clone().run());
+    core.run(growth.clone().follow());
+    core.run(growth.clone().found_replicas());
 }
 
 /// Starts sending pulses to every peer that does not receive them yet.

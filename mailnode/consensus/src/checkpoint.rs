@@ -43,14 +43,12 @@ impl Wanted {
 pub(crate) struct Checkpointer {
     core: Arc<Core>,
     replicas: Arc<Replicas>,
-    /// The oldest journal segment that is needed by a group that is in the journal but was not started.
-    pinned: Option<u64>,
     pub(crate) wanted: Wanted,
 }
 
 impl Checkpointer {
-    pub(crate) fn new(core: Arc<Core>, replicas: Arc<Replicas>, pinned: Option<u64>) -> Checkpointer {
-        Checkpointer { core, replicas, pinned, wanted: Wanted::default() }
+    pub(crate) fn new(core: Arc<Core>, replicas: Arc<Replicas>) -> Checkpointer {
+        Checkpointer { core, replicas, wanted: Wanted::default() }
     }
 
     /// Checkpoints the state machine and purges the logs at every interval.
@@ -92,7 +90,7 @@ impl Checkpointer {
         let _turn = self.replicas.changing.lock().await;
         let newest = self.core.journal.last_of_log(0);
         let groups = self.core.groups();
-        let oldest = groups.iter().filter_map(|group| group.log.oldest_segment()).chain(self.pinned);
+        let oldest = groups.iter().filter_map(|group| group.log.oldest_segment());
         let floor = oldest.min().unwrap_or(newest).min(newest);
         if floor <= self.core.journal.stats().floor {
             return;

@@ -71,7 +71,9 @@ impl Consensus {
         let next = entries.last().map_or(from, |entry| entry.log_id.index + 1);
         let command = |entry: crate::types::Entry| match entry.payload {
             Payload::Normal(Command::Normal(command)) => Some((entry.log_id.index, command)),
-            Payload::Normal(Command::Level(_)) | Payload::Blank | Payload::Membership(_) => None,
+            Payload::Normal(Command::Level(_) | Command::Growth(_))
+            | Payload::Blank
+            | Payload::Membership(_) => None,
         };
         Ok(CommittedLog { covers: from..next, commands: entries.into_iter().filter_map(command).collect() })
     }

@@ -6,6 +6,7 @@ use tokio::sync::Semaphore;
 
 use crate::checkpoint::Checkpointer;
 use crate::coordinator::Coordinator;
+use crate::growth::Growth;
 use crate::handshake::Handshake;
 use crate::level_upgrade::LevelUpgrade;
 use crate::node_core::Core;
@@ -24,21 +25,32 @@ pub(crate) struct Components {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) checkpointer: Arc<Checkpointer>,
     pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) growth: Arc<Growth>,
     /// Limits the body reads of the peer service.
     pub(crate) body_reads: Semaphore,
 }
 
 impl Components {
-    /// `pinned` is the oldest journal segment that is needed by a group that will not be started.
-    pub(crate) fn new(core: Core, engine: Arc<openraft::Config>, pinned: Option<u64>) -> Components {
+    pub(crate) fn new(core: Core, engine: Arc<openraft::Config>) -> Components {
         let core = Arc::new(core);
         let levels = Arc::new(LevelUpgrade::new(core.clone()));
         let handshake = Arc::new(Handshake::new(core.clone(), levels.clone()));
         let proposer = Arc::new(Proposer::new(core.clone()));
         let replicas = Arc::new(Replicas::new(core.clone(), handshake.clone(), proposer.clone(), engine));
-        let checkpointer = Arc::new(Checkpointer::new(core.clone(), replicas.clone(), pinned));
+        let checkpointer = Arc::new(Checkpointer::new(core.clone(), replicas.clone()));
         let coordinator = Arc::new(Coordinator::new(core.clone(), levels.clone(), replicas.clone()));
+        let growth = Arc::new(Growth::new(core.clone(), proposer.clone(), replicas.clone()));
         let body_reads = Semaphore::new(BODIES_AT_ONCE);
-        Components { core, levels, handshake, proposer, replicas, checkpointer, coordinator, body_reads }
+        Components {
+            core,
+            levels,
+            handshake,
+            proposer,
+            replicas,
+            checkpointer,
+            coordinator,
+            growth,
+            body_reads,
+        }
     }
 }

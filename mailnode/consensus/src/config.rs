@@ -44,7 +44,8 @@ pub struct Config {
     pub level: u32,
     /// All nodes, as this one knows them when it starts.
     pub topology: Topology,
-    /// Number of partitions; groups 1 to this. Group 0 always exists.
+    /// Number of partitions that the cluster is created with: groups 1 to this. Group 0 always exists. It stays the
+    /// same when the cluster [grows](crate::Consensus::grow).
     pub partitions: u32,
     /// Voters a partition; fewer when there are fewer nodes.
     pub replicas: usize,

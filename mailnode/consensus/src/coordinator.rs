@@ -3,6 +3,8 @@
 //!
 //! The plan is not persisted: the next leader of the directory surveys all nodes, plans again from what it finds, and
 //! continues. Every request is safe at any time, because each group's leader changes its membership by Raft's rules.
+//!
+//! The coordinator also takes the steps that add partitions; those are replicated (see `layout`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,15 +12,17 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorumail_proto::peer::{Led, ReplicaRequest, ReshapeRequest, SurveyReply, SurveyRequest};
+use quorumail_proto::peer::{Led, ReplicaRequest, ReshapeRequest, SurveyRequest};
 
+use crate::layout::Layout;
 use crate::level_upgrade::LevelUpgrade;
 use crate::machine::{GroupId, NodeId};
-use crate::membership;
 use crate::node_core::Core;
-use crate::placement::{Current, Placement, placement};
+use crate::placement::{Placement, extended, placement};
 use crate::replicas::Replicas;
+use crate::survey::Survey;
 use crate::topology::Topology;
+use crate::{growth, growth_plan, membership};
 
 const DIRECTORY: GroupId = GroupId(0);
 /// Groups whose membership is changed at a time. Each may send its whole state to a new replica.
@@ -63,70 +67,8 @@ struct Planned {
     generation: u64,
     placements: Option<BTreeMap<GroupId, Placement>>,
     progress: Option<Progress>,
-}
-
-/// What the nodes say that answer.
-#[derive(Debug, Default)]
-struct Survey {
-    /// The groups that each node holds, and whether its replica may vote.
-    held: BTreeMap<NodeId, BTreeMap<GroupId, bool>>,
-    /// The leader of each group that has one, and what it says.
-    led: BTreeMap<GroupId, (NodeId, Led)>,
-    /// The highest format level that each node knows.
-    max_levels: BTreeMap<NodeId, u32>,
-}
-
-impl Survey {
-    fn take(&mut self, reply: SurveyReply) {
-        self.max_levels.insert(reply.node, reply.max_level);
-        let held = self.held.entry(reply.node).or_default();
-        for group in reply.groups {
-            held.insert(GroupId(group.group), group.proven);
-            let Some(led) = group.led else { continue };
-            // Of two that believe to lead the one with the later term does.
-            let known = self.led.get(&GroupId(group.group)).is_some_and(|(_, known)| known.term >= led.term);
-            if !known {
-                self.led.insert(GroupId(group.group), (reply.node, led));
-            }
-        }
-    }
-
-    fn current(&self) -> BTreeMap<GroupId, Current> {
-        let current = |(group, (_, led)): (&GroupId, &(NodeId, Led))| {
-            let voters = led.voters.iter().chain(&led.old_voters).copied().collect();
-            (
-                *group,
-                Current { voters, learners: led.learners.iter().copied().collect(), lead: led.preferred },
-            )
-        };
-        self.led.iter().map(current).collect()
-    }
-
-    /// The highest format level that every node knows; none while one does not answer.
-    fn common_level(&self, topology: &Topology) -> Option<u32> {
-        let levels = topology.ids().into_iter().map(|node| self.max_levels.get(&node).copied());
-        levels.collect::<Option<Vec<u32>>>()?.into_iter().min()
-    }
-
-    fn proven(&self, group: GroupId) -> Vec<NodeId> {
-        let may_vote = |held: &BTreeMap<GroupId, bool>| held.get(&group).copied().unwrap_or(false);
-        self.held.iter().filter(|(_, held)| may_vote(held)).map(|(node, _)| *node).collect()
-    }
-
-    /// The first group that lacks a replica on a node that stays.
-    fn lacking(&self, topology: &Topology, groups: impl Iterator<Item = GroupId>) -> Option<String> {
-        let staying = topology.staying();
-        for group in groups {
-            let Some((_, led)) = self.led.get(&group) else {
-                return Some(format!("group {} has no leader", group.0));
-            };
-            let lacks = |node: &&NodeId| staying.contains(node) && !led.in_sync.contains(node);
-            if let Some(node) = led.voters.iter().find(lacks) {
-                return Some(format!("the replica of group {} on node {node} is not in sync", group.0));
-            }
-        }
-        None
-    }
+    /// The last step towards more partitions, or what it waits for.
+    growth_step: Option<String>,
 }
 
 fn members_of(led: &Led) -> BTreeSet<NodeId> {
@@ -139,6 +81,11 @@ fn is_done(led: &Led, target: &Placement) -> bool {
         && led.voters.iter().copied().collect::<BTreeSet<_>>() == target.voter_set()
         && led.learners.iter().copied().collect::<BTreeSet<_>>()
             == target.learners.iter().copied().collect::<BTreeSet<_>>()
+}
+
+/// Whether a plan has the directory and every partition in use.
+fn covers(plan: &BTreeMap<GroupId, Placement>, layout: &Layout) -> bool {
+    plan.len() > layout.active as usize
 }
 
 /// Whether a change has been begun already: something is there that is neither before nor after it.
@@ -169,6 +116,10 @@ impl Coordinator {
         self.planned.lock().progress.clone()
     }
 
+    pub(crate) fn growth_step(&self) -> Option<String> {
+        self.planned.lock().growth_step.clone()
+    }
+
     pub(crate) async fn run(self: Arc<Self>) {
         let mut pause = BUSY_INTERVAL;
         let mut changes = self.core.topology.subscribe();
@@ -189,7 +140,7 @@ impl Coordinator {
     }
 
     /// Surveys the nodes, plans if this topology has no plan yet, and requests the next steps. Returns whether all
-    /// groups are placed as planned and at the highest format level that all nodes support.
+    /// groups exist, are placed as planned, and are at the highest format level that all nodes support.
     async fn drive(self: Arc<Self>) -> bool {
         let topology = self.core.topology();
         let survey = self.survey(&topology).await;
@@ -202,7 +153,15 @@ impl Coordinator {
                 self.levels.raise(target, &levels, topology.generation).await;
             }
         }
-        let Some(plan) = self.plan(&topology, &survey) else { return false };
+        let layout = self.core.layout();
+        let plan = self.plan(&topology, &layout, &survey);
+        let is_placed = |(group, target): (&GroupId, &Placement)| {
+            survey.led.get(group).is_some_and(|(_, led)| is_done(led, target))
+        };
+        let settled = plan.as_ref().filter(|plan| covers(plan, &layout) && plan.iter().all(is_placed));
+        let growth_step = self.grow(&topology, &layout, &survey, settled).await;
+        self.planned.lock().growth_step = growth_step;
+        let Some(plan) = plan else { return false };
         self.reconcile_replicas(&topology, &plan, &survey).await;
         let open: Vec<GroupId> = plan
             .iter()
@@ -225,8 +184,41 @@ impl Coordinator {
         .into_iter()
         .collect();
         self.send_preferred_leaders(&plan, &survey, &open).await;
-        self.note_progress(&topology, &plan, &survey, &open, steps, paused);
-        open.is_empty() && is_raised
+        self.note_progress(&topology, (&plan, &layout), &survey, &open, steps, paused);
+        open.is_empty() && is_raised && layout.active >= layout.target
+    }
+
+    /// Takes the next step towards the requested number of partitions. Returns it, or what it waits for; none if the
+    /// cluster is not growing.
+    async fn grow(
+        &self,
+        topology: &Topology,
+        layout: &Layout,
+        survey: &Survey,
+        settled: Option<&BTreeMap<GroupId, Placement>>,
+    ) -> Option<String> {
+        if layout.active >= layout.target {
+            return None;
+        }
+        let mark = if layout.placed() == layout.active {
+            growth_plan::place(layout, topology, survey, settled, self.core.config.replicas)
+        } else {
+            // New groups begin at the first level. All nodes support the cluster's level, even those that are down.
+            let level = self.levels.level();
+            let led = |(group, _): (GroupId, &[NodeId])| {
+                survey.led.get(&group).map(|(leader, led)| (group, *leader, led.level))
+            };
+            let levels: Vec<_> = layout.pending().filter_map(led).collect();
+            self.levels.raise(level, &levels, topology.generation).await;
+            growth_plan::advance(layout, topology, survey, level)
+        };
+        let mark = match mark {
+            Ok(mark) => mark,
+            Err(waiting) => return Some(waiting),
+        };
+        tracing::info!(?mark, partitions = layout.target, "adding partitions");
+        let failure = growth::append_mark(&self.core, mark).await.err();
+        Some(failure.unwrap_or_else(|| "creating the new partitions".to_owned()))
     }
 
     async fn survey(&self, topology: &Topology) -> Survey {
@@ -255,29 +247,34 @@ impl Coordinator {
     }
 
     /// The plan for this topology; made once, so that groups that are on their way do not change their goal.
-    fn plan(&self, topology: &Topology, survey: &Survey) -> Option<BTreeMap<GroupId, Placement>> {
+    fn plan(
+        &self,
+        topology: &Topology,
+        layout: &Layout,
+        survey: &Survey,
+    ) -> Option<BTreeMap<GroupId, Placement>> {
         let mut planned = self.planned.lock();
         if let Some(placements) = &planned.placements
             && planned.generation == topology.generation
+            && covers(placements, layout)
         {
             return Some(placements.clone());
         }
         // Nothing moves before there was a change: who founds what relies on it.
         let placements = if topology.is_original() {
-            self.core.founding.clone()
+            let added = (layout.initial + 1..=layout.active).map(GroupId);
+            let voters = |group: GroupId| Some((group, survey.led.get(&group)?.1.voters.clone()));
+            extended(&self.core.founding, added.filter_map(voters))
         } else {
             // A group whose members are not known cannot be planned for; its leader is there in a moment, or mail stands
             // still anyway.
-            if survey.led.len() <= self.core.config.partitions as usize {
+            if !(0..=layout.active).all(|group| survey.led.contains_key(&GroupId(group))) {
                 return None;
             }
-            placement(topology, self.core.config.partitions, self.core.config.replicas, &survey.current())
+            placement(topology, layout.active, self.core.config.replicas, &survey.current())
         };
-        *planned = Planned {
-            generation: topology.generation,
-            placements: Some(placements.clone()),
-            progress: planned.progress.take(),
-        };
+        planned.generation = topology.generation;
+        planned.placements = Some(placements.clone());
         Some(placements)
     }
 
@@ -414,7 +411,7 @@ impl Coordinator {
     fn note_progress(
         &self,
         topology: &Topology,
-        plan: &BTreeMap<GroupId, Placement>,
+        (plan, layout): (&BTreeMap<GroupId, Placement>, &Layout),
         survey: &Survey,
         open: &[GroupId],
         mut steps: BTreeMap<GroupId, String>,
@@ -428,7 +425,16 @@ impl Coordinator {
             let step = steps.remove(group).unwrap_or(waits);
             GroupProgress { group: *group, voters, target: target.voters.clone(), done, step }
         };
-        let groups: Vec<GroupProgress> = plan.iter().map(progress).collect();
+        // Listed as unfinished, so that the operator removes no node that holds one of their replicas.
+        let pending = layout.pending().map(|(group, voters)| GroupProgress {
+            group,
+            voters: Vec::new(),
+            target: voters.to_vec(),
+            done: false,
+            step: "the partition is being created".into(),
+        });
+        let groups: Vec<GroupProgress> = plan.iter().map(progress).chain(pending).collect();
+        let is_busy = groups.iter().any(|group| !group.done);
         let mut planned = self.planned.lock();
         let before = planned.progress.replace(Progress {
             generation: topology.generation,
@@ -436,7 +442,7 @@ impl Coordinator {
             paused: paused.filter(|_| !open.is_empty()),
         });
         let was_busy = before.is_some_and(|before| before.groups.iter().any(|group| !group.done));
-        if was_busy && open.is_empty() {
+        if was_busy && !is_busy {
             tracing::info!(
                 generation = topology.generation,
                 "all groups have reached their planned placement"

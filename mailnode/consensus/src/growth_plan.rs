@@ -42,7 +42,8 @@ pub(crate) fn advance(
         let staying = topology.staying();
         for (group, voters) in layout.pending() {
             let founded = survey.proven(group);
-            let missing: Vec<NodeId> = voters.iter().copied().filter(|node| !founded.contains(node)).collect();
+            let missing: Vec<NodeId> =
+                voters.iter().copied().filter(|node| !founded.contains(node)).collect();
             if missing.iter().any(|node| staying.contains(node)) || missing.len() * 2 >= voters.len() {
                 return Err(format!("waiting for nodes {missing:?} to create partition {}", group.0));
             }
@@ -80,7 +81,8 @@ mod tests {
     }
 
     fn placed() -> Layout {
-        Layout::after(Some(&requested(2)), GrowthMark::Place { first: 2, voters: vec![vec![0, 1, 2]] }).unwrap()
+        Layout::after(Some(&requested(2)), GrowthMark::Place { first: 2, voters: vec![vec![0, 1, 2]] })
+            .unwrap()
     }
 
     #[test]

@@ -80,7 +80,9 @@ impl Layout {
             GrowthMark::Place { first, voters } if first == next && layout.pending.is_empty() => {
                 layout.pending = voters;
             }
-            GrowthMark::Start { first } if first == next && !layout.pending.is_empty() => layout.started = true,
+            GrowthMark::Start { first } if first == next && !layout.pending.is_empty() => {
+                layout.started = true
+            }
             GrowthMark::Activate { first } if first == next && layout.started => {
                 layout = Layout { active: layout.placed(), pending: Vec::new(), started: false, ..layout };
             }

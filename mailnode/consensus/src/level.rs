@@ -12,6 +12,8 @@ pub const FORWARDING_LEVEL: u32 = 2;
 pub const RESTORING_LEVEL: u32 = 2;
 /// The level from which deleted mailing lists are retained for a time. The value of 0.1.0, kept for compatibility.
 pub const RETIRING_LEVEL: u32 = 2;
+/// The level from which partitions can be added: the directory's log and position may then hold the layout.
+pub const GROWTH_LEVEL: u32 = 3;
 /// The levels that 0.1.0 reads and writes, kept for compatibility. Consensus uses them only as the default of
 /// [`Config::levels`](crate::Config::levels). See `docs/reference/formats.md` for the contents of each level.
 pub const LEVELS: Levels = Levels { min: FIRST_LEVEL, max: FORWARDING_LEVEL };

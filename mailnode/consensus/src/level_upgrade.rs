@@ -125,7 +125,7 @@ impl LevelUpgrade {
             levels.iter().filter(move |(group, _, level)| (group.0 == 0) == directory && *level < target)
         };
         let partitions = levels.iter().filter(|(group, _, _)| group.0 > 0).count();
-        let all_marked = below(false).next().is_none() && partitions == self.core.config.partitions as usize;
+        let all_marked = below(false).next().is_none() && partitions == self.core.layout().placed() as usize;
         let asked: Vec<_> = if all_marked { below(true).collect() } else { below(false).collect() };
         let asks = asked.into_iter().map(|(group, leader, _)| {
             let request = RaiseRequest { group: group.0, generation, level: target };

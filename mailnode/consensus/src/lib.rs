@@ -6,6 +6,7 @@
 //!
 //! The set of nodes is a [`Topology`], which can change at run time ([`Consensus::reconfigure`]). The leader of the
 //! directory plans the placement of the groups, and the leader of each group changes its membership accordingly.
+//! Partitions can be added at run time as well ([`Consensus::grow`]).
 //!
 //! [`open_log`] replays the journal, [`Consensus::start`] starts the groups, and [`Consensus::peer_service`] serves the
 //! other nodes. [`Consensus::propose`] returns once the command is on the disks of a majority and has been applied.
@@ -19,9 +20,9 @@
 //! 1. Storage, transport and plain state: `log`, `adapter`, `lane`, `link`, `network`, `group` and what they use.
 //! 2. `node_core`: the state that the whole node shares.
 //! 3. Components and tasks, which own their state and borrow the core: `propose`, `replicas`, `checkpoint`,
-//!    `coordinator`, `handshake`, `level_upgrade`, `leadership`, `liveness`, `quiescence` and others.
+//!    `coordinator`, `growth`, `handshake`, `level_upgrade`, `leadership`, `liveness`, `quiescence` and others.
 //! 4. `components` assembles them, and `background` spawns their tasks.
-//! 5. The interfaces: `service` for peers; `node`, `bodies`, `committed` and `retire` for the server.
+//! 5. The interfaces: `service` for peers; `node`, `bodies`, `committed`, `partitions` and `retire` for the server.
 
 mod adapter;
 mod append_pacing;
@@ -40,8 +41,11 @@ mod disk_health;
 mod failover;
 mod fatal;
 mod group;
+mod growth;
+mod growth_plan;
 mod handshake;
 mod lane;
+mod layout;
 mod leadership;
 mod level;
 mod level_upgrade;
@@ -55,6 +59,7 @@ mod network;
 mod node;
 mod node_core;
 mod open;
+mod partitions;
 mod peer_status;
 mod placement;
 mod propose;
@@ -76,6 +81,7 @@ mod snapshot_senders;
 mod snapshot_slot;
 mod start_error;
 mod status;
+mod survey;
 mod topology;
 mod types;
 mod unreadable;
@@ -86,7 +92,10 @@ pub use availability::Writes;
 pub use committed::{CommittedError, CommittedLog};
 pub use config::{Config, ConnectError, Connector, LogRetention, endpoint, server};
 pub use coordinator::{GroupProgress, Progress};
-pub use level::{FIRST_LEVEL, FORWARDING_LEVEL, LEVELS, LevelError, Levels, RESTORING_LEVEL, RETIRING_LEVEL};
+pub use growth::{GrowError, MAX_GROWN_PARTITIONS, PartitionCount};
+pub use level::{
+    FIRST_LEVEL, FORWARDING_LEVEL, GROWTH_LEVEL, LEVELS, LevelError, Levels, RESTORING_LEVEL, RETIRING_LEVEL,
+};
 pub use machine::{Committed, GroupId, MachineError, NodeId, SnapshotReader, SnapshotWriter, StateMachine};
 pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, Metrics};
 pub use node::Consensus;

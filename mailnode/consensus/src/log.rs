@@ -238,7 +238,7 @@ fn cached_size(entry: &Entry) -> u64 {
 struct Shared {
     group: GroupId,
     journal: Journal,
-    cache_limit: u64,
+    cache_limit: AtomicU64,
     contents: Mutex<Contents>,
     /// Log index after the last entry known to be on disk.
     durable: tokio::sync::watch::Sender<u64>,
@@ -270,12 +270,18 @@ impl GroupLog {
         GroupLog(Arc::new(Shared {
             group,
             journal,
-            cache_limit,
+            cache_limit: AtomicU64::new(cache_limit),
             contents: Mutex::new(contents),
             durable,
             truncations: AtomicU64::new(0),
             disk_reads: AtomicU64::new(0),
         }))
+    }
+
+    /// Sets how many bytes of recent entries stay in memory.
+    pub(crate) fn limit_cache(&self, bytes: u64) {
+        self.0.cache_limit.store(bytes, Ordering::Relaxed);
+        self.0.contents.lock().shrink_cache(bytes);
     }
 
     /// Whether anything of the group has ever been stored here.
@@ -623,7 +629,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             contents.cache_bytes += cached_size(&entry);
             contents.cache.push_back(entry);
         }
-        let limit = self.0.cache_limit;
+        let limit = self.0.cache_limit.load(Ordering::Relaxed);
         contents.shrink_cache(limit);
         Ok(())
     }

@@ -67,10 +67,10 @@ impl Consensus {
             return Err(StartError::Config("the topology lists no founding nodes".into()));
         }
         let engine = Arc::new(engine_config(&config)?);
-        let pinned = recovered.oldest_without(|group| group.0 <= config.partitions);
-        let node = Arc::new(Components::new(Core::new(config, journal, machine, connector), engine, pinned));
+        let node = Arc::new(Components::new(Core::new(config, journal, machine, connector), engine));
         let incarnation = random_number();
         node.replicas.start_groups(recovered).await?;
+        node.growth.publish().map_err(StartError::Config)?;
         background::spawn(&node, incarnation);
         Ok(Consensus(node))
     }
@@ -160,7 +160,8 @@ impl Consensus {
     /// The groups that this node leads.
     pub fn led_groups(&self) -> Vec<GroupId> {
         let lease = self.0.core.config.lease();
-        self.0.core.groups().into_iter().filter(|group| group.leads(lease)).map(|group| group.id).collect()
+        let groups = self.0.core.active_groups();
+        groups.into_iter().filter(|group| group.leads(lease)).map(|group| group.id).collect()
     }
 
     /// Who leads the group, as far as this node knows.
@@ -208,9 +209,9 @@ impl Consensus {
         self.0.coordinator.progress()
     }
 
-    /// All groups held here.
+    /// All groups held here, except new partitions that are not in use yet.
     pub fn status(&self) -> Vec<GroupStatus> {
-        self.0.core.groups().iter().map(|group| status::status_of(&self.0.core, group)).collect()
+        self.0.core.active_groups().iter().map(|group| status::status_of(&self.0.core, group)).collect()
     }
 
     /// Whether this node holds the directory, and every group held here has a leader, may vote and is applied up to what is
@@ -335,7 +336,7 @@ impl Consensus {
         metrics.append_in_flight_bytes = self.0.core.links.in_flight() as u64;
         metrics.disk_is_slow = self.0.core.disk.is_slow();
         metrics.disk_sync_seconds = self.0.core.disk.sync_us() as f64 / 1e6;
-        for group in &self.0.core.groups() {
+        for group in &self.0.core.active_groups() {
             metrics.log_disk_reads += group.log.disk_reads();
             metrics.groups.insert(group.id, status::metrics_of(&self.0.core, group));
         }

@@ -19,6 +19,7 @@ use crate::config::{CAUGHT_UP_LAG, Config, Connector};
 use crate::disk_health::DiskHealth;
 use crate::fatal::Fatal;
 use crate::group::Group;
+use crate::layout::Layout;
 use crate::link::Links;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Counters;
@@ -33,6 +34,8 @@ pub(crate) struct Core {
     pub(crate) journal: Journal,
     /// The initial placement of the groups in a new cluster.
     pub(crate) founding: BTreeMap<GroupId, Placement>,
+    /// The layout until the directory has another one.
+    initial_layout: Arc<Layout>,
     pub(crate) topology: watch::Sender<Arc<Topology>>,
     pub(crate) groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     pub(crate) links: Arc<Links>,
@@ -67,6 +70,7 @@ impl Core {
         );
         Core {
             founding: founders_placement(&config),
+            initial_layout: Arc::new(Layout::new(config.partitions)),
             topology: watch::Sender::new(Arc::new(topology)),
             config,
             machine,
@@ -90,6 +94,25 @@ impl Core {
     /// All groups held here, in order.
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
         self.groups.read().values().cloned().collect()
+    }
+
+    /// The groups held here without those that are still being founded, in order.
+    pub(crate) fn active_groups(&self) -> Vec<Arc<Group>> {
+        let (mut groups, active) = (self.groups(), self.layout().active);
+        groups.retain(|group| group.id.0 <= active);
+        groups
+    }
+
+    /// Whether the group is the directory or a partition in use.
+    pub(crate) fn is_active(&self, group: GroupId) -> bool {
+        group.0 <= self.config.partitions || group.0 <= self.layout().active
+    }
+
+    /// The partitions, as of this node's directory replica.
+    pub(crate) fn layout(&self) -> Arc<Layout> {
+        let Some(directory) = self.group(GroupId(0)) else { return self.initial_layout.clone() };
+        let grown = directory.applied.borrow().layout.clone();
+        grown.unwrap_or_else(|| self.initial_layout.clone())
     }
 
     pub(crate) fn topology(&self) -> Arc<Topology> {
@@ -191,7 +214,8 @@ impl Core {
         self.leads.send_if_modified(|known| {
             // Under the channel's lock. When several groups elect at once, an older list could otherwise overwrite a
             // newer one, and the queues of the missing partitions would not be delivered.
-            let led: Vec<GroupId> = self.groups().into_iter().filter(mine).map(|group| group.id).collect();
+            let led: Vec<GroupId> =
+                self.active_groups().into_iter().filter(mine).map(|group| group.id).collect();
             let changed = *known != led;
             *known = led;
             changed

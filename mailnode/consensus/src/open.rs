@@ -40,12 +40,6 @@ impl RecoveredLog {
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
-
-    /// The oldest segment of the journal that belongs to a group which will not be started.
-    pub(crate) fn oldest_without(&self, starts: impl Fn(GroupId) -> bool) -> Option<u64> {
-        let left = self.groups.iter().filter(|(group, _)| !starts(**group));
-        left.filter_map(|(_, contents)| contents.oldest_segment()).min()
-    }
 }
 
 /// Streams from this number up are no logs: others of this node keep records of their own there, for example the bodies

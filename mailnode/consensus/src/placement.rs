@@ -4,6 +4,7 @@
 //! where there are enough; and what holds a group already goes on holding it unless that stands in the way.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use crate::machine::{GroupId, NodeId};
 use crate::topology::Topology;
@@ -91,6 +92,41 @@ pub fn placement(
         (group, Placement { voters: std::iter::once(lead).chain(others).collect(), learners })
     });
     placed.collect()
+}
+
+/// The voters of new partitions: the nodes with the fewest replicas, in different zones. No existing replica moves.
+pub(crate) fn additional(
+    topology: &Topology,
+    replicas: usize,
+    placed: &BTreeMap<GroupId, Placement>,
+    partitions: RangeInclusive<u32>,
+) -> Vec<Vec<NodeId>> {
+    let nodes = topology.staying();
+    let mut spread = Spread::new(topology, &nodes, replicas);
+    for (_, placed) in placed.range(GroupId(1)..) {
+        placed.voters.iter().for_each(|node| *spread.load.entry(*node).or_default() += 1);
+    }
+    spread.groups = partitions.map(|partition| (GroupId(partition), BTreeSet::new())).collect();
+    spread.fill(&BTreeMap::new());
+    spread.groups.into_values().map(|voters| voters.into_iter().collect()).collect()
+}
+
+/// The placement of a cluster whose nodes have never changed: the founding placement, and the partitions that were
+/// added, where they are. Each of those prefers the voter that leads the fewest groups before it.
+pub(crate) fn extended(
+    founding: &BTreeMap<GroupId, Placement>,
+    added: impl Iterator<Item = (GroupId, Vec<NodeId>)>,
+) -> BTreeMap<GroupId, Placement> {
+    let mut placed = founding.clone();
+    let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
+    founding.values().for_each(|placed| *leads.entry(placed.voters[0]).or_default() += 1);
+    for (group, mut voters) in added {
+        voters.sort_by_key(|node| (leads.get(node).copied().unwrap_or(0), *node));
+        let Some(lead) = voters.first() else { continue };
+        *leads.entry(*lead).or_default() += 1;
+        placed.insert(group, Placement { voters, learners: Vec::new() });
+    }
+    placed
 }
 
 /// A partition's replicas in a new cluster: the leads go round the nodes, and each further round shifts who the other

@@ -52,11 +52,38 @@ fn moved(before: &BTreeMap<GroupId, Placement>, after: &BTreeMap<GroupId, Placem
 
 #[test]
 fn replicas_and_leads_are_spread_evenly_over_the_nodes() {
-    for count in 1..=12u64 {
+    for count in 1..=32u64 {
         let topology = topology(&(0..count).collect::<Vec<_>>());
         let placed = founding(&topology, 64, 3);
         assert_eq!(placed.len(), 65);
         check(&topology, &placed);
+    }
+}
+
+#[test]
+fn added_partitions_even_out_the_replicas_and_move_none() {
+    for (count, before, after) in [(1, 1, 4), (3, 2, 5), (5, 16, 32), (12, 4, 20), (32, 16, 256)] {
+        let topology = topology(&(0..count).collect::<Vec<_>>());
+        let old = founding(&topology, before, 3);
+        let added = additional(&topology, 3, &old, before + 1..=after);
+        let all = extended(&old, (before + 1..).map(GroupId).zip(added));
+        assert_eq!(all.len(), after as usize + 1);
+        assert!(old.iter().all(|(group, placed)| all[group] == *placed));
+        let replicas = |node| all.range(GroupId(1)..).filter(|(_, placed)| placed.holds(node)).count();
+        assert!(spread_of((0..count).map(replicas)) <= 1, "{count} nodes");
+        let planned = placement(&topology, after, 3, &carried_out(&all));
+        assert_eq!(moved(&all, &planned), 0, "{count} nodes");
+    }
+}
+
+#[test]
+fn added_partitions_are_in_different_zones_and_avoid_nodes_that_leave() {
+    let mut topology = topology(&[0, 1, 2, 3, 4, 5]);
+    topology.nodes.iter_mut().for_each(|peer| peer.zone = format!("z{}", peer.id / 2));
+    topology.nodes[5].leaving = true;
+    for voters in additional(&topology, 3, &founding(&topology, 4, 3), 5..=20) {
+        assert_eq!(voters.iter().map(|node| node / 2).collect::<Vec<_>>(), [0, 1, 2]);
+        assert!(!voters.contains(&5));
     }
 }
 

@@ -262,7 +262,7 @@ impl Proposer {
     where
         Trying: Future<Output = Attempt<T>>,
     {
-        if group.0 > self.core.config.partitions {
+        if !self.core.is_active(group) {
             return Err(ProposeError::NoSuchGroup);
         }
         let mut hint = None;
@@ -338,7 +338,7 @@ impl Proposer {
 
     /// Brings this node's own replica up to what was acknowledged before the call.
     pub(crate) async fn catch_up(&self, group: GroupId, within: Duration) -> Result<(), ProposeError> {
-        if group.0 > self.core.config.partitions {
+        if !self.core.is_active(group) {
             return Err(ProposeError::NoSuchGroup);
         }
         let deadline = Instant::now() + within;

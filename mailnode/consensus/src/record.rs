@@ -27,6 +27,7 @@ const PAYLOAD_BLANK: u8 = 0;
 const PAYLOAD_COMMAND: u8 = 1;
 const PAYLOAD_MEMBERSHIP: u8 = 2;
 const PAYLOAD_LEVEL: u8 = 3;
+const PAYLOAD_GROWTH: u8 = 4;
 
 /// Where the command starts in the payload of a log entry's record:
 /// kind (1), version (1), term (8), index (8), what is carried (1).
@@ -85,6 +86,11 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<Bytes> {
         Payload::Normal(Command::Level(level)) => {
             head.push(PAYLOAD_LEVEL);
             head.extend(level.to_le_bytes());
+            vec![head.into()]
+        }
+        Payload::Normal(Command::Growth(mark)) => {
+            head.push(PAYLOAD_GROWTH);
+            head.extend(postcard::to_stdvec(mark).expect("a growth mark can always be encoded"));
             vec![head.into()]
         }
         Payload::Membership(membership) => {
@@ -198,6 +204,9 @@ pub(crate) fn decode_entry(payload: &Bytes) -> Result<Entry, DecodeError> {
                 .map_err(|_| DecodeError("a format level is not four bytes long".into()))?;
             Payload::Normal(Command::Level(u32::from_le_bytes(level)))
         }
+        PAYLOAD_GROWTH => Payload::Normal(Command::Growth(
+            postcard::from_bytes(&content).map_err(|error| DecodeError(format!("growth mark: {error}")))?,
+        )),
         PAYLOAD_MEMBERSHIP => Payload::Membership(
             postcard::from_bytes(&content).map_err(|error| DecodeError(format!("membership: {error}")))?,
         ),

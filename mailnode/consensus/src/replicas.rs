@@ -1,7 +1,7 @@
 //! The lifecycle of the replicas on this node: started from the journal, created empty for a leader to fill, and
 //! removed once their group has moved elsewhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
@@ -70,7 +70,10 @@ impl Replicas {
     /// was never removed from it: then the replica may have been lost with the disk.
     pub(crate) async fn start_groups(&self, mut recovered: RecoveredLog) -> Result<(), StartError> {
         let mut held: Vec<(GroupId, Contents)> = Vec::new();
-        for group in (0..=self.core.config.partitions).map(GroupId) {
+        // The journal also has the partitions that were added later, which the directory replica may not know yet.
+        let known: BTreeSet<GroupId> =
+            self.core.founding.keys().chain(recovered.groups.keys()).copied().collect();
+        for group in known {
             let contents = recovered.groups.remove(&group);
             if let Some(vote) = contents.as_ref().and_then(Contents::is_forgotten) {
                 // The node may have ended between the two steps of a removal.
@@ -80,13 +83,11 @@ impl Replicas {
                 held.push((group, contents.unwrap_or_default()));
             }
         }
-        for group in recovered.groups.keys() {
-            tracing::warn!(group = group.0, "ignoring a group that is in the journal but not configured");
-        }
         let starts = held.into_iter().map(|(id, contents)| self.start_group(id, contents));
         let started: Vec<Arc<Group>> =
             futures::stream::iter(starts).buffer_unordered(STARTS_AT_ONCE).try_collect().await?;
         self.core.groups.write().extend(started.into_iter().map(|group| (group.id, group)));
+        self.share_cache();
         Ok(())
     }
 
@@ -119,7 +120,7 @@ impl Replicas {
         }
         // As long as nothing was ever changed, everything is where it was founded.
         let original = self.core.topology().is_original();
-        let preferred = original.then(|| self.core.founding[&id].voters[0]);
+        let preferred = self.core.founding.get(&id).filter(|_| original).map(|placed| placed.voters[0]);
         Ok(Arc::new(Group::new(id, raft, log, preferred, self.core.stop.child_token(), applied)))
     }
 
@@ -129,6 +130,15 @@ impl Replicas {
         let replicas = u64::from(self.core.config.partitions) * self.core.config.replicas as u64;
         self.core.config.cache_bytes
             / (replicas.div_ceil(nodes).min(u64::from(self.core.config.partitions)) + 1)
+    }
+
+    /// Keeps the logs within the node's cache when it holds more replicas than it did in the new cluster.
+    fn share_cache(&self) {
+        let groups = self.core.groups();
+        let share = self.cache_share().min(self.core.config.cache_bytes / groups.len().max(1) as u64);
+        for group in groups {
+            group.log.limit_cache(share);
+        }
     }
 
     async fn remove_state(&self, group: GroupId) -> Result<(), MachineError> {
@@ -162,7 +172,7 @@ impl Replicas {
     async fn create_replica(self: &Arc<Self>, id: GroupId, generation: u64) -> Result<(), String> {
         let _turn = self.changing.lock().await;
         self.core.refuse_older(generation)?;
-        if id.0 > self.core.config.partitions {
+        if id.0 > self.core.layout().placed() {
             return Err(format!("there is no group {}", id.0));
         }
         if self.core.group(id).is_some() {
@@ -179,6 +189,7 @@ impl Replicas {
         self.forgotten.lock().remove(&id);
         self.proposer.forget_hint(id);
         self.core.groups.write().insert(id, group.clone());
+        self.share_cache();
         replica_tasks::spawn(&self.core, &self.handshake, &group);
         tracing::info!(group = id.0, "created an empty replica");
         Ok(())
@@ -213,6 +224,7 @@ impl Replicas {
             self.core.fatal.report(error.to_string());
         }
         self.core.links.unreadable.clear(id);
+        self.share_cache();
         self.core.publish_leadership();
         tracing::info!(group = id.0, ?members, "removed the local replica");
         Ok(())

@@ -13,10 +13,11 @@ use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::peer_server::Peer;
 use quorumail_proto::peer::{
     Append, AppendAnswer, BodyReply, BodyRequest, ForwardReply, ForwardRequest, GroupCall, GroupReply,
-    HelloReply, HelloRequest, LaneFrame, LaneFrames, LaneReplies, LaneReply, MembersReply, MembersRequest,
-    NotLeader, PulseEcho, PulseFrame, RaiseReply, RaiseRequest, ReadIndexReply, ReadIndexRequest,
-    ReplicaReply, ReplicaRequest, ReshapeReply, ReshapeRequest, SnapshotChunk, SnapshotReply, Standing,
-    SurveyReply, SurveyRequest, forward_reply, lane_frame, lane_reply, read_index_reply,
+    GrowReply, GrowRequest, HelloReply, HelloRequest, LaneFrame, LaneFrames, LaneReplies, LaneReply,
+    MembersReply, MembersRequest, NotLeader, PulseEcho, PulseFrame, RaiseReply, RaiseRequest, ReadIndexReply,
+    ReadIndexRequest, ReplicaReply, ReplicaRequest, ReshapeReply, ReshapeRequest, SnapshotChunk,
+    SnapshotReply, Standing, SurveyReply, SurveyRequest, forward_reply, lane_frame, lane_reply,
+    read_index_reply,
 };
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -159,7 +160,7 @@ impl Peer for PeerService {
             .await?
             .ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
         let group = self.group(first.group)?;
-        let head: SnapshotHead = wire::decode(first.format, &first.meta)
+        let head = SnapshotHead::decode(first.format, &first.meta)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         if self.0.core.availability.writes() == Writes::Nothing {
             return Err(Status::failed_precondition(READ_ONLY));
@@ -250,6 +251,11 @@ impl Peer for PeerService {
         Ok(Response::new(RaiseReply {}))
     }
 
+    async fn grow(&self, request: Request<GrowRequest>) -> Result<Response<GrowReply>, Status> {
+        self.0.growth.request_here(request.into_inner().partitions).await.map_err(refused)?;
+        Ok(Response::new(GrowReply {}))
+    }
+
     async fn members(&self, request: Request<MembersRequest>) -> Result<Response<MembersReply>, Status> {
         let group = self.group(request.into_inner().group)?;
         let members = self.0.replicas.members_here(&group).await.map_err(refused)?;
@@ -269,6 +275,16 @@ const REJOINING: &str = "this replica is rejoining and cannot confirm that this 
 
 impl PeerService {
     fn check_vote(&self, group: &Group, vote: &VoteRequest) -> Result<(), Status> {
+        // Every founded voter of an added partition may campaign, so an empty replica must not vote even for a candidate
+        // with only the first entry. Nor may anybody before the directory has started the group (see `layout`).
+        let is_added = group.id.0 > self.0.core.config.partitions;
+        let is_first_election = vote.last_log_id.is_none_or(|last| last.index == 0);
+        if is_added
+            && is_first_election
+            && !(group.log.is_proven() && self.0.core.layout().has_started(group.id))
+        {
+            return Err(refused("this replica of a new partition does not vote yet"));
+        }
         if group.may_vote_for(vote) {
             return Ok(());
         }

@@ -165,7 +165,8 @@ impl Outgoing {
         Ok(Outgoing {
             id: random_number(),
             group,
-            head: wire::encode(&SnapshotHead { vote, meta: applied.meta(), level: applied.level }),
+            head: SnapshotHead { vote, meta: applied.meta(), level: applied.level, layout: applied.layout }
+                .encode(),
             counters: links.counters.clone(),
             reading: Some(Reading {
                 group,

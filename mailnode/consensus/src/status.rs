@@ -41,7 +41,7 @@ pub(crate) fn ready_with(core: &Core, is_enough: impl Fn(usize, usize) -> bool) 
     if core.group(GroupId(0)).is_none() {
         return Err("this node has not joined the cluster yet".into());
     }
-    let mut groups = core.groups();
+    let mut groups = core.active_groups();
     groups.retain(|group| !group.is_joining());
     // Before the engine's metrics are borrowed: see `status_of`.
     let mut silent = groups.iter().filter(|group| heard_leader(core, group).is_none()).peekable();
@@ -91,8 +91,10 @@ pub(crate) fn status_of(core: &Core, group: &Group) -> GroupStatus {
     let mut voters: Vec<NodeId> = membership.voter_ids().collect();
     let mut learners: Vec<NodeId> = membership.learner_ids().collect();
     voters.sort_unstable();
-    if voters.is_empty() && core.topology().is_original() {
-        let founding = &core.founding[&group.id];
+    if voters.is_empty()
+        && core.topology().is_original()
+        && let Some(founding) = core.founding.get(&group.id)
+    {
         (voters, learners) = (founding.voters.clone(), founding.learners.clone());
     }
     let last_log_index = metrics.last_log_index;

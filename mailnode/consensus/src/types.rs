@@ -5,6 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 
+use crate::layout::GrowthMark;
+
 /// What a log entry carries besides memberships.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Command {
@@ -12,6 +14,8 @@ pub(crate) enum Command {
     Normal(Bytes),
     /// The mark that from here on the group is at a format level.
     Level(u32),
+    /// A step in adding partitions; only in the directory's log.
+    Growth(GrowthMark),
 }
 
 impl fmt::Debug for Command {
@@ -19,6 +23,7 @@ impl fmt::Debug for Command {
         match self {
             Command::Normal(bytes) => write!(f, "Command({} bytes)", bytes.len()),
             Command::Level(level) => write!(f, "Level({level})"),
+            Command::Growth(mark) => write!(f, "Growth({mark:?})"),
         }
     }
 }
@@ -28,6 +33,7 @@ impl fmt::Display for Command {
         match self {
             Command::Normal(bytes) => write!(f, "{} bytes", bytes.len()),
             Command::Level(level) => write!(f, "format level {level}"),
+            Command::Growth(mark) => write!(f, "growth mark {mark:?}"),
         }
     }
 }
@@ -72,6 +78,8 @@ pub(crate) fn term_of(id: &LogId) -> u64 {
 pub(crate) fn command_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         Payload::Normal(Command::Normal(command)) => command.len(),
-        Payload::Normal(Command::Level(_)) | Payload::Blank | Payload::Membership(_) => 0,
+        Payload::Normal(Command::Level(_) | Command::Growth(_)) | Payload::Blank | Payload::Membership(_) => {
+            0
+        }
     }
 }

@@ -1,10 +1,13 @@
 //! How the engine's messages travel in `peer.proto`. Heads are encoded with postcard; commands are separate fields.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorumail_proto::peer::Append;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::layout::{self, GrowthMark, Layout};
 use crate::types::{
     AppendRequest, AppendResult, Command, Entry, LogId, Membership, Payload, SnapshotMeta, Vote, log_id,
     term_of,
@@ -44,6 +47,7 @@ enum Carries {
     Command,
     Membership(Membership),
     Level(u32),
+    Growth(GrowthMark),
 }
 
 /// Metadata in a snapshot's first chunk.
@@ -53,16 +57,37 @@ pub(crate) struct SnapshotHead {
     pub(crate) meta: SnapshotMeta,
     /// The format level that stands where it was taken.
     pub(crate) level: u32,
+    /// Only for the directory of a cluster that has grown. It follows the other fields.
+    #[serde(skip)]
+    pub(crate) layout: Option<Arc<Layout>>,
+}
+
+impl SnapshotHead {
+    pub(crate) fn encode(&self) -> Bytes {
+        layout::encode_with(Vec::new(), self, self.layout.as_deref()).into()
+    }
+
+    pub(crate) fn decode(format: u32, bytes: &[u8]) -> Result<SnapshotHead, WireError> {
+        check_format(format)?;
+        let (head, layout): (SnapshotHead, _) =
+            layout::decode_with(bytes).map_err(|error| WireError(error.to_string()))?;
+        Ok(SnapshotHead { layout, ..head })
+    }
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     postcard::to_stdvec(message).expect("the engine's messages can always be encoded").into()
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(format: u32, bytes: &[u8]) -> Result<T, WireError> {
+fn check_format(format: u32) -> Result<(), WireError> {
     if format != FORMAT {
         return Err(WireError(format!("format {format}, but this version supports format {FORMAT}")));
     }
+    Ok(())
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(format: u32, bytes: &[u8]) -> Result<T, WireError> {
+    check_format(format)?;
     postcard::from_bytes(bytes).map_err(|error| WireError(error.to_string()))
 }
 
@@ -75,6 +100,7 @@ pub(crate) fn encode_append(group: u32, request: AppendRequest) -> (Append, usiz
             Payload::Blank => Carries::Blank,
             Payload::Membership(membership) => Carries::Membership(membership),
             Payload::Normal(Command::Level(level)) => Carries::Level(level),
+            Payload::Normal(Command::Growth(mark)) => Carries::Growth(mark),
             Payload::Normal(Command::Normal(command)) => {
                 bytes += command.len();
                 commands.push(command);
@@ -109,6 +135,7 @@ pub(crate) fn decode_append(frame: Append) -> Result<AppendRequest, WireError> {
             Carries::Blank => Payload::Blank,
             Carries::Membership(membership) => Payload::Membership(membership),
             Carries::Level(level) => Payload::Normal(Command::Level(level)),
+            Carries::Growth(mark) => Payload::Normal(Command::Growth(mark)),
             Carries::Command => {
                 let command = commands.next().ok_or_else(|| WireError("a command is missing".into()))?;
                 let small = command.len() < COPY_BELOW;
@@ -157,7 +184,7 @@ mod tests {
             let commands = commands.into_iter().map(Bytes::from).collect();
             let _ = decode_append(Append { group: 1, format: FORMAT, head: head.clone().into(), commands });
             let _ = decode_append_result(FORMAT, &head);
-            let _ = decode::<SnapshotHead>(FORMAT, &head);
+            let _ = SnapshotHead::decode(FORMAT, &head);
         }
 
         #[test]
@@ -226,7 +253,7 @@ mod tests {
         let both = [FORMAT + 1, FORMAT].map(|format| format!("format {format}"));
         assert!(both.iter().all(|format| error.contains(format)), "{error}");
         assert!(
-            decode::<SnapshotHead>(FORMAT + 1, &[]).is_err_and(|error| error.to_string().contains(&both[0]))
+            SnapshotHead::decode(FORMAT + 1, &[]).is_err_and(|error| error.to_string().contains(&both[0]))
         );
     }
 
