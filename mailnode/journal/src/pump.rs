@@ -1,10 +1,17 @@
 //! What writes: one batch after the other, by a thread of its own or step by step.
 //!
-//! It takes all that is queued, writes it with as few calls as the system allows, syncs once and tells everyone. It
-//! never waits for more to come: while it syncs, the next batch gathers by itself, so a lone append is not delayed
-//! and a crowd shares its syncs.
+//! It takes all that is queued, writes it with as few calls as the system allows, syncs once and runs the callbacks.
+//!
+//! While it syncs, the next batch gathers by itself. On a fast disk that shares little, and syncs then cost more CPU time
+//! than anything else. So after a batch of several awaited records, the next one waits until it has as many, for a few
+//! milliseconds at most from the start of the previous one. Bursts raise that target and timeouts lower it. A lone
+//! append never waits, and neither does anything on a disk whose syncs take that long.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
 
@@ -19,6 +26,13 @@ use crate::{
     segment,
     tail::{Outgoing, Tail},
 };
+
+/// The most records that a batch waits for.
+const MAX_TARGET: usize = 16;
+/// A batch waits for its target until this long after the start of the previous one, plus [`DELAY_PER_RECORD`] for each
+/// record of the target: 3 ms at most.
+const BASE_DELAY: Duration = Duration::from_millis(1);
+const DELAY_PER_RECORD: Duration = Duration::from_micros(125);
 
 /// What the pump counts.
 #[derive(Debug, Clone, Copy, Default)]
@@ -44,6 +58,8 @@ pub struct Pump {
     counters: Arc<Mutex<Counters>>,
     tail: Tail,
     written: Option<Written>,
+    /// The number of awaited records that the next batch waits for.
+    target: usize,
     /// Held as long as somebody may write.
     lock: Option<DirLock>,
 }
@@ -51,7 +67,7 @@ pub struct Pump {
 impl Pump {
     pub(crate) fn new(queue: Arc<Queue>, counters: Arc<Mutex<Counters>>, recovered: Recovered) -> Pump {
         let Recovered { catalog, tail } = recovered;
-        Pump { catalog, queue, counters, tail, written: None, lock: None }
+        Pump { catalog, queue, counters, tail, written: None, target: 0, lock: None }
     }
 
     /// Keeps the directory's lock until the pump is dropped.
@@ -76,10 +92,11 @@ impl Pump {
     /// When the disk fails, and ever after.
     pub fn write(&mut self) -> Result<bool, Failure> {
         self.sync()?;
-        let Some(Batch { records, done }) = self.queue.take() else {
+        let Some(Batch { records, done, awaited }) = self.queue.take() else {
             self.run("write a mark to journal segment", Self::mark_when_idle)?;
             return Ok(false);
         };
+        self.target = awaited.min(MAX_TARGET);
         let mut rest = &records[..];
         while let Some(first) = rest.first() {
             if first.position.segment != self.tail.header.number {
@@ -121,6 +138,15 @@ impl Pump {
         self.queue.is_waited_for()
     }
 
+    /// How long after the start of the previous write the next one should wait for more records. Zero after a lone record,
+    /// and once enough are queued.
+    pub fn batch_delay(&self) -> Duration {
+        if self.target <= 1 || self.queue.awaited() >= self.target {
+            return Duration::ZERO;
+        }
+        BASE_DELAY + DELAY_PER_RECORD * self.target as u32
+    }
+
     /// Has `waker` called whenever something is queued, so that a step is worth it.
     pub fn wake_with(&self, waker: impl Fn() + Send + Sync + 'static) {
         self.queue.wake_with(Arc::new(waker));
@@ -133,7 +159,9 @@ impl Pump {
             if !self.queue.wait() {
                 return Ok(());
             }
+            let started = Instant::now();
             self.step()?;
+            self.queue.gather(self.target, started + self.batch_delay());
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -48,8 +48,8 @@ impl Queued {
 
 enum Entry {
     Record(Queued),
-    /// Nothing to write, somebody to tell.
-    Done(Done),
+    /// A callback, and the number of records that were appended with it.
+    Done(Done, usize),
 }
 
 /// What the writer takes at a time.
@@ -57,12 +57,18 @@ enum Entry {
 pub(crate) struct Batch {
     pub(crate) records: Vec<Queued>,
     pub(crate) done: Vec<Done>,
+    /// The number of records that were appended with those callbacks.
+    pub(crate) awaited: usize,
 }
 
 struct State {
     entries: VecDeque<Entry>,
     /// How many of the entries are `Done`.
     waiting: usize,
+    /// The number of records that were appended with them.
+    awaited: usize,
+    /// Set while the writer waits for so many awaited records; it is not woken for fewer.
+    target: Option<usize>,
     /// Payloads that are not yet known to be on disk, by segment and offset.
     pending: HashMap<(u64, u64), Vec<Bytes>>,
     pending_bytes: u64,
@@ -91,6 +97,8 @@ impl Queue {
         let state = State {
             entries: VecDeque::new(),
             waiting: 0,
+            awaited: 0,
+            target: None,
             pending: HashMap::new(),
             pending_bytes: 0,
             blocked: 0,
@@ -135,12 +143,16 @@ impl Queue {
             positions.push(position);
         }
         state.pending_bytes += cost;
-        if let Some(done) = done {
-            state.entries.push_back(Entry::Done(done));
+        let wakes = if let Some(done) = done {
+            state.entries.push_back(Entry::Done(done, positions.len()));
             state.waiting += 1;
-            self.work.notify_one();
-        } else if state.entries.len() == positions.len() {
+            state.awaited += positions.len();
+            state.target.is_none_or(|target| state.awaited >= target)
+        } else {
             // The writer sleeps without a time limit while the queue is empty: let it begin to count.
+            state.target.is_none() && state.entries.len() == positions.len()
+        };
+        if wakes {
             self.work.notify_one();
         }
         let waker = state.waker.clone();
@@ -149,6 +161,21 @@ impl Queue {
             waker();
         }
         positions
+    }
+
+    /// Waits until `target` awaited records are queued, but not past the deadline, nor while appends are blocked.
+    pub(crate) fn gather(&self, target: usize, deadline: Instant) {
+        let mut state = self.state.lock();
+        state.target = Some(target);
+        while state.awaited < target && state.blocked == 0 && !state.closing && Instant::now() < deadline {
+            self.work.wait_until(&mut state, deadline);
+        }
+        state.target = None;
+    }
+
+    /// The number of queued records whose sync is awaited.
+    pub(crate) fn awaited(&self) -> usize {
+        self.state.lock().awaited
     }
 
     /// Waits for something to write. False when the queue is closed and empty.
@@ -182,8 +209,10 @@ impl Queue {
                     bytes += queued.cost();
                     batch.records.push(queued);
                 }
-                Entry::Done(done) => {
+                Entry::Done(done, records) => {
                     state.waiting -= 1;
+                    state.awaited -= records;
+                    batch.awaited += records;
                     batch.done.push(done);
                 }
             }

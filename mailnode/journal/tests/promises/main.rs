@@ -4,5 +4,6 @@
 
 mod journal;
 mod kill;
+mod pacing;
 mod recovery;
 mod simulated;
