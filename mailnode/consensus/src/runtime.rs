@@ -75,12 +75,10 @@ impl ShortWork {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        match self.0.try_acquire() {
-            Ok(_room) if is_short => {
-                catch_unwind(AssertUnwindSafe(work)).map_err(|_| "the task panicked".to_owned())
-            }
-            _ => offload(work).await.map_err(|error| error.to_string()),
+        if is_short && let Ok(_room) = self.0.try_acquire() {
+            return catch_unwind(AssertUnwindSafe(work)).map_err(|_| "the task panicked".to_owned());
         }
+        offload(work).await.map_err(|error| error.to_string())
     }
 }
 
@@ -159,5 +157,27 @@ impl AsyncRuntime for Runtime {
         T: Send + 'static,
     {
         offload(work).await.map_err(std::io::Error::other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::thread;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn short_work_runs_in_place_while_long_work_is_offloaded() {
+        let short_work = ShortWork::new();
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        let mut long = pin!(short_work.run(false, move || finished.recv()));
+        assert!(long.as_mut().now_or_never().is_none());
+
+        let ran_on = short_work.run(true, || thread::current().id()).await;
+
+        assert_eq!(ran_on, Ok(thread::current().id()));
+        finish.send(()).unwrap();
+        assert_eq!(long.await, Ok(Ok(())));
     }
 }
