@@ -1,11 +1,14 @@
 //! The background tasks of one replica: they track the group's leader, send heartbeats, and let a new replica rejoin.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::group::{Group, current_leader};
 use crate::handshake::Handshake;
+use crate::machine::NodeId;
 use crate::node_core::Core;
 use crate::rejoin;
 
@@ -65,14 +68,29 @@ async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {
     }
 }
 
-/// Sends heartbeats while this node leads the group and the group is not quiet.
+/// Sends heartbeats while this node leads the group and the group is not quiet. Appends serve as heartbeats while
+/// they flow, so a follower hears from its leader at least every one and a half intervals.
 async fn send_heartbeats(core: Arc<Core>, group: Arc<Group>) {
     let mut leader = group.leader.subscribe();
     while leader.wait_for(|leader| leader.node == Some(core.config.node)).await.is_ok() {
         group.quiet.is_over().await;
-        if group.raft.trigger().heartbeat().await.is_err() {
+        let is_redundant = all_followers_responded(&group, core.config.heartbeat / 2);
+        if !is_redundant && group.raft.trigger().heartbeat().await.is_err() {
             return;
         }
         tokio::time::sleep(core.config.heartbeat).await;
     }
+}
+
+/// Whether the group has followers, and each has responded to a request that was sent within the given time.
+fn all_followers_responded(group: &Group, within: Duration) -> bool {
+    let metrics = group.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let responded = |node: &NodeId| {
+        let sent = metrics.heartbeat.as_ref().and_then(|all| all.get(node).copied().flatten());
+        sent.is_some_and(|sent| sent.into_inner().elapsed() < within)
+    };
+    let nodes = metrics.membership_config.membership().nodes().map(|(node, _)| node);
+    let mut followers = nodes.filter(|node| **node != metrics.id).peekable();
+    followers.peek().is_some() && followers.all(responded)
 }
