@@ -137,6 +137,15 @@ pub trait Connector: Send + Sync + 'static {
     fn channel(&self, peer: &Peer) -> Result<Channel, ConnectError>;
 }
 
+/// The lowest rate at which a node is expected to receive, store and apply commands.
+const MIN_BYTES_PER_SECOND: u64 = 1 << 20;
+
+/// The time that a timeout allows for this many bytes. Without it, a large command on a slow network or an overloaded
+/// node times out on every attempt, and each attempt adds to the load.
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis(bytes as u64 * 1000 / MIN_BYTES_PER_SECOND)
+}
+
 /// A peer that does not accept a connection in this time is taken as lost for now.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Pings on a connection, and how long their answer may take: a silently lost peer is noticed in the sum of both.

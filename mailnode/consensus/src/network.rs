@@ -20,6 +20,7 @@ use tokio::time::MissedTickBehavior;
 use crate::adapter::{Snapshot, SnapshotData};
 use crate::append_pacing::Unanswered;
 use crate::commit_deferral::defer_commits;
+use crate::config::transfer_time;
 use crate::lane::{SESSION_REQUESTS, Session, SessionReply};
 use crate::link::{Link, Links};
 use crate::log::PURGED;
@@ -30,7 +31,8 @@ use crate::types::{
 };
 use crate::wire::{self, FORMAT};
 
-/// How long a session waits for an answer before it is taken as stuck.
+/// How long a session waits for an answer before it is taken as stuck. The [`transfer_time`] of the bytes in flight
+/// is added.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a vote or a transfer may take.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -138,6 +140,7 @@ impl NetTransferLeader<TypeConfig> for Network {
 /// A request that has been sent: what it holds is freed when it is answered.
 struct InFlight {
     _room: OwnedSemaphorePermit,
+    timeout: Duration,
     _unanswered: Option<Unanswered>,
 }
 
@@ -159,10 +162,10 @@ impl Drop for AbortOnDrop {
 impl Answers {
     /// The answer to the oldest request; none once there are no more requests.
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
-        let _answered = self.in_flight.recv().await?;
-        let answer = match tokio::time::timeout(REPLY_TIMEOUT, self.session.replies.recv()).await {
+        let request = self.in_flight.recv().await?;
+        let answer = match tokio::time::timeout(request.timeout, self.session.replies.recv()).await {
             Ok(reply) => append_result(reply),
-            Err(_) => Err(format!("no response within {REPLY_TIMEOUT:?}")),
+            Err(_) => Err(format!("no response within {:?}", request.timeout)),
         };
         if let Err(reason) = &answer {
             tracing::debug!(session = self.session.id, %reason, "append session ended");
@@ -239,8 +242,9 @@ async fn pump<S>(
     while let Some((request, unanswered)) = link.pacer.next_request(&mut requests, &link.counters).await {
         let (append, bytes) = wire::encode_append(group.0, request);
         let room = link.log.room(bytes).await;
+        let timeout = REPLY_TIMEOUT + transfer_time(bytes.max(link.log.in_flight()));
         // Queued before it is sent: its answer, or the news that there will be none, finds it there.
-        if in_flight.send(InFlight { _room: room, _unanswered: unanswered }).await.is_err() {
+        if in_flight.send(InFlight { _room: room, timeout, _unanswered: unanswered }).await.is_err() {
             return;
         }
         link.counters.append_sent(bytes);

@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::availability::READ_ONLY;
+use crate::config::transfer_time;
 use crate::group::Group;
 use crate::machine::{GroupId, NodeId};
 use crate::node_core::Core;
@@ -38,7 +39,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// How often a node with a replica asks others than the leader that it knows of, when that one does not answer.
 const ASK_OTHERS_INTERVAL: usize = 4;
 /// Longest wait for one answer from another node: a node that hangs must not use up the whole time. A repeated
-/// command is harmless.
+/// command is harmless. The [`transfer_time`] of the command is added.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queries that the state machine runs at a time. Each takes a blocking thread, and the allocator keeps up to a megabyte
 /// for each thread: a burst of clients must not start hundreds.
@@ -557,7 +558,7 @@ impl Proposer {
             return Attempt::Failed(format!("node {leader} is not configured"));
         };
         self.core.counters.forwarded();
-        let within = within.min(FORWARD_TIMEOUT);
+        let within = within.min(FORWARD_TIMEOUT + transfer_time(payload.len()));
         let request =
             ForwardRequest { group: group.0, kind: kind.into(), payload, timeout_ms: milliseconds(within) };
         let reply = match self.while_leading(group, leader, timeout(within, link.forward(request))).await {
