@@ -79,6 +79,9 @@ def run(asked, directory, history):
         if missing:
             history.add(op="not-whole", outcome="ok", why=f"before any fault: {missing}")
             return
+        if not any(node.metrics().get(("quorumail_peer_lanes_accepted_total", 'transport="stream"'))
+                   for node in cluster.nodes):
+            raise RuntimeError("the nodes do not replicate over peer streams, so the faults would not test those")
         targets = clients.prepare(cluster, history, asked.seed)
         workers = clients.crew(cluster, history, asked.seed, targets)
         for worker in workers:

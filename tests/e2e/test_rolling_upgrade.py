@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -57,6 +58,18 @@ def gauge(dev, name):
     """The value on each node."""
     lines = [line for node in NODES for line in get(dev, node, "/metrics").splitlines()]
     return [int(float(line.split()[1])) for line in lines if line.startswith(f"quorumail_{name} ")]
+
+
+def transports(dev, node, direction):
+    """The transports of the lanes that a node has `opened` or `accepted` since it started."""
+    pattern = rf'^quorumail_peer_lanes_{direction}_total{{transport="(\w+)"}} [1-9]'
+    return set(re.findall(pattern, get(dev, node, "/metrics"), re.M))
+
+
+def wait_for_transports(dev, node, expected):
+    for direction in ["opened", "accepted"]:
+        mail.wait_for(lambda direction=direction: transports(dev, node, direction) == expected, within=60,
+                      what=f"lanes {direction} by node {node} over {sorted(expected)}")
 
 
 @contextlib.contextmanager
@@ -118,12 +131,16 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
                 set_accounts(dev, names)
                 wait_for_more_mail(ledger)
                 assert gauge(dev, "format_level") == [release.LEVEL] * 3
+                if programs == BIN:
+                    # The first updated node has only released peers; the later ones have one peer of each version.
+                    wait_for_transports(dev, node, {"grpc", "stream"} if step else {"grpc"})
             before = place.backup(dev)["id"]
             rollout.replace(dev, 0, BIN)
             [level] = set(gauge(dev, "format_level_known"))
             assert level >= 3
             mail.wait_for(lambda: gauge(dev, "format_level") == [level] * 3, within=60, what=f"format level {level}")
             wait_for_more_mail(ledger)
+            wait_for_transports(dev, 0, {"stream"})
             # Rewrites the records of the release, deletes one and adds one.
             names = [*names[:-1], "newcomer"]
             set_accounts(dev, names, password)

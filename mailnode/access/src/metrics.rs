@@ -85,6 +85,13 @@ pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
     ] {
         text.counter(name, help).value(value);
     }
+    for (name, help, lanes) in [
+        ("peer_lanes_opened_total", "Lanes opened to peers, by transport.", metrics.lanes_opened),
+        ("peer_lanes_accepted_total", "Lanes accepted from peers, by transport.", metrics.lanes_accepted),
+    ] {
+        let mut family = text.counter(name, help);
+        family.labelled("transport", "stream", lanes.stream).labelled("transport", "grpc", lanes.grpc);
+    }
     text.gauge("unreadable_replicas", "Local replicas that are partly unreadable and should not be leader.")
         .value(metrics.unreadable_replicas);
     text.counter("apply_seconds_total", "Time spent applying commands.").value(metrics.apply_seconds_sum);

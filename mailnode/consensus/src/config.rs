@@ -4,10 +4,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use crate::level::{LEVELS, Levels};
 use crate::machine::NodeId;
+use crate::peer_stream::PeerConnection;
 use crate::topology::{Peer, Topology};
 
 /// How many entries a replica may lag and still count as caught up; under load it always lags a little.
@@ -135,6 +137,19 @@ pub trait Connector: Send + Sync + 'static {
     /// A channel that connects when it is first used. Build it on [`endpoint`], which has the settings that
     /// consensus relies on to notice a lost peer quickly.
     fn channel(&self, peer: &Peer) -> Result<Channel, ConnectError>;
+
+    /// Connects for a lane and negotiates its transport; the caller limits the time. The default is always gRPC.
+    fn connect(&self, peer: &Peer) -> BoxFuture<'static, Result<LaneTransport, ConnectError>> {
+        Box::pin(std::future::ready(self.channel(peer).map(LaneTransport::Grpc)))
+    }
+}
+
+/// The transport of a lane, which carries appends, heartbeats or forwarded commands to one peer.
+pub enum LaneTransport {
+    /// A connection that the peer passes to [`Consensus::accept_stream`](crate::Consensus::accept_stream).
+    Stream(Box<dyn PeerConnection>),
+    /// A gRPC channel, for a peer that does not support peer streams.
+    Grpc(Channel),
 }
 
 /// The lowest rate at which a node is expected to receive, store and apply commands.

@@ -1,22 +1,26 @@
 //! One ordered stream of requests to one peer, shared by all groups.
 //!
 //! Every peer has three lanes: the log's and the one for forwarded commands, each bounded by a window of bytes in
-//! flight, and one for heartbeats, so that they do not queue behind large bodies. Requests of one session stay in order; sessions do not wait for each other
-//! except for room in the window. A lane that breaks ends all its sessions at once; the next session reconnects.
+//! flight, and one for heartbeats, so that they do not queue behind large bodies. Requests of one session stay in
+//! order; sessions do not wait for each other except for room in the window. A lane that breaks ends all its sessions
+//! at once; the next session reconnects.
+//!
+//! A lane runs on a peer stream, or over gRPC if the peer does not support those.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quorumail_proto::peer::peer_client::PeerClient;
-use quorumail_proto::peer::{EndOfSession, LaneFrame, LaneFrames, LaneReply, lane_frame, lane_reply};
+use quorumail_proto::peer::{
+    EndOfSession, LaneFrame, LaneFrames, LaneReplies, LaneReply, lane_frame, lane_reply,
+};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -24,9 +28,10 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::batches::Batches;
-use crate::config::Connector;
+use crate::config::{Connector, LaneTransport};
 use crate::machine::NodeId;
 use crate::metrics::Counters;
+use crate::peer_stream::{self, Incoming, Sending};
 use crate::topology::Peer;
 use crate::wire::MAX_MESSAGE_BYTES;
 
@@ -88,12 +93,12 @@ pub(crate) struct Stream {
     /// None once the stream is broken.
     sessions: Sessions,
     next_session: AtomicU64,
-    broken: CancellationToken,
+    /// False over gRPC.
+    is_peer_stream: bool,
 }
 
 impl Stream {
     fn break_off(&self) {
-        self.broken.cancel();
         // Dropping the senders tells every session.
         self.sessions.lock().take();
     }
@@ -170,6 +175,19 @@ impl Lane {
         Ok(Session::begin(&stream, kept).ok_or("the stream closed immediately")?)
     }
 
+    /// Sends a single request in a new session, if a peer stream is open and its queue has room. Otherwise returns the
+    /// request. It never waits, so a caller that is not polled cannot hold a place in the queue.
+    pub(crate) fn try_send(&self, request: lane_frame::Request) -> Result<Session, lane_frame::Request> {
+        let stream = match self.newest.lock().as_ref().and_then(Shared::peek) {
+            Some(Ok(stream)) if stream.is_peer_stream => stream.clone(),
+            _ => return Err(request),
+        };
+        let Ok(slot) = stream.frames.try_reserve() else { return Err(request) };
+        let Some(session) = Session::begin(&stream, false) else { return Err(request) };
+        slot.send(LaneFrame { session: session.id, request: Some(request) });
+        Ok(session)
+    }
+
     /// Who asks may wait for less time than a slow network needs for this: it goes on, and the next one has the stream.
     fn begin_opening(&self) -> Opening {
         let counters = self.counters.clone();
@@ -190,43 +208,59 @@ async fn open(
     connector: Arc<dyn Connector>,
     counters: Arc<Counters>,
 ) -> Result<Arc<Stream>, String> {
-    let channel = connector.channel(&peer).map_err(|error| error.to_string())?;
+    let transport = connector.connect(&peer).await.map_err(|error| error.to_string())?;
+    let is_peer_stream = matches!(transport, LaneTransport::Stream(_));
     let (frames, queue) = mpsc::channel(QUEUED_FRAMES);
     let batches = Batches::new(queue).counted(counters.clone()).map(|frames| LaneFrames { frames });
-    let replies = client(peer.id, channel).lane(batches).await;
-    let mut replies = replies.map_err(|status| status_text(&status))?.into_inner();
+    let (replies, sending): (Incoming<LaneReplies>, Sending) = match transport {
+        LaneTransport::Stream(mut connection) => {
+            peer_stream::greet(&mut connection, peer.id).await?;
+            counters.lanes_opened.add_stream();
+            peer_stream::start(connection, batches)
+        }
+        LaneTransport::Grpc(channel) => {
+            let replies = client(peer.id, channel).lane(batches).await;
+            let replies = replies.map_err(|status| status_text(&status))?.into_inner();
+            counters.lanes_opened.add_grpc();
+            let replies = replies.map(|batch| batch.map_err(|status| status_text(&status)));
+            // The channel's own tasks do the sending.
+            (replies.boxed(), std::future::pending::<String>().boxed())
+        }
+    };
     counters.connected();
-    tracing::debug!(peer = peer.id, "stream is up");
+    tracing::debug!(peer = peer.id, is_peer_stream, "stream is up");
     let stream = Arc::new(Stream {
         frames,
         sessions: Mutex::new(Some(BTreeMap::new())),
         next_session: AtomicU64::new(1),
-        broken: CancellationToken::new(),
+        is_peer_stream,
     });
     // The task ends with the stream: when the peer or the network ends it, or nobody holds it any more.
     let weak = Arc::downgrade(&stream);
-    let broken = stream.broken.clone();
     tokio::spawn(async move {
-        let end = loop {
-            let reply = tokio::select! {
-                biased;
-                reply = replies.message() => reply,
-                () = broken.cancelled() => break "abandoned".to_owned(),
-            };
-            let Some(stream) = weak.upgrade() else { return };
-            match reply {
-                Ok(Some(batch)) => batch.replies.into_iter().for_each(|reply| stream.dispatch(reply)),
-                Ok(None) => break "closed by the peer".to_owned(),
-                Err(status) => break status_text(&status),
-            }
+        let end = tokio::select! {
+            biased;
+            end = sending => end,
+            end = dispatch_replies(replies, weak.clone()) => end,
         };
+        let Some(stream) = weak.upgrade() else { return };
+        stream.break_off();
         counters.peer_failed();
         tracing::debug!(peer = peer.id, %end, "stream is down");
-        if let Some(stream) = weak.upgrade() {
-            stream.break_off();
-        }
     });
     Ok(stream)
+}
+
+/// Passes replies to their sessions until the stream ends; returns the reason.
+async fn dispatch_replies(mut batches: Incoming<LaneReplies>, stream: Weak<Stream>) -> String {
+    while let Some(batch) = batches.next().await {
+        match (batch, stream.upgrade()) {
+            (Ok(batch), Some(stream)) => batch.replies.into_iter().for_each(|reply| stream.dispatch(reply)),
+            (Ok(_), None) => return "abandoned".to_owned(),
+            (Err(reason), _) => return reason,
+        }
+    }
+    "closed by the peer".to_owned()
 }
 
 /// A gRPC status with the error below it, which is where tonic puts the transport's reason.

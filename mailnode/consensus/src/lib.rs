@@ -8,16 +8,17 @@
 //! directory plans the placement of the groups, and the leader of each group changes its membership accordingly.
 //! Partitions can be added at run time as well ([`Consensus::grow`]).
 //!
-//! [`open_log`] replays the journal, [`Consensus::start`] starts the groups, and [`Consensus::peer_service`] serves the
-//! other nodes. [`Consensus::propose`] returns once the command is on the disks of a majority and has been applied.
-//! [`Consensus::query`] reads a state that contains everything acknowledged before the call. [`Consensus::fetch_body`]
-//! and [`Consensus::retire_log`] repair corruption on this node's disk.
+//! [`open_log`] replays the journal, [`Consensus::start`] starts the groups, and [`Consensus::peer_service`] and
+//! [`Consensus::accept_stream`] serve the other nodes. [`Consensus::propose`] returns once the command is on the disks
+//! of a majority and has been applied. [`Consensus::query`] reads a state that contains everything acknowledged before
+//! the call. [`Consensus::fetch_body`] and [`Consensus::retire_log`] repair corruption on this node's disk.
 //!
 //! # Structure
 //!
 //! Imports run one way, from the later layers of this list to the earlier ones.
 //!
-//! 1. Storage, transport and plain state: `log`, `adapter`, `lane`, `link`, `network`, `group` and what they use.
+//! 1. Storage, transport and plain state: `log`, `adapter`, `peer_stream`, `lane`, `link`, `network`, `group` and what
+//!    they use.
 //! 2. `node_core`: the state that the whole node shares.
 //! 3. Components and tasks, which own their state and borrow the core: `propose`, `replicas`, `checkpoint`,
 //!    `coordinator`, `growth`, `handshake`, `level_upgrade`, `leadership`, `liveness`, `quiescence` and others.
@@ -61,6 +62,7 @@ mod node_core;
 mod open;
 mod partitions;
 mod peer_status;
+mod peer_stream;
 mod placement;
 mod propose;
 mod quiescence;
@@ -90,16 +92,17 @@ mod wire;
 pub use adapter::applied_index;
 pub use availability::Writes;
 pub use committed::{CommittedError, CommittedLog};
-pub use config::{Config, ConnectError, Connector, LogRetention, endpoint, server};
+pub use config::{Config, ConnectError, Connector, LaneTransport, LogRetention, endpoint, server};
 pub use coordinator::{GroupProgress, Progress};
 pub use growth::{GrowError, MAX_GROWN_PARTITIONS, PartitionCount};
 pub use level::{
     FIRST_LEVEL, FORWARDING_LEVEL, GROWTH_LEVEL, LEVELS, LevelError, Levels, RESTORING_LEVEL, RETIRING_LEVEL,
 };
 pub use machine::{Committed, GroupId, MachineError, NodeId, SnapshotReader, SnapshotWriter, StateMachine};
-pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, Metrics};
+pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, LaneCounts, Metrics};
 pub use node::Consensus;
 pub use open::{OpenError, RecoveredLog, open_log, open_log_on};
+pub use peer_stream::{PEER_STREAM_PROTOCOL, PeerConnection};
 pub use placement::{Current, DIRECTORY_VOTERS, Placement, founding, placement};
 pub use propose::{MAX_COMMAND_BYTES, ProposeError};
 pub use read_point::ReadPoint;

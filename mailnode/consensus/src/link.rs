@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
+use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::{ForwardReply, ForwardRequest, LaneFrame, lane_frame, lane_reply};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -18,6 +19,10 @@ use crate::peer_status::PeerPulse;
 use crate::snapshot_senders::SnapshotSenders;
 use crate::topology::Peer;
 use crate::unreadable::Unreadable;
+
+/// Forwarded commands share the log's stream, and so its writes, while both lanes together have at most this many bytes
+/// in flight. Beyond that, they and the appends could delay each other.
+const SHARED_STREAM_BYTES: usize = 2 << 20;
 
 /// Everything needed to talk to one peer.
 pub(crate) struct Link {
@@ -71,11 +76,21 @@ impl Link {
     /// Has the peer propose a command or answer a query.
     pub(crate) async fn forward(&self, request: ForwardRequest) -> Result<ForwardReply, String> {
         let _room = self.commands.room(request.payload.len()).await;
-        let mut session = self.commands.session(false).await?;
+        // Queries keep to their own lane, because their replies can be large.
+        let shares = request.kind() == Kind::Propose
+            && self.log.in_flight() + self.commands.in_flight() <= SHARED_STREAM_BYTES;
         let request = lane_frame::Request::Forward(request);
-        let frame = LaneFrame { session: session.id, request: Some(request) };
+        let sent = if shares { self.log.try_send(request) } else { Err(request) };
         let broke = || "the stream was interrupted".to_owned();
-        session.frames().send(frame).await.map_err(|_| broke())?;
+        let mut session = match sent {
+            Ok(session) => session,
+            Err(request) => {
+                let session = self.commands.session(false).await?;
+                let frame = LaneFrame { session: session.id, request: Some(request) };
+                session.frames().send(frame).await.map_err(|_| broke())?;
+                session
+            }
+        };
         match session.replies.recv().await.ok_or_else(broke)?? {
             lane_reply::Answer::Forward(reply) => Ok(reply),
             _ => Err("unexpected response type".to_owned()),

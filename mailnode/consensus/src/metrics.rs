@@ -10,6 +10,35 @@ use crate::machine::{GroupId, NodeId};
 pub const LATENCY_BUCKETS_US: [u64; 12] =
     [500, 1_000, 2_000, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000];
 
+/// Numbers of lanes, by transport.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LaneCounts {
+    /// Lanes on a peer stream.
+    pub stream: u64,
+    /// Lanes over gRPC.
+    pub grpc: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LaneCounters {
+    stream: AtomicU64,
+    grpc: AtomicU64,
+}
+
+impl LaneCounters {
+    pub(crate) fn add_stream(&self) {
+        self.stream.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn add_grpc(&self) {
+        self.grpc.fetch_add(1, Relaxed);
+    }
+
+    fn snapshot(&self) -> LaneCounts {
+        LaneCounts { stream: self.stream.load(Relaxed), grpc: self.grpc.load(Relaxed) }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     proposals: AtomicU64,
@@ -37,6 +66,8 @@ pub(crate) struct Counters {
     peer_batches_sent: AtomicU64,
     peer_connects: AtomicU64,
     peer_failures: AtomicU64,
+    pub(crate) lanes_opened: LaneCounters,
+    pub(crate) lanes_accepted: LaneCounters,
     snapshots_sent: AtomicU64,
     snapshots_resumed: AtomicU64,
     snapshots_installed: AtomicU64,
@@ -191,6 +222,8 @@ impl Counters {
             peer_batches_sent: get(&self.peer_batches_sent),
             peer_connects: get(&self.peer_connects),
             peer_failures: get(&self.peer_failures),
+            lanes_opened: self.lanes_opened.snapshot(),
+            lanes_accepted: self.lanes_accepted.snapshot(),
             snapshots_sent: get(&self.snapshots_sent),
             snapshots_resumed: get(&self.snapshots_resumed),
             snapshots_installed: get(&self.snapshots_installed),
@@ -264,6 +297,10 @@ pub struct Metrics {
     pub peer_connects: u64,
     /// Calls to peers that failed in transport.
     pub peer_failures: u64,
+    /// Lanes opened to peers.
+    pub lanes_opened: LaneCounts,
+    /// Lanes accepted from peers.
+    pub lanes_accepted: LaneCounts,
     /// Snapshots sent in full.
     pub snapshots_sent: u64,
     /// Times that a snapshot went on after its connection had broken.

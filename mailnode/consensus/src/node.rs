@@ -25,11 +25,12 @@ use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Metrics;
 use crate::node_core::Core;
 use crate::open::RecoveredLog;
+use crate::peer_stream::PeerConnection;
 use crate::placement::Placement;
 use crate::propose::ProposeError;
 use crate::read_point::ReadPoint;
 use crate::runtime::{offload, random_number};
-use crate::service::PeerService;
+use crate::service::{self, PeerService};
 use crate::start_error::StartError;
 use crate::status::{self, GroupStatus};
 use crate::topology::{Topology, TopologyError};
@@ -83,6 +84,12 @@ impl Consensus {
         let service =
             service.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES);
         InterceptedService::new(service, move |call| check_node(this, call))
+    }
+
+    /// Serves a peer stream in a new task, until the peer closes it or this node stops. The caller must have
+    /// authenticated the peer as a node of this cluster. A stream that is meant for another node is refused.
+    pub fn accept_stream(&self, connection: Box<dyn PeerConnection>) {
+        tokio::spawn(service::serve_stream(self.0.clone(), connection));
     }
 
     /// Proposes a command to a group, wherever its leader is, and returns the state machine's answer once a majority

@@ -1,4 +1,4 @@
-//! The peer service: the gRPC calls that other nodes make to this one.
+//! The peer service: the gRPC calls and the peer streams that other nodes open to this one.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -27,8 +27,9 @@ use crate::availability::{READ_ONLY, Writes};
 use crate::batches::Batches;
 use crate::components::Components;
 use crate::group::Group;
-use crate::lane::SESSION_REQUESTS;
+use crate::lane::{SESSION_REQUESTS, status_text};
 use crate::machine::GroupId;
+use crate::peer_stream::{self, PeerConnection};
 use crate::propose::Attempt;
 use crate::runtime::offload;
 use crate::snapshot_in::Stream;
@@ -83,18 +84,11 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<LaneFrames>>,
     ) -> Result<Response<Self::LaneStream>, Status> {
-        let (replies, queue) = mpsc::channel(QUEUED_REPLIES);
-        let receiver = Receiver {
-            node: self.0.clone(),
-            replies,
-            sessions: BTreeMap::new(),
-            heartbeats: Arc::new(Semaphore::new(HEARTBEATS_AT_ONCE)),
-            forwarded: Arc::new(Semaphore::new(FORWARDED_AT_ONCE)),
-        };
-        tokio::spawn(receiver.run(request.into_inner()));
-        let batches = Batches::new(queue).counted(self.0.core.counters.clone());
-        let replies = batches.map(|replies| Ok(LaneReplies { replies }));
-        Ok(Response::new(replies.boxed()))
+        self.0.core.counters.lanes_accepted.add_grpc();
+        let (receiver, replies) = Receiver::new(self.0.clone());
+        let frames = request.into_inner().map(|batch| batch.map_err(|status| status_text(&status)));
+        tokio::spawn(receiver.run(frames.boxed()));
+        Ok(Response::new(replies.map(Ok).boxed()))
     }
 
     async fn pulse(
@@ -327,6 +321,29 @@ async fn serve(node: &Components, request: ForwardRequest) -> forward_reply::Out
     }
 }
 
+/// Serves a lane on a peer stream.
+pub(crate) async fn serve_stream(node: Arc<Components>, mut connection: Box<dyn PeerConnection>) {
+    if node.core.stop.is_cancelled() {
+        return;
+    }
+    if let Err(reason) = peer_stream::greet(&mut connection, node.core.config.node).await {
+        tracing::debug!(%reason, "refused a peer stream");
+        return;
+    }
+    node.core.counters.lanes_accepted.add_stream();
+    let (receiver, replies) = Receiver::new(node);
+    let (frames, sending) = peer_stream::start(connection, replies);
+    let mut receiving = pin!(receiver.run(frames));
+    let end = tokio::select! {
+        biased;
+        end = sending => end,
+        () = &mut receiving => return,
+    };
+    tracing::debug!(%end, "accepted stream is down");
+    // The reply queue is closed now, which stops the receiver between two batches instead of within a request.
+    receiving.await;
+}
+
 /// The receiving end of one lane.
 struct Receiver {
     node: Arc<Components>,
@@ -337,16 +354,38 @@ struct Receiver {
 }
 
 impl Receiver {
-    async fn run(mut self, mut batches: Streaming<LaneFrames>) {
+    /// Returns a receiver and the batches of its replies.
+    fn new(node: Arc<Components>) -> (Receiver, BoxStream<'static, LaneReplies>) {
+        let (replies, queue) = mpsc::channel(QUEUED_REPLIES);
+        let batches =
+            Batches::new(queue).counted(node.core.counters.clone()).map(|replies| LaneReplies { replies });
+        let receiver = Receiver {
+            node,
+            replies,
+            sessions: BTreeMap::new(),
+            heartbeats: Arc::new(Semaphore::new(HEARTBEATS_AT_ONCE)),
+            forwarded: Arc::new(Semaphore::new(FORWARDED_AT_ONCE)),
+        };
+        (receiver, batches.boxed())
+    }
+
+    async fn run(mut self, mut batches: peer_stream::Incoming<LaneFrames>) {
         loop {
             let batch = tokio::select! {
                 biased;
                 () = self.node.core.stop.cancelled() => return,
                 () = self.replies.closed() => return,
-                batch = batches.message() => batch,
+                batch = batches.next() => batch,
             };
             // The end of the stream drops the sessions, which ends the engine's side of them.
-            let Ok(Some(batch)) = batch else { return };
+            let batch = match batch {
+                Some(Ok(batch)) => batch,
+                Some(Err(end)) => {
+                    tracing::debug!(%end, "accepted stream is down");
+                    return;
+                }
+                None => return,
+            };
             for LaneFrame { session, request } in batch.frames {
                 if let Err(reason) = self.take(session, request).await {
                     self.sessions.remove(&session);

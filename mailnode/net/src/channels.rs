@@ -1,4 +1,5 @@
-//! gRPC between nodes over mutual TLS: channels to peers, and the connections that a service accepts.
+//! Connections between nodes over mutual TLS: gRPC channels and peer streams to other nodes, and the connections that a
+//! service accepts. ALPN selects the protocol of each connection to the peer port.
 //!
 //! Each new connection takes the certificates as they are then, so renewed ones are used without a restart. Both
 //! sides know each other by role and not by address: addresses of pods change, and the authority signs only for this
@@ -6,8 +7,10 @@
 
 use std::{future::Future, io, pin::Pin, sync::Arc, task, time::Duration};
 
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use quorumail_consensus::{ConnectError, Peer};
+use quorumail_consensus::{ConnectError, LaneTransport, PEER_STREAM_PROTOCOL, Peer, PeerConnection};
+use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::ServerName;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -53,10 +56,13 @@ pub struct BadAddress {
 
 /// A channel to `host:port` of a node; connects when it is used, and again when the connection is lost.
 pub fn channel(tls: &Arc<InternalTls>, address: &str) -> Result<Channel, BadAddress> {
-    let bad = || BadAddress { address: address.to_owned() };
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| bad())?;
-    let endpoint = quorumail_consensus::endpoint(endpoint);
-    Ok(endpoint.connect_with_connector_lazy(Connector { tls: Arc::clone(tls), address: address.to_owned() }))
+    channel_from(Connector { tls: Arc::clone(tls), address: address.to_owned(), established: None })
+}
+
+fn channel_from(connector: Connector) -> Result<Channel, BadAddress> {
+    let bad = || BadAddress { address: connector.address.clone() };
+    let endpoint = Endpoint::from_shared(format!("http://{}", connector.address)).map_err(|_| bad())?;
+    Ok(quorumail_consensus::endpoint(endpoint).connect_with_connector_lazy(connector))
 }
 
 /// How consensus reaches its peers.
@@ -67,12 +73,31 @@ impl quorumail_consensus::Connector for PeerConnector {
         let failed = |error: BadAddress| ConnectError { node: peer.id, reason: error.to_string() };
         channel(&self.0, &peer.address).map_err(failed)
     }
+
+    fn connect(&self, peer: &Peer) -> BoxFuture<'static, Result<LaneTransport, ConnectError>> {
+        let (tls, node, address) = (Arc::clone(&self.0), peer.id, peer.address.clone());
+        Box::pin(async move {
+            negotiate(tls, address).await.map_err(|error| ConnectError { node, reason: error.to_string() })
+        })
+    }
 }
 
-/// Opens one connection.
+/// Offers the peer stream. If the peer selects HTTP/2, the same connection is used for gRPC.
+async fn negotiate(tls: Arc<InternalTls>, address: String) -> io::Result<LaneTransport> {
+    let stream = dial(&tls, tls.peer_client(), &address).await?;
+    if stream.get_ref().1.alpn_protocol() == Some(PEER_STREAM_PROTOCOL) {
+        return Ok(LaneTransport::Stream(Box::new(stream)));
+    }
+    let channel = channel_from(Connector { tls, address, established: Some(stream) });
+    channel.map(LaneTransport::Grpc).map_err(io::Error::other)
+}
+
+/// Opens the connections of a channel.
 struct Connector {
     tls: Arc<InternalTls>,
     address: String,
+    /// Used instead of the first new connection.
+    established: Option<client::TlsStream<Buffered>>,
 }
 
 impl Service<Uri> for Connector {
@@ -85,30 +110,40 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let address = self.address.clone();
-        let tls = Arc::clone(&self.tls);
-        let connector = TlsConnector::from(tls.client());
+        let (tls, address, established) =
+            (Arc::clone(&self.tls), self.address.clone(), self.established.take());
         Box::pin(async move {
-            let stream = TcpStream::connect(&*tls.hosts.find(&address).await?).await?;
-            stream.set_nodelay(true)?;
-            let name = ServerName::try_from(NODE_NAME).expect("the name of nodes is a DNS name");
-            match connector.connect(name, Buffered::new(stream)).await {
-                Ok(stream) => Ok(TokioIo::new(stream)),
-                Err(error) => {
-                    if is_about_certificates(&error) && tls.refusals.is_news(&address) {
-                        tracing::warn!(
-                            address,
-                            %error,
-                            expected = tls.authority(),
-                            "a node's certificate was rejected; it must be signed by the CA in tls.internal.ca, \
-                             which must be the same on all nodes of the cluster"
-                        );
-                    }
-                    Err(error)
-                }
+            match established {
+                Some(stream) => Ok(TokioIo::new(stream)),
+                None => dial(&tls, tls.client(), &address).await.map(TokioIo::new),
             }
         })
     }
+}
+
+/// Connects to a node and verifies its certificate.
+async fn dial(
+    tls: &InternalTls,
+    config: Arc<ClientConfig>,
+    address: &str,
+) -> io::Result<client::TlsStream<Buffered>> {
+    let stream = TcpStream::connect(&*tls.hosts.find(address).await?).await?;
+    stream.set_nodelay(true)?;
+    let name = ServerName::try_from(NODE_NAME).expect("the name of nodes is a DNS name");
+    let connected = TlsConnector::from(config).connect(name, Buffered::new(stream)).await;
+    if let Err(error) = &connected
+        && is_about_certificates(error)
+        && tls.refusals.is_news(address)
+    {
+        tracing::warn!(
+            address,
+            %error,
+            expected = tls.authority(),
+            "a node's certificate was rejected; it must be signed by the CA in tls.internal.ca, \
+             which must be the same on all nodes of the cluster"
+        );
+    }
+    connected
 }
 
 /// Whether one side of a handshake did not accept the other's certificate.
@@ -142,6 +177,31 @@ pub fn incoming(
     allowed: &'static [Role],
     stop: CancellationToken,
 ) -> Accepted {
+    accept(listener, tls, allowed, stop, None)
+}
+
+/// Accepts connections of other nodes until cancelled. Peer streams are passed to `on_stream`, which must not block,
+/// and gRPC connections are returned.
+pub fn incoming_peers(
+    listener: TcpListener,
+    tls: Arc<InternalTls>,
+    stop: CancellationToken,
+    on_stream: impl Fn(Box<dyn PeerConnection>) + Send + Sync + 'static,
+) -> Accepted {
+    let on_stream: StreamHandler = Arc::new(on_stream);
+    accept(listener, tls, &[Role::Node], stop, Some(on_stream))
+}
+
+type StreamHandler = Arc<dyn Fn(Box<dyn PeerConnection>) + Send + Sync>;
+
+/// The peer stream is negotiated only if there is a handler for it.
+fn accept(
+    listener: TcpListener,
+    tls: Arc<InternalTls>,
+    allowed: &'static [Role],
+    stop: CancellationToken,
+    on_stream: Option<StreamHandler>,
+) -> Accepted {
     let (send, receive) = mpsc::channel(ACCEPTED);
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     tokio::spawn(async move {
@@ -159,11 +219,18 @@ pub fn incoming(
                     continue;
                 }
             };
-            let (tls, send) = (Arc::clone(&tls), send.clone());
+            let (tls, send, on_stream) = (Arc::clone(&tls), send.clone(), on_stream.clone());
+            let config = if on_stream.is_some() { tls.peer_server() } else { tls.server() };
             tokio::spawn(async move {
-                let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream, &tls, allowed)).await;
+                let shaken =
+                    tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream, config, allowed)).await;
                 drop(permit);
                 match shaken {
+                    Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(PEER_STREAM_PROTOCOL) => {
+                        if let Some(on_stream) = &on_stream {
+                            on_stream(Box::new(stream));
+                        }
+                    }
                     // The receiver is gone only when the service stops.
                     Ok(Ok(stream)) => drop(send.send(Ok(stream)).await),
                     Ok(Err(error)) if tls.refusals.is_news(&remote.ip().to_string()) => tracing::warn!(
@@ -184,11 +251,11 @@ pub fn incoming(
 
 async fn handshake(
     stream: TcpStream,
-    tls: &InternalTls,
+    config: Arc<ServerConfig>,
     allowed: &[Role],
 ) -> io::Result<server::TlsStream<Buffered>> {
     stream.set_nodelay(true)?;
-    let stream = TlsAcceptor::from(tls.server()).accept(Buffered::new(stream)).await?;
+    let stream = TlsAcceptor::from(config).accept(Buffered::new(stream)).await?;
     let role = stream.get_ref().1.peer_certificates().and_then(|chain| identity::role(chain.first()?));
     match role {
         Some(role) if allowed.contains(&role) => Ok(stream),
@@ -196,3 +263,7 @@ async fn handshake(
         None => Err(io::Error::other("the certificate specifies no role in this cluster")),
     }
 }
+
+#[cfg(test)]
+#[path = "channels_tests.rs"]
+mod tests;

@@ -12,6 +12,7 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 use quorumail_config as config;
+use quorumail_consensus::PEER_STREAM_PROTOCOL;
 use quorumail_message::Domain;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -85,6 +86,8 @@ pub struct InternalTls {
 struct Internal {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    peer_server: Arc<ServerConfig>,
+    peer_client: Arc<ClientConfig>,
     leaf: CertificateDer<'static>,
     authority: String,
 }
@@ -159,12 +162,22 @@ impl InternalTls {
         Arc::clone(&self.current.read().client)
     }
 
+    /// Like [`InternalTls::server`], but prefers the peer stream to HTTP/2.
+    pub(crate) fn peer_server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.read().peer_server)
+    }
+
+    /// Like [`InternalTls::client`], but also offers the peer stream.
+    pub(crate) fn peer_client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.current.read().peer_client)
+    }
+
     /// When this node's certificate expires, in Unix seconds.
     pub fn not_after(&self) -> Option<i64> {
         identity::not_after(&self.current.read().leaf)
     }
 
-    fn reload(&self) -> Result<bool, TlsError> {
+    pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         let read = Read::new(&[&self.files.ca, &self.files.cert, &self.files.key])?;
         if !changed(&self.seen, &read) {
             return Ok(false);
@@ -296,7 +309,18 @@ fn internal(files: &config::InternalTls, read: &Read) -> Result<Internal, TlsErr
         .with_client_auth_cert(chain, read.key(&files.key, 2)?)
         .map_err(|error| unusable(&files.cert, &error))?;
     client.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
-    Ok(Internal { server: Arc::new(server), client: Arc::new(client), leaf, authority })
+    // RFC 7301 3.2: the server selects the first of its protocols that the client offers.
+    let (mut peer_server, mut peer_client) = (server.clone(), client.clone());
+    peer_server.alpn_protocols.insert(0, PEER_STREAM_PROTOCOL.to_vec());
+    peer_client.alpn_protocols.insert(0, PEER_STREAM_PROTOCOL.to_vec());
+    Ok(Internal {
+        server: Arc::new(server),
+        client: Arc::new(client),
+        peer_server: Arc::new(peer_server),
+        peer_client: Arc::new(peer_client),
+        leaf,
+        authority,
+    })
 }
 
 #[cfg(test)]

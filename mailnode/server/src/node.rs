@@ -446,7 +446,10 @@ async fn start_groups(
     let consensus = Consensus::start(settings, journal.clone(), recovered, machine, connector)
         .await
         .context("failed to start consensus")?;
-    let peers = channels::incoming(peer, Arc::clone(tls), &[Role::Node], rest.clone());
+    let acceptor = consensus.clone();
+    let peers = channels::incoming_peers(peer, Arc::clone(tls), rest.clone(), move |connection| {
+        acceptor.accept_stream(connection);
+    });
     let service = channels::server().add_service(consensus.peer_service());
     spawn("peer", service.serve_with_incoming_shutdown(peers, rest.clone().cancelled_owned()));
     tokio::spawn(topology::keep(consensus.clone(), config.data_dir.clone(), rest.clone()));

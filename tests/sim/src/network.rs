@@ -13,9 +13,10 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use quorumail_consensus::{ConnectError, Connector, NodeId, Peer, endpoint};
+use quorumail_consensus::{ConnectError, Connector, LaneTransport, NodeId, Peer, endpoint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
@@ -58,6 +59,8 @@ struct State {
     listeners: BTreeMap<NodeId, mpsc::UnboundedSender<End>>,
     down: BTreeMap<NodeId, Down>,
     pipes: Vec<Weak<Pipe>>,
+    /// Whether each node supports peer streams in its current life.
+    peer_streams: BTreeMap<NodeId, bool>,
 }
 
 /// The network. Clones are the same one.
@@ -73,11 +76,23 @@ impl Network {
             listeners: BTreeMap::new(),
             down: BTreeMap::new(),
             pipes: Vec::new(),
+            peer_streams: BTreeMap::new(),
         })))
     }
 
     pub(crate) fn set_weather(&self, weather: Weather) {
         self.0.lock().weather = weather;
+    }
+
+    /// Sets whether a node that is about to start supports peer streams. If not, its lanes use gRPC.
+    pub(crate) fn set_peer_streams(&self, node: NodeId, supported: bool) {
+        self.0.lock().peer_streams.insert(node, supported);
+    }
+
+    /// Stands in for ALPN.
+    fn negotiates_peer_stream(&self, from: NodeId, to: NodeId) -> bool {
+        let state = self.0.lock();
+        [from, to].iter().all(|node| state.peer_streams.get(node) != Some(&false))
     }
 
     /// A node comes up; whoever still holds a connection to its former life learns that it is gone.
@@ -164,7 +179,7 @@ impl Network {
         Duration::from_millis(delay)
     }
 
-    async fn connect(self, from: NodeId, to: NodeId) -> io::Result<End> {
+    async fn connect(self, from: NodeId, to: NodeId, is_peer_stream: bool) -> io::Result<End> {
         let delay = self.delay();
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
@@ -180,8 +195,8 @@ impl Network {
                     None => {
                         let (there, back) = (Pipe::new(from, to), Pipe::new(to, from));
                         state.pipes.extend([Arc::downgrade(&there), Arc::downgrade(&back)]);
-                        let ours = End::new(self.clone(), back.clone(), there.clone());
-                        let theirs = End::new(self.clone(), there, back);
+                        let ours = End::new(self.clone(), back.clone(), there.clone(), is_peer_stream);
+                        let theirs = End::new(self.clone(), there, back, is_peer_stream);
                         let listener = state.listeners.get(&to).ok_or(io::ErrorKind::ConnectionRefused)?;
                         let listener = listener.clone();
                         drop(state);
@@ -212,10 +227,24 @@ impl Connector for Dialer {
         let uri = Endpoint::from_shared(format!("http://{}", peer.address));
         let uri = uri.map_err(|error| ConnectError { node: to, reason: error.to_string() })?;
         let dial = tower::service_fn(move |_: http::Uri| {
-            let connecting = network.clone().connect(from, to);
+            let connecting = network.clone().connect(from, to, false);
             async move { Ok::<_, io::Error>(TokioIo::new(connecting.await?)) }
         });
         Ok(endpoint(uri).connect_with_connector_lazy(dial))
+    }
+
+    fn connect(&self, peer: &Peer) -> BoxFuture<'static, Result<LaneTransport, ConnectError>> {
+        let node = peer.id;
+        if !self.network.negotiates_peer_stream(self.from, node) {
+            return Box::pin(std::future::ready(self.channel(peer).map(LaneTransport::Grpc)));
+        }
+        let connecting = self.network.clone().connect(self.from, node, true);
+        Box::pin(async move {
+            match connecting.await {
+                Ok(end) => Ok(LaneTransport::Stream(Box::new(end))),
+                Err(error) => Err(ConnectError { node, reason: error.to_string() }),
+            }
+        })
     }
 }
 
@@ -260,11 +289,13 @@ pub(crate) struct End {
     read: Arc<Pipe>,
     write: Arc<Pipe>,
     arrival: Option<Pin<Box<Sleep>>>,
+    /// False for a gRPC connection.
+    pub(crate) is_peer_stream: bool,
 }
 
 impl End {
-    fn new(network: Network, read: Arc<Pipe>, write: Arc<Pipe>) -> End {
-        End { network, read, write, arrival: None }
+    fn new(network: Network, read: Arc<Pipe>, write: Arc<Pipe>, is_peer_stream: bool) -> End {
+        End { network, read, write, arrival: None, is_peer_stream }
     }
 }
 

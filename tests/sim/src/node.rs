@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use quorumail_consensus::{Config, Consensus, GroupId, NodeId, Topology, command_index, open_log_on, server};
 use quorumail_journal::{Journal, Options, SimDisk};
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, MemoryIndex, Store, StoreError};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -21,6 +21,7 @@ use crate::calls::Repeating;
 use crate::compaction;
 use crate::corruption::{Care, Carer, Garbler, Wanted};
 use crate::machine::{SharedPump, Watched};
+use crate::network::End;
 use crate::random::Random;
 use crate::world::{Reached, World};
 
@@ -30,6 +31,9 @@ const SEGMENT_BYTES: u64 = 32 << 10;
 const RECORD_BYTES: u32 = 1 << 20;
 /// Records that nobody waits for are written after so long, as the journal's own thread does.
 const IDLE_WRITE: Duration = Duration::from_secs(1);
+
+/// Starts in a thousand at which a node supports peer streams; the others are like version 0.1.0 and use only gRPC.
+const PEER_STREAM_CHANCE: u64 = 800;
 
 /// What outlives a node's process.
 pub(crate) struct Disks {
@@ -111,6 +115,8 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
     };
     let down = CancellationToken::new();
     let pumping = tokio::spawn(drive(world.clone(), id, pump.clone(), work, down.clone()));
+    let peer_streams = Random::of(world.seed, 700 + id).of_life(disks.life).chance(PEER_STREAM_CHANCE);
+    world.network.set_peer_streams(id, peer_streams);
     let dialer = Arc::new(world.network.connector(id));
     let started = Consensus::start(config, journal.clone(), recovered, Arc::new(machine), dialer).await;
     let consensus = match started {
@@ -121,7 +127,7 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
             return Err(error.to_string());
         }
     };
-    let incoming = UnboundedReceiverStream::new(world.network.listen(id)).map(Ok::<_, Infallible>);
+    let incoming = accept(world.network.listen(id), consensus.clone());
     let service = consensus.peer_service();
     let serving = server(Server::builder()).layer(Repeating(world.network.clone())).add_service(service);
     let serving = tokio::spawn(async move {
@@ -148,6 +154,21 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
     Ok(Node { id, consensus, store, journal, down, compacted, care, pump, tasks })
 }
 
+/// Passes peer streams to consensus, and returns the gRPC connections.
+fn accept(
+    connections: mpsc::UnboundedReceiver<End>,
+    consensus: Consensus,
+) -> impl Stream<Item = Result<End, Infallible>> {
+    let route = move |end: End| {
+        if end.is_peer_stream {
+            consensus.accept_stream(Box::new(end));
+            return std::future::ready(None);
+        }
+        std::future::ready(Some(Ok(end)))
+    };
+    UnboundedReceiverStream::new(connections).filter_map(route)
+}
+
 impl Node {
     /// Ends the node without any goodbye. The caller has cut it off from the network, and crashes the disks after.
     pub(crate) fn kill(&self) {
@@ -169,6 +190,8 @@ impl Node {
             repaired: care.repaired,
             not_repaired: care.not_repaired,
             retired: care.retired,
+            stream_lanes: metrics.lanes_opened.stream,
+            grpc_lanes: metrics.lanes_opened.grpc,
             ..Reached::default()
         }
     }

@@ -151,6 +151,10 @@ pub struct Reached {
     pub not_repaired: u64,
     /// Segments that the logs have left behind because of rot.
     pub retired: u64,
+    /// Lanes opened on a peer stream.
+    pub stream_lanes: u64,
+    /// Lanes opened over gRPC.
+    pub grpc_lanes: u64,
 }
 
 impl Reached {
@@ -165,6 +169,8 @@ impl Reached {
         self.repaired += other.repaired;
         self.not_repaired += other.not_repaired;
         self.retired += other.retired;
+        self.stream_lanes += other.stream_lanes;
+        self.grpc_lanes += other.grpc_lanes;
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the simulation promises of itself: it repeats, it passes on the code as it is, and it finds faults.
 #![allow(clippy::print_stdout)]
 
-use quorumail_sim::{Mutation, run};
+use quorumail_sim::{Mutation, Reached, run};
 
 /// Seeds tried for every deliberate fault before it counts as not found.
 const SEEDS_A_MUTATION: u64 = 600;
@@ -22,11 +22,14 @@ fn the_same_seed_makes_the_same_history() {
 
 #[test]
 fn nothing_is_wrong_with_the_code_as_it_is() {
+    let mut reached = Reached::default();
     for seed in 1..=12 {
         let report = run(seed, None);
         assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
         assert!(report.answered > 0, "seed {seed} answered nothing");
+        reached.add(report.reached);
     }
+    assert!(reached.stream_lanes > 0 && reached.grpc_lanes > 0, "a transport was never used: {reached:?}");
 }
 
 /// One deliberate fault; the number of seeds that it took.

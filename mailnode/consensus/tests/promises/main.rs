@@ -11,3 +11,4 @@ mod levels;
 mod membership;
 mod repair;
 mod snapshots;
+mod transport;

@@ -107,6 +107,8 @@ fn main() -> ExitCode {
         repaired,
         not_repaired,
         retired,
+        stream_lanes,
+        grpc_lanes,
     } = reached.into_inner();
     println!(
         "{snapshots} snapshots installed, {unreadable} not sent because of rot; {compacted} segments compacted, {moved_bodies} bodies moved; {changes} changes of members"
@@ -114,6 +116,7 @@ fn main() -> ExitCode {
     println!(
         "{rots} strikes of rot; {repaired} bodies repaired from other replicas, {not_repaired} tries in vain; {retired} segments left behind by the logs"
     );
+    println!("{stream_lanes} lanes opened on peer streams, {grpc_lanes} over gRPC");
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

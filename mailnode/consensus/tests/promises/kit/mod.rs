@@ -14,14 +14,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use disk::{Drag, DraggedDisk, Writing};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorumail_consensus::{
-    Config, ConnectError, Connector, Consensus, GroupId, LEVELS, Levels, LogRetention, NodeId, Peer,
-    ProposeError, Topology, endpoint, open_log, open_log_on, server,
+    Config, ConnectError, Connector, Consensus, GroupId, LEVELS, LaneTransport, Levels, LogRetention, NodeId,
+    Peer, ProposeError, Topology, endpoint, open_log, open_log_on, server,
 };
 use quorumail_journal::{FsDisk, Options};
 use tokio::runtime::Runtime;
-use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 use toy::{Toy, command, level_of};
 use tracing_subscriber::fmt;
@@ -104,6 +104,20 @@ impl Connector for Wires {
         let dial =
             Dial { from: self.node, to: peer.id, address: peer.address.clone(), cuts: self.cuts.clone() };
         Ok(endpoint(uri).connect_with_connector_lazy(dial))
+    }
+
+    fn connect(&self, peer: &Peer) -> BoxFuture<'static, Result<LaneTransport, ConnectError>> {
+        if self.cuts.is_grpc_only(self.node) || self.cuts.is_grpc_only(peer.id) {
+            return Box::pin(std::future::ready(self.channel(peer).map(LaneTransport::Grpc)));
+        }
+        let node = peer.id;
+        let dial = Dial { from: self.node, to: node, address: peer.address.clone(), cuts: self.cuts.clone() };
+        Box::pin(async move {
+            match dial.peer_stream().await {
+                Ok(wire) => Ok(LaneTransport::Stream(Box::new(wire))),
+                Err(error) => Err(ConnectError { node, reason: error.to_string() }),
+            }
+        })
     }
 }
 
@@ -431,7 +445,7 @@ async fn start_node(
     let consensus = Consensus::start(config, journal, recovered, machine.clone(), Arc::new(wires))
         .await
         .map_err(|error| error.to_string())?;
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let incoming = wires::accept(listener, consensus.clone());
     let service = consensus.peer_service();
     tokio::spawn(server(Server::builder()).add_service(service).serve_with_incoming(incoming));
     Ok((consensus, machine, writing))

@@ -1,7 +1,7 @@
 //! Sockets between nodes that can be cut, one direction at a time: what is on a cut way stands still until it is mended,
 //! as when packets are dropped without a word. Answers can be late, and connections be broken off.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::io;
 use std::net::Shutdown;
@@ -13,15 +13,22 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use quorumail_consensus::NodeId;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use quorumail_consensus::{Consensus, NodeId};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
 /// How often a way that is cut is looked at.
 const LOOK: Duration = Duration::from_millis(5);
+
+/// The first byte of a peer stream. It stands in for ALPN, because these connections have no TLS.
+const PEER_STREAM_MARK: u8 = 0;
+/// Largest write on a throttled connection.
+const THROTTLED_WRITE_BYTES: usize = 256 << 10;
 
 /// A second handle of a connection's socket.
 type Socket = std::net::TcpStream;
@@ -34,6 +41,10 @@ struct State {
     open: Vec<(NodeId, NodeId, Weak<Socket>)>,
     /// How late answers come.
     late: Duration,
+    /// Bytes per second of each connection that one node opens to another.
+    rates: BTreeMap<(NodeId, NodeId), usize>,
+    /// Nodes that do not support peer streams.
+    grpc_only: BTreeSet<NodeId>,
 }
 
 /// What is done to the connections between nodes.
@@ -51,6 +62,25 @@ impl Cuts {
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.0.lock().cut.contains(&(from, to))
+    }
+
+    /// Limits the rate at which one node writes to each connection that it opens to the other.
+    pub fn throttle(&self, from: NodeId, to: NodeId, bytes_per_second: usize) {
+        self.0.lock().rates.insert((from, to), bytes_per_second);
+    }
+
+    /// Sets whether new lanes from and to the node use gRPC, as with version 0.1.0.
+    pub fn set_grpc_only(&self, node: NodeId, grpc_only: bool) {
+        let nodes = &mut self.0.lock().grpc_only;
+        if grpc_only {
+            nodes.insert(node);
+        } else {
+            nodes.remove(&node);
+        }
+    }
+
+    pub fn is_grpc_only(&self, node: NodeId) -> bool {
+        self.0.lock().grpc_only.contains(&node)
     }
 
     /// From now on every answer of another node comes so late.
@@ -85,6 +115,47 @@ pub struct Dial {
     pub to: NodeId,
     pub address: String,
     pub cuts: Cuts,
+}
+
+impl Dial {
+    /// Opens a connection that [`accept`] recognises as a peer stream.
+    pub async fn peer_stream(mut self) -> io::Result<Wire> {
+        let mut wire = self.call(Uri::default()).await?.into_inner();
+        wire.write_u8(PEER_STREAM_MARK).await?;
+        Ok(wire)
+    }
+}
+
+/// Passes the peer streams that arrive at a listener to consensus, and returns the gRPC connections.
+pub fn accept(listener: TcpListener, consensus: Consensus) -> UnboundedReceiverStream<io::Result<TcpStream>> {
+    let (grpc, incoming) = mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        loop {
+            match listener.accept().await {
+                Ok((stream, _)) => drop(tokio::spawn(route(stream, consensus.clone(), grpc.clone()))),
+                Err(_) => sleep(LOOK).await,
+            }
+        }
+    });
+    UnboundedReceiverStream::new(incoming)
+}
+
+async fn route(
+    mut stream: TcpStream,
+    consensus: Consensus,
+    grpc: mpsc::UnboundedSender<io::Result<TcpStream>>,
+) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    if first == [PEER_STREAM_MARK] {
+        stream.read_u8().await?;
+        consensus.accept_stream(Box::new(stream));
+    } else {
+        // The server is gone only when the node stops.
+        let _ = grpc.send(Ok(stream));
+    }
+    Ok(())
 }
 
 impl Service<Uri> for Dial {
@@ -186,7 +257,13 @@ impl AsyncWrite for Wire {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         ready!(pass(&this.cuts, (this.from, this.to), &mut this.write, cx));
-        Pin::new(&mut this.stream).poll_write(cx, buf)
+        let rate = this.cuts.0.lock().rates.get(&(this.from, this.to)).copied();
+        let Some(rate) = rate else { return Pin::new(&mut this.stream).poll_write(cx, buf) };
+        ready!(this.write.as_mut().poll(cx));
+        let piece = &buf[..buf.len().min(THROTTLED_WRITE_BYTES)];
+        let written = ready!(Pin::new(&mut this.stream).poll_write(cx, piece))?;
+        this.write.as_mut().reset(Instant::now() + Duration::from_secs_f64(written as f64 / rate as f64));
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,0 +1,140 @@
+//! Tests of the negotiation between peers, with real certificates over loopback.
+
+use std::path::Path;
+
+use quorumail_consensus::Connector as _;
+use quorumail_proto::peer::{HelloRequest, peer_client::PeerClient};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_stream::StreamExt;
+
+use super::*;
+use crate::identity::OPERATOR_NAME;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A certificate authority.
+struct Authority {
+    pem: String,
+    issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
+}
+
+impl Authority {
+    fn new() -> Self {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
+        params.distinguished_name.push(rcgen::DnType::CommonName, "test authority");
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let pem = params.self_signed(&key).unwrap().pem();
+        Self { pem, issuer: rcgen::Issuer::new(params, key) }
+    }
+
+    fn write(&self, dir: &Path, name: &str) -> quorumail_config::InternalTls {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let params = rcgen::CertificateParams::new(vec![name.to_owned()]).unwrap();
+        let files = quorumail_config::InternalTls {
+            ca: dir.join("ca"),
+            cert: dir.join("cert"),
+            key: dir.join("key"),
+        };
+        std::fs::write(&files.ca, &self.pem).unwrap();
+        std::fs::write(&files.cert, params.signed_by(&key, &self.issuer).unwrap().pem()).unwrap();
+        std::fs::write(&files.key, key.serialize_pem()).unwrap();
+        files
+    }
+
+    fn tls(&self, name: &str) -> Arc<InternalTls> {
+        let dir = tempfile::tempdir().unwrap();
+        InternalTls::load(&self.write(dir.path(), name)).unwrap()
+    }
+}
+
+/// The peer port of a node of this version.
+struct Port {
+    peer: Peer,
+    grpc: Accepted,
+    streams: mpsc::UnboundedReceiver<Box<dyn PeerConnection>>,
+}
+
+async fn bind() -> (TcpListener, Peer) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer = Peer::new(1, listener.local_addr().unwrap().to_string());
+    (listener, peer)
+}
+
+impl Port {
+    async fn open(tls: Arc<InternalTls>) -> Self {
+        let (listener, peer) = bind().await;
+        let (accepted, streams) = mpsc::unbounded_channel();
+        let grpc = incoming_peers(listener, tls, CancellationToken::new(), move |connection| {
+            let _ = accepted.send(connection);
+        });
+        Self { peer, grpc, streams }
+    }
+
+    /// Whether a client with these certificates gets a peer stream that carries data.
+    async fn admits(&mut self, client: Arc<InternalTls>) -> bool {
+        let Ok(transport) = PeerConnector(client).connect(&self.peer).await else { return false };
+        let LaneTransport::Stream(mut near) = transport else { panic!("gRPC was negotiated") };
+        // In TLS 1.3 a client learns only by reading that it was rejected.
+        let mut far = tokio::select! {
+            far = self.streams.recv() => far.unwrap(),
+            _ = near.read_u8() => return false,
+        };
+        near.write_u8(7).await.unwrap();
+        near.flush().await.unwrap();
+        assert_eq!(far.read_u8().await.unwrap(), 7);
+        true
+    }
+}
+
+/// Asserts that a call on the channel arrives as HTTP/2 on the next accepted connection.
+async fn assert_carries_grpc(channel: Channel, accepted: &mut Accepted) {
+    let call = tokio::spawn(async move { PeerClient::new(channel).hello(HelloRequest::default()).await });
+    let mut connection = tokio::time::timeout(TIMEOUT, accepted.next()).await.unwrap().unwrap().unwrap();
+    let mut preface = [0; 14];
+    connection.read_exact(&mut preface).await.unwrap();
+    assert_eq!(&preface, b"PRI * HTTP/2.0");
+    call.abort();
+}
+
+#[tokio::test]
+async fn the_peer_port_serves_both_streams_and_grpc() {
+    let tls = Authority::new().tls(NODE_NAME);
+    let mut port = Port::open(Arc::clone(&tls)).await;
+    assert!(port.admits(Arc::clone(&tls)).await);
+    assert_carries_grpc(channel(&tls, &port.peer.address).unwrap(), &mut port.grpc).await;
+}
+
+#[tokio::test]
+async fn a_node_without_peer_streams_gets_grpc_on_the_same_connection() {
+    let tls = Authority::new().tls(NODE_NAME);
+    let (listener, peer) = bind().await;
+    let mut accepted = incoming(listener, Arc::clone(&tls), &[Role::Node], CancellationToken::new());
+    let Ok(LaneTransport::Grpc(channel)) = PeerConnector(tls).connect(&peer).await else {
+        panic!("gRPC was not negotiated");
+    };
+    assert_carries_grpc(channel, &mut accepted).await;
+}
+
+#[tokio::test]
+async fn only_nodes_of_the_cluster_get_a_peer_stream() {
+    let authority = Authority::new();
+    let mut port = Port::open(authority.tls(NODE_NAME)).await;
+    assert!(!port.admits(authority.tls(OPERATOR_NAME)).await);
+    assert!(!port.admits(authority.tls("mail.example.org")).await);
+    assert!(!port.admits(Authority::new().tls(NODE_NAME)).await);
+    assert!(port.admits(authority.tls(NODE_NAME)).await);
+}
+
+#[tokio::test]
+async fn new_peer_streams_use_reloaded_certificates() {
+    let (old, new, dir) = (Authority::new(), Authority::new(), tempfile::tempdir().unwrap());
+    let tls = InternalTls::load(&old.write(dir.path(), NODE_NAME)).unwrap();
+    let mut port = Port::open(Arc::clone(&tls)).await;
+    assert!(!port.admits(new.tls(NODE_NAME)).await);
+    new.write(dir.path(), NODE_NAME);
+    assert!(tls.reload().unwrap());
+    assert!(port.admits(new.tls(NODE_NAME)).await);
+    assert!(port.admits(tls).await, "the client side is reloaded too");
+    assert!(!port.admits(old.tls(NODE_NAME)).await);
+}
