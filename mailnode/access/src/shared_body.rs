@@ -13,7 +13,10 @@ use quorumail_message::headers;
 use quorumail_store::{Applied, CommandId, ContentHash, MAILBOX_DATA_LEVEL, Op, Refusal, SharedBody};
 use tokio::time::Instant;
 
-use crate::groups::{CHUNK_BYTES, CommandFailure, Groups};
+use crate::{
+    groups::{CHUNK_BYTES, CommandFailure, Groups},
+    routing::Route,
+};
 
 /// Fewer common bytes are not worth an additional command for each partition and index entry for each recipient.
 const MIN_SHARED_BYTES: usize = 4096;
@@ -68,8 +71,6 @@ impl Groups {
         message: Bytes,
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
-        let deadline = Instant::now() + within;
-        let left = || deadline.saturating_duration_since(Instant::now());
         let split = own_len(&message);
         let (own, common) = (message.slice(..split), message.slice(split..));
         let is_worthwhile = common.len() >= MIN_SHARED_BYTES && split <= CHUNK_BYTES;
@@ -77,18 +78,34 @@ impl Groups {
             Ok(len) if is_worthwhile && self.consensus.level() >= MAILBOX_DATA_LEVEL => len,
             _ => return self.propose(group, id, op, message, within).await,
         };
+        let mut route = Route::new(self, op.mailbox(), group, within);
         let hash = hash(common.clone()).await?;
+        let shared = SharedBody { hash, len, upload: None, chunks: 0 };
+        loop {
+            let outcome = self.propose_parts(&route, id, &op, shared, (&own, &common)).await;
+            if !route.must_repeat(&outcome) {
+                return outcome;
+            }
+            route.follow().await.map_err(CommandFailure::Unavailable)?;
+        }
+    }
+
+    /// One attempt in the route's partition, which gets the common bytes unless it has them.
+    async fn propose_parts(
+        &self,
+        route: &Route<'_>,
+        id: CommandId,
+        op: &Op,
+        shared: SharedBody,
+        (own, common): (&Bytes, &Bytes),
+    ) -> Result<Applied, CommandFailure> {
+        let (group, deadline) = (route.group, Instant::now() + route.left());
         let propose = |upload, chunks| {
-            let shared = SharedBody { hash, len, upload, chunks };
-            self.propose(
-                group,
-                id,
-                Op::WithSharedBody { shared, op: Box::new(op.clone()) },
-                own.clone(),
-                left(),
-            )
+            let shared = SharedBody { upload, chunks, ..shared };
+            let op = Op::WithSharedBody { shared, op: Box::new(op.clone()) };
+            self.propose_in(group, id, op, own.clone(), route.left())
         };
-        let count = self.uploads.count((group, hash));
+        let count = self.uploads.count((group, shared.hash));
         let mut tried = 0;
         // Each further round follows an upload by another recipient, and the deadline ends them.
         let mut uploads = loop {
@@ -105,13 +122,18 @@ impl Groups {
                 outcome => return outcome,
             }
         };
-        let (upload, chunks) = self.upload_chunks(group, &common, left()).await?;
+        let (upload, chunks) = self.upload_chunks(group, common, route.left()).await?;
         *uploads += 1;
         match propose(Some(upload), chunks).await {
             Err(CommandFailure::Refused(refusal @ Refusal::Incomplete)) => {
                 Err(CommandFailure::Unavailable(refusal.to_string()))
             }
-            outcome => outcome,
+            outcome => {
+                if route.must_repeat(&outcome) {
+                    self.drop_uploads(group, vec![upload]);
+                }
+                outcome
+            }
         }
     }
 }

@@ -9,12 +9,12 @@ use quorumail_net::channels;
 use quorumail_proto::admin::{
     ExportItem, ExportMailboxRequest, ExportTotals, MailMessage, admin_client::AdminClient, export_item::Item,
 };
-use quorumail_store::{Export, ExportedMessage, FolderInfo, MailboxId, MessageMeta, Store, StoreError, Uid};
+use quorumail_store::{Export, ExportedMessage, FolderInfo, MailboxId, MessageMeta, Query, Store, StoreError, Uid};
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::{AdminService, TIMEOUT, mailbox};
+use crate::{AdminService, TIMEOUT, mailbox, unreadable};
 
 /// Bytes of a body in one item.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -28,6 +28,8 @@ pub(crate) type Items = Pin<Box<dyn Stream<Item = Result<ExportItem, Status>> + 
 
 pub(crate) async fn run(service: &AdminService, request: ExportMailboxRequest) -> Result<Items, Status> {
     let (group, id) = mailbox::place(&service.groups, &request.address).await?;
+    let located = service.groups.query_mailbox((group, id), Query::Usage(vec![id]).encode(), TIMEOUT).await;
+    let (group, _) = located.map_err(unreadable)?;
     if !service.groups.consensus.holds(group) {
         return elsewhere(service, group, request).await;
     }
@@ -138,6 +140,10 @@ fn walk(
     let Some(export) = store.export(group.0)? else {
         return sender.item(Item::Totals(ExportTotals::default()));
     };
+    // The partition served the mailbox before the export began. If it still does, the export has all of it.
+    if !store.serves(group.0, mailbox)? {
+        return Err(Stop::Failed(Status::unavailable("the mailbox has just moved to another partition; try again")));
+    }
     let folders = chosen(export.folders(mailbox)?, &request.folders).map_err(Stop::Failed)?;
     let before: HashMap<_, _> =
         request.before.iter().map(|known| ((known.folder.as_str(), known.uid_validity), known.uid)).collect();

@@ -25,6 +25,7 @@ use crate::import::{TIMEOUT, answer, outcome, running, unexpected};
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) groups: Arc<Groups>,
+    /// Its partition when the import began. [`Groups`] follows it from there.
     pub(crate) group: GroupId,
     pub(crate) mailbox: MailboxId,
 }
@@ -43,8 +44,9 @@ pub(crate) struct Message {
     pub(crate) body: Bytes,
 }
 
-/// A message whose turn comes, with the length of its body. None: the body goes with a command of its own.
-type Ready = (Message, usize, Option<UploadId>);
+/// A message whose turn comes, with the length of its body and where that is staged. None: the body goes with a command
+/// of its own.
+type Ready = (Message, usize, Option<(GroupId, UploadId)>);
 /// Answers, each with the length of the body.
 type Answers = Result<Vec<(usize, MessageImported)>, Status>;
 
@@ -77,12 +79,13 @@ impl Target {
         if length > CHUNK_BYTES || self.groups.consensus.level() < RESTORING_LEVEL {
             return Ok((message, length, None));
         }
+        let group = self.groups.partition_of(self.mailbox, self.group);
         // Refused where others have left too many bodies behind: then it goes with a command of its own.
-        let upload = self.groups.upload(self.group, message.body.clone(), TIMEOUT).await.ok();
+        let upload = self.groups.upload(group, message.body.clone(), TIMEOUT).await.ok();
         if upload.is_some() {
             message.body = Bytes::new();
         }
-        Ok((message, length, upload))
+        Ok((message, length, upload.map(|upload| (group, upload))))
     }
 
     async fn put_one(self, message: Message, length: usize, quota: Quota) -> Answers {
@@ -99,9 +102,10 @@ impl Target {
         Ok(vec![(length, outcome(message.number, message.uid, written)?)])
     }
 
-    /// All of one folder.
+    /// All of one folder, and staged in `group`.
     async fn put_many(
         self,
+        group: GroupId,
         folder: String,
         messages: Vec<(Message, usize, UploadId)>,
         quota: Quota,
@@ -113,7 +117,7 @@ impl Target {
         }
         let op = Op::RestoreMessages { mailbox: self.mailbox, folder, messages: uploaded, quota };
         let written =
-            self.groups.propose(self.group, groups::random_command(), op, Bytes::new(), TIMEOUT).await;
+            self.groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await;
         let restored = match written {
             Ok(Applied::RestoredMessages(restored)) if restored.len() == asked.len() => restored,
             Ok(other) => return Err(unexpected(&other)),
@@ -165,18 +169,20 @@ impl InOrder {
     fn next_command(&mut self) -> Result<Option<BoxFuture<'static, Answers>>, Status> {
         let Some((first, length, upload)) = self.ready.pop_front() else { return Ok(None) };
         let (target, quota) = (self.target.clone(), self.target.quota()?);
-        let Some(upload) = upload else { return Ok(Some(running(target.put_one(first, length, quota)))) };
+        let Some((group, upload)) = upload else { return Ok(Some(running(target.put_one(first, length, quota)))) };
         let folder = first.folder.clone();
         let mut many = vec![(first, length, upload)];
         while let Some((message, length, upload)) = self.ready.pop_front() {
             match upload {
-                Some(upload) if message.folder == folder => many.push((message, length, upload)),
+                Some((staged_in, upload)) if staged_in == group && message.folder == folder => {
+ many.push((message, length, upload));
+}
                 _ => {
                     self.ready.push_front((message, length, upload));
                     break;
                 }
             }
         }
-        Ok(Some(running(target.put_many(folder, many, quota))))
+        Ok(Some(running(target.put_many(group, folder, many, quota))))
     }
 }

@@ -157,9 +157,14 @@ async fn in_steps(groups: &Groups, group: GroupId, op: impl Fn() -> Op) -> Resul
 }
 
 async fn purge_due(groups: &Groups) {
-    let now = groups::now();
-    let due = groups.directory().deleted().into_iter().filter(|mailbox| mailbox.purge_at <= now);
-    for deleted in due.take(AT_ONCE) {
+    let (now, directory) = (groups::now(), groups.directory());
+    let mut due = directory.deleted();
+    // One that was deleted during a move waits until that is finished or undone.
+    due.retain(|mailbox| {
+        mailbox.purge_at <= now
+            && directory.mailbox_move(mailbox.record.id).is_none_or(|latest| latest.phase.is_finished())
+    });
+    for deleted in due.into_iter().take(AT_ONCE) {
         let (id, group) = (deleted.record.id, Groups::group(deleted.record.partition));
         if let Err(error) = in_steps(groups, group, || Op::PurgeMailbox(id)).await {
             tracing::warn!(mailbox = id.0, %error, "failed to purge a deleted mailbox; will retry");

@@ -106,8 +106,11 @@ impl Pass<'_> {
 
     /// Returns whether all that was due is done.
     async fn clean_folders(&self) -> Result<bool, Error> {
-        let Reply::Folders(folders) = self.read(Query::Folders(self.record.id)).await? else {
-            return Err(UNREADABLE.into());
+        let folders = match self.read(Query::Folders(self.record.id)).await? {
+            Reply::Folders(folders) => folders,
+            // The leader of its new partition goes on.
+            Reply::Moved => return Ok(false),
+            _ => return Err(UNREADABLE.into()),
         };
         let (retention, mut is_done) = (self.record.retention, true);
         for folder in &folders {
@@ -156,10 +159,10 @@ impl Pass<'_> {
         Ok(false)
     }
 
-    /// Whether the mailbox still has this retention, so that a corrected mistake stops at the next step.
+    /// Whether the mailbox still has this retention and partition, so that a corrected mistake stops at the next step.
     fn is_current(&self) -> bool {
         let current = self.groups.directory().mailbox(self.record.id);
-        current.is_some_and(|current| current.retention == self.record.retention)
+        current.is_some_and(|current| current.retention == self.record.retention && current.partition == self.record.partition)
             && self.groups.consensus.leads(self.group)
     }
 

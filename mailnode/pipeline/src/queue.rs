@@ -245,9 +245,9 @@ impl DeliveryQueue {
             cause: "forward",
             to: route.to.iter().map(Address::to_string).collect(),
         };
-        // The copy that stays has the other name, in the same partition.
+        // The copy that stays has the other id, and may be in the same partition.
         let command = CommandId(!command.0);
-        let queued = self.enqueue(mailbox.partition, entry, body, command).await;
+        let queued = self.enqueue(self.groups.directory().home(mailbox), entry, body, command).await;
         queued.map_err(|Unavailable(error)| LocalFailure::Unavailable(error))?;
         event.record();
         if let Some(reason) = hold {

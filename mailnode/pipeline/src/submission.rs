@@ -1,17 +1,17 @@
 //! Submission for JMAP (RFC 8621 7): a call that can be repeated without sending twice, and delayed sending that can be
 //! cancelled (RFC 4865).
 //!
-//! A delayed message is checked and signed at once. It is then an ordinary queue entry in the sender's partition whose
-//! first attempt lies in the future, so it needs no timer and survives any node.
+//! A delayed message is checked and signed at once. It is then an ordinary queue entry in the sender's home partition
+//! whose first attempt lies in the future, so it needs no timer and survives any node.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorumail_access::groups::{self, CommandFailure, Groups};
+use quorumail_access::groups::{self, CommandFailure};
 use quorumail_consensus::GroupId;
 use quorumail_events::{Action, Handled};
 use quorumail_message::{Address, MailParameters};
-use quorumail_store::{CommandId, MailboxRecord, Op, QueueId, RecordCommit, Timestamp};
+use quorumail_store::{Applied, CommandId, MailboxRecord, Op, QueueId, RecordCommit, Refusal, Timestamp};
 
 use crate::{
     Accepted, Envelope, Pipeline, Rejection,
@@ -91,7 +91,7 @@ impl Pipeline {
         body: Bytes,
     ) -> Result<Accepted, Rejection> {
         let Submission { id, envelope, mut parameters, release } = submission;
-        let group = Groups::group(account.partition);
+        let group = self.groups.home_of(account);
         let handling = release.map_or(Handling::Repeatable(group), |at| Handling::Delayed(group, at));
         parameters.submitter = release.map(|_| account.address.clone());
         let mut arrival = Arrival::new(id, &envelope, &body);
@@ -100,8 +100,9 @@ impl Pipeline {
         result
     }
 
-    /// Removes a delayed message from the queue and, in the same command, applies `commit` to the account's data.
-    /// Returns `false`, without either change, if its delivery may have begun.
+    /// Removes a delayed message from the queue and applies `commit` to the account's data.
+    /// Returns `false`, without either change, if its delivery may have begun. Both are one command, unless the account
+    /// has left its home partition.
     ///
     /// The worker reads due entries without a command, so a removal alone could overtake a delivery in progress. The
     /// entry is therefore postponed first, and removed only if that was committed before it was due.
@@ -112,12 +113,26 @@ impl Pipeline {
         release: Timestamp,
         commit: RecordCommit,
     ) -> Result<bool, Rejection> {
-        let (group, due) = (Groups::group(account.partition), due(release));
-        let until = groups::now().plus_millis(POSTPONE_MILLIS);
-        let is_cancelled = groups::now() < release
-            && self.change_delayed(group, Op::PostponeQueued { id, due, until }).await?
-            && groups::now() < release.plus_millis(COMMIT_GRACE_MILLIS)
-            && self.change_delayed(group, Op::CancelQueued { id, due, commit }).await?;
+        let (home, due, now) = (self.groups.home_of(account), due(release), groups::now());
+        if now >= release {
+            return Ok(false);
+        }
+        let postpone = Op::PostponeQueued { id, due, until: now.plus_millis(POSTPONE_MILLIS) };
+        let is_postponed = is_applied(self.change_delayed(home, groups::random_command(), postpone).await)?;
+        let is_cancelled = if !is_postponed {
+            // An earlier call may have ended between the two steps.
+            self.cancel_in_steps(home, id, due, commit).await?
+        } else if groups::now() < release.plus_millis(COMMIT_GRACE_MILLIS) {
+            let cancel = Op::CancelQueued { id, due, commit: commit.clone() };
+            match self.change_delayed(home, groups::random_command(), cancel).await {
+                Err(CommandFailure::Refused(Refusal::Moving | Refusal::Moved)) => {
+                    self.cancel_in_steps(home, id, due, commit).await?
+                }
+                outcome => is_applied(outcome)?,
+            }
+        } else {
+            false
+        };
         if is_cancelled {
             let reason = "cancelled by the sender".to_owned();
             Handled { id: id.to_string(), action: Action::Deleted, place: "queue", to: Vec::new(), reason }
@@ -136,14 +151,43 @@ impl Pipeline {
         check_from(&self.groups.directory(), user, message)
     }
 
-    async fn change_delayed(&self, group: GroupId, op: Op) -> Result<bool, Rejection> {
-        match self.groups.propose(group, groups::random_command(), op, Bytes::new(), CANCEL_TIMEOUT).await {
-            Ok(_) => Ok(true),
-            Err(CommandFailure::Refused(_)) => Ok(false),
-            Err(CommandFailure::Unavailable(reason)) => {
-                tracing::warn!(reason, "failed to cancel a delayed message");
-                Err(unavailable())
-            }
+    /// Removes the entry first, so that a message that is shown as cancelled is never sent. If the commit then fails, a
+    /// repetition gets the remembered outcome of the removal, and commits again.
+    async fn cancel_in_steps(
+        &self,
+        home: GroupId,
+        id: QueueId,
+        due: Timestamp,
+        commit: RecordCommit,
+    ) -> Result<bool, Rejection> {
+        let nothing = RecordCommit { space: commit.space.clone(), conditions: Vec::new(), writes: Vec::new() };
+        let (command, remove) = (derive(CommandId(id.0), "cancel"), Op::CancelQueued { id, due, commit: nothing });
+        if !is_applied(self.change_delayed(home, command, remove).await)? {
+            return Ok(false);
+        }
+        let (command, op) = (groups::random_command(), Op::CommitRecords(commit));
+        is_applied(self.groups.propose(home, command, op, Bytes::new(), CANCEL_TIMEOUT).await)?;
+        Ok(true)
+    }
+
+    /// Does not follow a move, because the entry stays where it is.
+    async fn change_delayed(
+        &self,
+        home: GroupId,
+        command: CommandId,
+        op: Op,
+    ) -> Result<Applied, CommandFailure> {
+        self.groups.propose_in(home, command, op, Bytes::new(), CANCEL_TIMEOUT).await
+    }
+}
+
+fn is_applied(outcome: Result<Applied, CommandFailure>) -> Result<bool, Rejection> {
+    match outcome {
+        Ok(_) => Ok(true),
+        Err(CommandFailure::Refused(_)) => Ok(false),
+        Err(CommandFailure::Unavailable(reason)) => {
+            tracing::warn!(reason, "failed to cancel a delayed message");
+            Err(unavailable())
         }
     }
 }

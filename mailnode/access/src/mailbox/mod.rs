@@ -90,6 +90,7 @@ pub struct Mailbox {
     disk: Arc<Disk>,
     copy_observer: Option<Arc<dyn CopyObserver>>,
     id: MailboxId,
+    /// Its partition when it was opened. [`Groups`] follows it from there.
     group: GroupId,
 }
 
@@ -289,7 +290,9 @@ impl Mailbox {
             CommandFailure::Refused(Refusal::Conflict(text) | Refusal::Invalid(text)) => {
                 MailboxError::Cannot(text)
             }
-            CommandFailure::Refused(Refusal::Incomplete) => MailboxError::Unavailable,
+            CommandFailure::Refused(Refusal::Incomplete | Refusal::Moving | Refusal::Moved) => {
+                MailboxError::Unavailable
+            }
             CommandFailure::Unavailable(reason) => {
                 tracing::warn!(group = group.0, reason, "a mailbox command could not be completed");
                 MailboxError::Unavailable

@@ -32,7 +32,7 @@ const CHANGING: Rights = Rights(Rights::FLAGS.0 | Rights::INSERT.0 | Rights::EXP
 /// A folder that the user may use as requested.
 #[derive(Debug, Clone)]
 pub struct Located {
-    /// The partition of its mailbox.
+    /// A partition that its mailbox is or was in. [`Groups`] follows it from there.
     pub group: GroupId,
     /// The mailbox that holds it.
     pub mailbox: MailboxId,

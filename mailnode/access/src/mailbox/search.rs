@@ -27,11 +27,11 @@ impl Mailbox {
             keys: keys.to_vec(),
             uids: uids.clone(),
         };
-        let reply =
-            self.groups.query_bytes(located.group, query.encode(), READ_TIMEOUT).await.map_err(|error| {
-                tracing::warn!(group = located.group.0, %error, "a search could not be completed");
-                MailboxError::Unavailable
-            })?;
+        let reply = self.groups.query_mailbox((located.group, located.mailbox), query.encode(), READ_TIMEOUT);
+        let (_, reply) = reply.await.map_err(|error| {
+            tracing::warn!(group = located.group.0, %error, "a search could not be completed");
+            MailboxError::Unavailable
+        })?;
         Ok(query.into_hits(&reply))
     }
 }

@@ -9,7 +9,7 @@ use quorumail_store::{
     UidValidity, UploadId,
 };
 
-use super::{FolderKey, Mailbox, MailboxError, WRITE_TIMEOUT, place::Place, unexpected};
+use super::{FolderKey, Mailbox, MailboxError, place::Place, unexpected};
 use crate::groups;
 
 /// Bodies that are replicated at a time.
@@ -31,6 +31,7 @@ pub struct AppendTransaction<'a> {
     mailbox: &'a Mailbox,
     /// As the user named it.
     folder: String,
+    /// The bodies are staged in its partition, even if the mailbox leaves that before the commit.
     place: Place,
     staged: Vec<StagedMessage>,
 }
@@ -43,7 +44,7 @@ impl Mailbox {
         if self.groups.consensus.level() < MAILBOX_DATA_LEVEL {
             return Err(MailboxError::Unavailable);
         }
-        Ok(AppendTransaction { mailbox: self, folder: folder.to_owned(), place, staged: Vec::new() })
+        Ok(AppendTransaction::new(self, folder, place))
     }
 
     /// Adds a message to the folder `to` and expunges the message `uid` of `folder`. Returns UIDVALIDITY and UID.
@@ -66,14 +67,18 @@ impl Mailbox {
             self.discard(&source, folder, vec![uid]).await?;
             return Ok(appended);
         }
-        let mut transaction =
-            AppendTransaction { mailbox: self, folder: to.to_owned(), place, staged: Vec::new() };
+        let mut transaction = AppendTransaction::new(self, to, place);
         transaction.stage(vec![message]).await?;
         transaction.commit_replacing(Some(MessageKey { folder, uid })).await
     }
 }
 
-impl AppendTransaction<'_> {
+impl<'a> AppendTransaction<'a> {
+    fn new(mailbox: &'a Mailbox, folder: &str, mut place: Place) -> Self {
+        place.group = mailbox.groups.partition_of(place.mailbox, place.group);
+        Self { mailbox, folder: folder.to_owned(), place, staged: Vec::new() }
+    }
+
     /// Replicates the bodies of further messages, up to [`MAX_APPENDED`] in all. After a failure, drop the transaction.
     pub async fn stage(&mut self, messages: Vec<NewMessage>) -> Result<(), MailboxError> {
         if self.staged.len() + messages.len() > MAX_APPENDED {
@@ -121,7 +126,7 @@ impl AppendTransaction<'_> {
             quota: self.mailbox.quota_of(&place)?,
         };
         let Applied::Appended { uid_validity, uid, .. } =
-            self.mailbox.propose_in(place.group, op, Bytes::new()).await?
+            self.mailbox.propose_in(self.place.group, op, Bytes::new()).await?
         else {
             return unexpected("AppendMessages");
         };
@@ -132,14 +137,7 @@ impl AppendTransaction<'_> {
 
 impl Drop for AppendTransaction<'_> {
     fn drop(&mut self) {
-        let uploads: Vec<UploadId> = self.staged.iter().map(|message| message.upload).collect();
-        let (groups, group) = (self.mailbox.groups.clone(), self.place.group);
-        if let (false, Ok(runtime)) = (uploads.is_empty(), tokio::runtime::Handle::try_current()) {
-            // If this fails, the janitor drops them after an hour.
-            runtime.spawn(async move {
-                let (id, op) = (crate::groups::random_command(), Op::DropUploads(uploads));
-                drop(groups.propose(group, id, op, Bytes::new(), WRITE_TIMEOUT).await);
-            });
-        }
+        let uploads = self.staged.iter().map(|message| message.upload).collect();
+        self.mailbox.groups.drop_uploads(self.place.group, uploads);
     }
 }

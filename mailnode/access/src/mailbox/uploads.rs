@@ -1,11 +1,12 @@
 //! Files that a user has uploaded for later use, such as the attachments of a draft. RFC 8620 6.1.
 //!
-//! The content is a body in the mailbox's partition that no folder shows; the janitor drops it after its time. One record
-//! of the mailbox's data lists the user's uploads. It bounds them, and only what it lists can be read.
+//! The content is a body in the mailbox's home partition that no folder shows; the janitor drops it after its time. One
+//! record of the mailbox's data lists the user's uploads. It bounds them, and only what it lists can be read.
 
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use quorumail_consensus::GroupId;
 use quorumail_store::{Op, RecordCondition, RecordWrite, Timestamp, UploadId};
 
 use super::{Body, Mailbox, MailboxError};
@@ -35,16 +36,16 @@ impl Mailbox {
         self.room_for_mail()?;
         let size = u32::try_from(content.len()).map_err(|_| MailboxError::OverQuota)?;
         let expires = groups::now().plus_millis(UPLOAD_LIFETIME.as_millis() as i64);
-        let upload = UploadId(rand::random());
+        let (upload, home) = (UploadId(rand::random()), self.home()?);
         // Listed first: content that is stored always counts against the limits.
         let displaced = self.list_upload(Entry { id: upload, size, expires }).await?;
         if !displaced.is_empty() {
-            self.propose(Op::DropUploads(displaced), Bytes::new()).await?;
+            self.propose_in(home, Op::DropUploads(displaced), Bytes::new()).await?;
         }
         if size > 0 {
             let stored = async {
-                self.propose(Op::Chunk { upload, number: 0 }, content).await?;
-                self.propose(Op::KeepUpload { upload, until: expires }, Bytes::new()).await
+                self.propose_in(home, Op::Chunk { upload, number: 0 }, content).await?;
+                self.propose_in(home, Op::KeepUpload { upload, until: expires }, Bytes::new()).await
             };
             // A chunk is refused only while too many others wait.
             stored.await.map_err(|_| MailboxError::Unavailable)?;
@@ -64,6 +65,12 @@ impl Mailbox {
             return Ok(Some((Body::empty(), 0)));
         }
         Ok(self.upload_body(id).await?.map(|body| (body, entry.size)))
+    }
+
+    /// The partition that holds the user's uploads.
+    pub(super) fn home(&self) -> Result<GroupId, MailboxError> {
+        let record = self.record()?;
+        Ok(self.groups.home_of(&record))
     }
 
     /// Adds an entry to the list, and returns the uploads that it displaced.

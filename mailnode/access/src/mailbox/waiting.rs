@@ -1,7 +1,8 @@
 //! Waits for changes in mailboxes, without reading them in the meantime.
 //!
 //! A node learns of a change from its own replica or, without one, from the partition's leader. It polls only while
-//! that leader does not push: during a leader change, or if it runs an older release.
+//! that leader does not push: during a leader change, or if it runs an older release. A partition announces the departure
+//! of a mailbox like a change, after which waiters subscribe in the new one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -26,6 +27,7 @@ struct Subscription {
     groups: Arc<Groups>,
     watchers: Arc<Watchers>,
     group: GroupId,
+    mailbox: MailboxId,
     watcher: Watcher,
 }
 
@@ -33,6 +35,11 @@ impl Subscription {
     /// Returns when the mailbox may have changed since the subscription was made or this last returned.
     async fn changed(&mut self) {
         loop {
+            let group = self.groups.partition_of(self.mailbox, self.group);
+            if group != self.group {
+                (self.group, self.watcher) = (group, self.watchers.watch(group.0, self.mailbox));
+                return;
+            }
             let is_announced =
                 self.groups.consensus.holds(self.group) || self.watchers.request_push(self.group.0);
             let pause = if is_announced { RECHECK_INTERVAL } else { POLL_INTERVAL };
@@ -107,7 +114,7 @@ impl Mailbox {
         let news = async {
             loop {
                 let query = Query::FolderNumber { mailbox: place.mailbox, folder };
-                match self.peek(place.group, query).await {
+                match self.peek(subscription.group, query).await {
                     Some(Reply::Folder(Some(folder))) if folder.highest_mod_seq <= since => {
                         subscription.changed().await;
                     }
@@ -123,18 +130,22 @@ impl Mailbox {
         }
     }
 
-    /// Reads this node's replica as it is, or else asks the leader.
+    /// Reads this node's replica as it is, if that has the mailbox, or else asks the leader.
     async fn peek(&self, group: GroupId, query: Query) -> Option<Reply> {
-        if !self.groups.consensus.holds(group) {
-            // Boxed, so that a waiting client does not keep its space.
-            return Box::pin(self.query(group, query)).await.ok();
+        if self.groups.consensus.holds(group) {
+            let (store, query) = (self.groups.store.clone(), query.clone());
+            let reply = tokio::task::spawn_blocking(move || store.query(group.0, &query)).await.ok()?;
+            if !matches!(reply, Reply::Moved) {
+                return Some(reply);
+            }
         }
-        let store = self.groups.store.clone();
-        tokio::task::spawn_blocking(move || store.query(group.0, &query)).await.ok()
+        // Boxed, so that a waiting client does not keep its space.
+        Box::pin(self.query(group, query)).await.ok()
     }
 
-    fn subscription(&self, group: GroupId, mailbox: MailboxId) -> Subscription {
+    fn subscription(&self, known: GroupId, mailbox: MailboxId) -> Subscription {
+        let group = self.groups.partition_of(mailbox, known);
         let (groups, watchers) = (Arc::clone(&self.groups), Arc::clone(&self.watchers));
-        Subscription { groups, watcher: watchers.watch(group.0, mailbox), watchers, group }
+        Subscription { groups, watcher: watchers.watch(group.0, mailbox), watchers, group, mailbox }
     }
 }

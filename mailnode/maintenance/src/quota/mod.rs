@@ -98,7 +98,7 @@ impl Watch {
         }
     }
 
-    /// The mailboxes whose usage, quota or leader has changed since the last call.
+    /// The mailboxes whose usage, quota, partition or leader has changed since the last call.
     fn take_changed(&mut self, groups: &Groups) -> Vec<Arc<MailboxRecord>> {
         let led: Vec<GroupId> = groups.partitions().filter(|group| groups.consensus.leads(*group)).collect();
         let mut is_stale = led != self.led;
@@ -136,7 +136,8 @@ impl Watch {
             if record.quota == Quota::default() && old_quota.is_none_or(|old| old == record.quota) {
                 continue;
             }
-            if old_quota != Some(record.quota) {
+            let has_moved = before.get(&record.id).is_some_and(|old| old.partition != record.partition);
+            if old_quota != Some(record.quota) || has_moved {
                 self.changed.insert(record.id);
             }
             self.mailboxes.insert(record.id, record);
@@ -159,7 +160,7 @@ fn is_due(store: &Store, record: &MailboxRecord) -> bool {
             let usage = usage.first().copied().unwrap_or_default();
             parse(page.records.first()).next(usage, record.quota).is_some()
         }
-        // The store has logged why.
+        // A mailbox that is still arriving is checked when it is opened. The store has logged any failure.
         _ => false,
     }
 }

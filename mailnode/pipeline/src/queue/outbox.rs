@@ -129,7 +129,7 @@ impl Outbox<'_> {
             eight_bit: !message.is_ascii(),
             parameters,
         };
-        queue.enqueue(mailbox.partition, entry, message, command).await.map_err(unavailable)?;
+        queue.enqueue(directory.home(mailbox), entry, message, command).await.map_err(unavailable)?;
         report.done("vacation", &format!("reply to {to}"));
         let parent = Some(parent.id.to_string());
         Generated { id: id.to_string(), parent, cause: "vacation", to: vec![to.to_string()] }.record();

@@ -249,11 +249,11 @@ impl Emails<'_> {
         let deadline = Instant::now() + INDEX_TIMEOUT;
         while Instant::now() < deadline {
             mailbox.record()?;
-            let reply =
-                mailbox.groups.query_bytes(group, query.clone(), READ_TIMEOUT).await.map_err(|error| {
-                    tracing::warn!(group = group.0, %error, "an email query could not be completed");
-                    MailboxError::Unavailable
-                })?;
+            let reply = mailbox.groups.query_mailbox((group, owner), query.clone(), READ_TIMEOUT).await;
+            let (_, reply) = reply.map_err(|error| {
+                tracing::warn!(group = group.0, %error, "an email query could not be completed");
+                MailboxError::Unavailable
+            })?;
             match EmailQuery::decode_reply(&reply) {
                 Ok(answer) => return Ok(answer),
                 // Each attempt has built a part of the index, or has waited for its turn.
