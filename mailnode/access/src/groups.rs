@@ -191,31 +191,6 @@ impl Groups {
         })
     }
 
-    /// Proposes a command and waits until a majority has it on disk and it is applied. A body that is too large for one
-    /// command goes before it in chunks; proposed again under its id, the command is applied once all the same.
-    pub async fn propose(
-        &self,
-        group: GroupId,
-        id: CommandId,
-        op: Op,
-        body: Bytes,
-        within: Duration,
-    ) -> Result<Applied, CommandFailure> {
-        if body.len() <= CHUNK_BYTES {
-            return self.propose_one(group, id, op, body, within).await;
-        }
-        let deadline = Instant::now() + within;
-        let left = || deadline.saturating_duration_since(Instant::now());
-        let (upload, chunks) = self.upload_chunks(group, &body, within).await?;
-        let op = Op::WithUpload { upload, chunks, op: Box::new(op) };
-        match self.propose_one(group, id, op, Bytes::new(), left()).await {
-            Err(CommandFailure::Refused(refusal @ Refusal::Incomplete)) => {
-                Err(CommandFailure::Unavailable(refusal.to_string()))
-            }
-            other => other,
-        }
-    }
-
     /// Uploads a body of any length for a later command, and returns the upload and the number of its chunks.
     pub(crate) async fn upload_chunks(
         &self,
@@ -233,7 +208,7 @@ impl Groups {
         }));
         let send = |(number, chunk)| {
             let op = Op::Chunk { upload, number };
-            self.propose_one(group, random_command(), op, chunk, left())
+            self.propose_in(group, random_command(), op, chunk, left())
         };
         futures::stream::iter(chunks)
             .map(send)
@@ -253,13 +228,15 @@ impl Groups {
         within: Duration,
     ) -> Result<UploadId, CommandFailure> {
         let upload = UploadId(rand::random());
-        let sent = self.propose_one(group, random_command(), Op::Chunk { upload, number: 0 }, body, within);
+        let sent = self.propose_in(group, random_command(), Op::Chunk { upload, number: 0 }, body, within);
         // Refused while too many wait; some will have gone when it is tried again.
         sent.await.map_err(|error| CommandFailure::Unavailable(error.to_string()))?;
         Ok(upload)
     }
 
-    async fn propose_one(
+    /// Like [`Groups::propose`], but only in this group, which may refuse the command because its mailbox moves, and for
+    /// a body of at most [`CHUNK_BYTES`].
+    pub async fn propose_in(
         &self,
         group: GroupId,
         id: CommandId,
@@ -267,27 +244,40 @@ impl Groups {
         body: Bytes,
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
+        self.send(group, &self.command(id, op, body), within).await
+    }
+
+    pub(crate) fn command(&self, id: CommandId, op: Op, body: Bytes) -> Command {
+        Command { id, at: now(), op: at_level(op, self.consensus.level()), body }
+    }
+
+    pub(crate) async fn send(
+        &self,
+        group: GroupId,
+        command: &Command,
+        within: Duration,
+    ) -> Result<Applied, CommandFailure> {
         let level = self.consensus.level();
-        if level < TAGGED_LEVEL && has_foreign_address(&op) {
+        if level < TAGGED_LEVEL && has_foreign_address(&command.op) {
             let reason = format!("an envelope address needs format level {TAGGED_LEVEL}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         }
-        if level < TAGGED_LEVEL && has_parameters(&op) {
+        if level < TAGGED_LEVEL && has_parameters(&command.op) {
             let reason = format!("SMTP parameters need format level {TAGGED_LEVEL}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         }
-        let command = Command { id, at: now(), op: at_level(op, level), body }.encode_at(level);
+        let command = command.encode_at(level);
         // Boxed: the compiler cannot see through all that lies below, and callers nest this future deeply.
         let answer = self.consensus.propose(group, command, within).boxed().await;
-        read_scope::wrote(group);
+        read_scope::expire(group);
         let answer = answer.map_err(unavailable)?;
         let outcome =
             decode_outcome(&answer).map_err(|error| CommandFailure::Unavailable(error.to_string()))?;
         Ok(outcome?)
     }
 
-    /// Reads what was acknowledged before the call or, within a [`read_scope`], before the scope began.
-    pub async fn query(
+    /// Like [`Groups::query`], but only in this group, which may answer [`Reply::Moved`].
+    pub async fn query_in(
         &self,
         group: GroupId,
         query: &Query,
@@ -313,7 +303,7 @@ impl Groups {
         }
     }
 
-    /// Like [`Groups::query`], for whatever [`Store::query_bytes`] answers.
+    /// Like [`Groups::query_in`], for whatever [`Store::query_bytes`] answers.
     pub async fn query_bytes(
         &self,
         group: GroupId,

@@ -23,6 +23,7 @@ pub mod password_change;
 pub mod read_scope;
 pub mod recent_logins;
 mod revocation;
+mod routing;
 pub mod scripts;
 pub mod security;
 mod shared_body;

@@ -196,6 +196,7 @@ async fn propose(groups: &Groups, op: Op) -> DirectoryResult {
                 Refusal::NotFound(_) | Refusal::Invalid(_) | Refusal::OverQuota | Refusal::Incomplete => {
                     Code::Invalid
                 }
+                Refusal::Moving | Refusal::Moved => Code::Unavailable,
             };
             result(code, refusal.to_string(), 0)
         }

@@ -9,7 +9,9 @@ use quorumail_net::channels;
 use quorumail_proto::admin::{
     ExportItem, ExportMailboxRequest, ExportTotals, MailMessage, admin_client::AdminClient, export_item::Item,
 };
-use quorumail_store::{Export, ExportedMessage, FolderInfo, MailboxId, MessageMeta, Query, Store, StoreError, Uid};
+use quorumail_store::{
+    Export, ExportedMessage, FolderInfo, MailboxId, MessageMeta, Query, Store, StoreError, Uid,
+};
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -142,7 +144,9 @@ fn walk(
     };
     // The partition served the mailbox before the export began. If it still does, the export has all of it.
     if !store.serves(group.0, mailbox)? {
-        return Err(Stop::Failed(Status::unavailable("the mailbox has just moved to another partition; try again")));
+        return Err(Stop::Failed(Status::unavailable(
+            "the mailbox has just moved to another partition; try again",
+        )));
     }
     let folders = chosen(export.folders(mailbox)?, &request.folders).map_err(Stop::Failed)?;
     let before: HashMap<_, _> =

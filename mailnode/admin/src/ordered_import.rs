@@ -116,8 +116,7 @@ impl Target {
             uploaded.push(UploadedMessage { upload, source, flags, internal_date });
         }
         let op = Op::RestoreMessages { mailbox: self.mailbox, folder, messages: uploaded, quota };
-        let written =
-            self.groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await;
+        let written = self.groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await;
         let restored = match written {
             Ok(Applied::RestoredMessages(restored)) if restored.len() == asked.len() => restored,
             Ok(other) => return Err(unexpected(&other)),
@@ -169,14 +168,16 @@ impl InOrder {
     fn next_command(&mut self) -> Result<Option<BoxFuture<'static, Answers>>, Status> {
         let Some((first, length, upload)) = self.ready.pop_front() else { return Ok(None) };
         let (target, quota) = (self.target.clone(), self.target.quota()?);
-        let Some((group, upload)) = upload else { return Ok(Some(running(target.put_one(first, length, quota)))) };
+        let Some((group, upload)) = upload else {
+            return Ok(Some(running(target.put_one(first, length, quota))));
+        };
         let folder = first.folder.clone();
         let mut many = vec![(first, length, upload)];
         while let Some((message, length, upload)) = self.ready.pop_front() {
             match upload {
                 Some((staged_in, upload)) if staged_in == group && message.folder == folder => {
- many.push((message, length, upload));
-}
+                    many.push((message, length, upload));
+                }
                 _ => {
                     self.ready.push_front((message, length, upload));
                     break;

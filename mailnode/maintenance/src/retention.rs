@@ -162,8 +162,9 @@ impl Pass<'_> {
     /// Whether the mailbox still has this retention and partition, so that a corrected mistake stops at the next step.
     fn is_current(&self) -> bool {
         let current = self.groups.directory().mailbox(self.record.id);
-        current.is_some_and(|current| current.retention == self.record.retention && current.partition == self.record.partition)
-            && self.groups.consensus.leads(self.group)
+        current.is_some_and(|current| {
+            current.retention == self.record.retention && current.partition == self.record.partition
+        }) && self.groups.consensus.leads(self.group)
     }
 
     async fn saved_before(

@@ -160,8 +160,10 @@ impl Pipeline {
         due: Timestamp,
         commit: RecordCommit,
     ) -> Result<bool, Rejection> {
-        let nothing = RecordCommit { space: commit.space.clone(), conditions: Vec::new(), writes: Vec::new() };
-        let (command, remove) = (derive(CommandId(id.0), "cancel"), Op::CancelQueued { id, due, commit: nothing });
+        let nothing =
+            RecordCommit { space: commit.space.clone(), conditions: Vec::new(), writes: Vec::new() };
+        let (command, remove) =
+            (derive(CommandId(id.0), "cancel"), Op::CancelQueued { id, due, commit: nothing });
         if !is_applied(self.change_delayed(home, command, remove).await)? {
             return Ok(false);
         }
