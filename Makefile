@@ -98,6 +98,7 @@ check: lint unit ## Lint and crate tests: the inner loop
 .PHONY: bench
 bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, backups beside restic, the operator with up to 10,000 mailboxes, lost nodes
 	$(MAKE) build PROFILE=release
+	$(BENCH) $(PYTHON) tests/bench/throughput.py
 	$(BENCH) $(PYTHON) tests/bench/bench.py
 	$(BENCH) $(PYTHON) tests/bench/imap.py
 	$(BENCH) $(PYTHON) tests/bench/filtered.py

@@ -68,7 +68,8 @@ def others():
             config = [line for line in config if not line.startswith(("virtual_mailbox", "transport_maps"))]
             config += ["virtual_mailbox_domains = example.org", "virtual_mailbox_maps = static:all",
                        f"virtual_transport = lmtp:inet:127.0.0.1:{dovecot.lmtp}", "smtpd_client_connection_rate_limit = 0",
-                       "smtpd_client_connection_count_limit = 0", "lmtp_destination_concurrency_limit = 20"]
+                       "smtpd_client_connection_count_limit = 0", "lmtp_destination_concurrency_limit = 20",
+                       "in_flow_delay = 0", "smtpd_peername_lookup = no"]
             (postfix.etc / "main.cf").write_text("\n".join(config) + "\n")
             with postfix:
                 figures["smtp"] = smtp_load([f"127.0.0.1:{port}"], f"127.0.0.1:{dovecot.imap}", [f"{n}@example.org" for n in NAMES])

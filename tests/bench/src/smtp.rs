@@ -16,6 +16,8 @@ use crate::line::Lines;
 
 /// How long the last message may take to become readable.
 const DELIVERY_PATIENCE: Duration = Duration::from_secs(300);
+/// The shortest pause between two counts of the delivered messages.
+const COUNT_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub(crate) struct SmtpLoad {
@@ -52,64 +54,89 @@ pub(crate) struct SmtpFigures {
     accepted_per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
-    /// From the first connection until the last message could be read.
+    /// From sending the content to 250; the figures above count from MAIL.
+    data_p50_ms: f64,
+    data_p99_ms: f64,
+    /// From the first message until the last message could be read.
     delivered_per_second: Option<f64>,
+}
+
+/// The times of one message until its 250.
+struct Latency {
+    from_mail: Duration,
+    from_data: Duration,
 }
 
 pub(crate) async fn run(load: SmtpLoad) -> anyhow::Result<SmtpFigures> {
     let load = Arc::new(load);
-    let before = count(&load).await?;
+    // All sessions are opened before the clock starts: a server may fork a process for each.
+    let mut inboxes = log_in(&load).await?;
+    let before = count(&mut inboxes).await?;
+    let mut connections = Vec::new();
+    for target in load.targets.iter().cycle().take(load.connections) {
+        connections.push(greet(target).await?);
+    }
     let next = Arc::new(AtomicUsize::new(0));
     let start = Instant::now();
     let mut senders = Vec::new();
-    for number in 0..load.connections {
-        senders.push(tokio::spawn(sender(Arc::clone(&load), number, Arc::clone(&next), start)));
+    for lines in connections {
+        senders.push(tokio::spawn(sender(Arc::clone(&load), lines, Arc::clone(&next), start)));
     }
-    let mut times = Vec::new();
+    let mut times: Vec<Latency> = Vec::new();
     for sender in senders {
         times.extend(sender.await??);
     }
-    let took = start.elapsed().as_secs_f64();
-    times.sort_unstable();
-    let at =
-        |share: f64| times.get(((times.len() as f64 * share) as usize).min(times.len().saturating_sub(1)));
-    let milliseconds = |share| at(share).map_or(0.0, |time: &Duration| time.as_secs_f64() * 1000.0);
-    let delivered = match before {
-        None => None,
-        Some(before) => {
-            let patience = Instant::now();
-            loop {
-                let now = count(&load).await?.unwrap_or_default() - before;
-                if now >= times.len() {
-                    break Some(times.len() as f64 / start.elapsed().as_secs_f64());
-                }
-                if patience.elapsed() > DELIVERY_PATIENCE {
-                    bail!("only {now} of {} accepted messages can be read", times.len());
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
+    let (accepted, took) = (times.len(), start.elapsed());
+    let mut delivered_per_second = None;
+    if load.imap.is_some() {
+        loop {
+            let readable = count(&mut inboxes).await?.saturating_sub(before);
+            if readable >= accepted {
+                break;
             }
+            if start.elapsed() > took + DELIVERY_PATIENCE {
+                bail!("only {readable} of {accepted} accepted messages can be read");
+            }
+            // Counting takes CPU time from a server that is still delivering. This adds at most 2% to its time.
+            tokio::time::sleep(COUNT_INTERVAL.max(start.elapsed() / 50)).await;
         }
-    };
+        delivered_per_second = Some(accepted as f64 / start.elapsed().as_secs_f64());
+    }
+    let [p50_ms, p99_ms] = median_and_p99(times.iter().map(|time| time.from_mail).collect());
+    let [data_p50_ms, data_p99_ms] = median_and_p99(times.iter().map(|time| time.from_data).collect());
     Ok(SmtpFigures {
-        accepted: times.len(),
-        accepted_per_second: times.len() as f64 / took,
-        p50_ms: milliseconds(0.5),
-        p99_ms: milliseconds(0.99),
-        delivered_per_second: delivered,
+        accepted,
+        accepted_per_second: accepted as f64 / took.as_secs_f64(),
+        p50_ms,
+        p99_ms,
+        data_p50_ms,
+        data_p99_ms,
+        delivered_per_second,
     })
 }
 
-/// One connection: message after message, each answered before the next; answers how long each took from MAIL to 250.
-async fn sender(
-    load: Arc<SmtpLoad>,
-    number: usize,
-    next: Arc<AtomicUsize>,
-    start: Instant,
-) -> anyhow::Result<Vec<Duration>> {
-    let mut lines = Lines::connect(&load.targets[number % load.targets.len()]).await?;
+/// In milliseconds; zero without samples.
+fn median_and_p99(mut times: Vec<Duration>) -> [f64; 2] {
+    times.sort_unstable();
+    [50, 99]
+        .map(|percent| times.get(times.len() * percent / 100).map_or(0.0, |time| time.as_secs_f64() * 1000.0))
+}
+
+async fn greet(target: &str) -> anyhow::Result<Lines> {
+    let mut lines = Lines::connect(target).await?;
     lines.reply('2').await?;
     lines.send(b"EHLO bench.example\r\n").await?;
     lines.reply('2').await?;
+    Ok(lines)
+}
+
+/// Sends messages over one connection, each after the reply to the previous one.
+async fn sender(
+    load: Arc<SmtpLoad>,
+    mut lines: Lines,
+    next: Arc<AtomicUsize>,
+    start: Instant,
+) -> anyhow::Result<Vec<Latency>> {
     let mut times = Vec::new();
     while start.elapsed().as_secs_f64() < load.seconds {
         let turn = next.fetch_add(1, Ordering::Relaxed);
@@ -128,9 +155,11 @@ async fn sender(
         for expected in ['2', '2', '3'] {
             lines.reply(expected).await?;
         }
-        lines.send(&message(load.size, recipient)).await?;
+        let content = message(load.size, recipient);
+        let sent = Instant::now();
+        lines.send(&content).await?;
         lines.reply('2').await?;
-        times.push(begun.elapsed());
+        times.push(Latency { from_mail: begun.elapsed(), from_data: sent.elapsed() });
     }
     lines.send(b"QUIT\r\n").await?;
     Ok(times)
@@ -148,19 +177,28 @@ pub(crate) fn message(size: usize, recipient: &str) -> Vec<u8> {
     text
 }
 
-/// Messages in the INBOX of all recipients.
-async fn count(load: &SmtpLoad) -> anyhow::Result<Option<usize>> {
-    let Some(imap) = &load.imap else { return Ok(None) };
-    let mut sum = 0;
+/// An IMAP session for each recipient; none without `--imap`.
+async fn log_in(load: &SmtpLoad) -> anyhow::Result<Vec<Lines>> {
+    let Some(imap) = &load.imap else { return Ok(Vec::new()) };
+    let mut sessions = Vec::new();
     for recipient in &load.recipients {
         let mut lines = Lines::connect(imap).await?;
         lines.line().await?;
         lines.command("a", format!("LOGIN {recipient} \"{}\"", load.password).as_bytes()).await?;
+        sessions.push(lines);
+    }
+    Ok(sessions)
+}
+
+/// Messages in the INBOX of all sessions.
+async fn count(sessions: &mut [Lines]) -> anyhow::Result<usize> {
+    let mut sum = 0;
+    for lines in sessions {
         for line in lines.command("b", b"STATUS INBOX (MESSAGES)").await? {
             if let Some((_, rest)) = line.split_once("MESSAGES ") {
                 sum += rest.trim_end().trim_end_matches(')').parse::<usize>()?;
             }
         }
     }
-    Ok(Some(sum))
+    Ok(sum)
 }
