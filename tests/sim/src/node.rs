@@ -13,6 +13,7 @@ use quorumail_journal::{Journal, Options, SimDisk};
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, MemoryIndex, Store, StoreError};
 use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -190,6 +191,8 @@ impl Node {
             repaired: care.repaired,
             not_repaired: care.not_repaired,
             retired: care.retired,
+            deferred_commits: metrics.commits_deferred,
+            paced_appends: metrics.appends_paced,
             stream_lanes: metrics.lanes_opened.stream,
             grpc_lanes: metrics.lanes_opened.grpc,
             ..Reached::default()
@@ -241,9 +244,10 @@ async fn keep_topology(kept: Arc<Mutex<Option<Topology>>>, consensus: Consensus)
 
 /// Writes what is appended, taking the time that the disk takes.
 async fn drive(world: Arc<World>, id: NodeId, pump: SharedPump, work: Arc<Notify>, down: CancellationToken) {
+    let mut last_write = Instant::now();
     loop {
-        let waited_for = match pump.lock().as_ref() {
-            Some(pump) => pump.is_waited_for(),
+        let (waited_for, due) = match pump.lock().as_ref() {
+            Some(pump) => (pump.is_waited_for(), last_write + pump.batch_delay()),
             None => return,
         };
         if !waited_for {
@@ -253,7 +257,16 @@ async fn drive(world: Arc<World>, id: NodeId, pump: SharedPump, work: Arc<Notify
                 () = work.notified() => continue,
                 () = tokio::time::sleep(IDLE_WRITE) => {}
             }
+        } else if Instant::now() < due {
+            world.note_journal_wait();
+            tokio::select! {
+                biased;
+                () = down.cancelled() => return,
+                () = work.notified() => continue,
+                () = tokio::time::sleep_until(due) => {}
+            }
         }
+        last_write = Instant::now();
         let wrote = match pump.lock().as_mut() {
             Some(pump) => pump.write(),
             None => return,

@@ -151,6 +151,12 @@ pub struct Reached {
     pub not_repaired: u64,
     /// Segments that the logs have left behind because of rot.
     pub retired: u64,
+    /// Empty appends that were held back in a busy group.
+    pub deferred_commits: u64,
+    /// Appends that waited for the next round to a peer.
+    pub paced_appends: u64,
+    /// Times that a journal waited for a larger batch.
+    pub journal_waits: u64,
     /// Lanes opened on a peer stream.
     pub stream_lanes: u64,
     /// Lanes opened over gRPC.
@@ -169,6 +175,9 @@ impl Reached {
         self.repaired += other.repaired;
         self.not_repaired += other.not_repaired;
         self.retired += other.retired;
+        self.deferred_commits += other.deferred_commits;
+        self.paced_appends += other.paced_appends;
+        self.journal_waits += other.journal_waits;
         self.stream_lanes += other.stream_lanes;
         self.grpc_lanes += other.grpc_lanes;
     }
@@ -243,6 +252,10 @@ impl World {
     /// Whether there is such a node, running or not.
     pub(crate) fn has(&self, id: NodeId) -> bool {
         self.places.lock().contains_key(&id)
+    }
+
+    pub(crate) fn note_journal_wait(&self) {
+        self.reached.lock().journal_waits += 1;
     }
 
     pub(crate) fn note_change(&self) {

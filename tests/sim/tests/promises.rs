@@ -29,6 +29,8 @@ fn nothing_is_wrong_with_the_code_as_it_is() {
         assert!(report.answered > 0, "seed {seed} answered nothing");
         reached.add(report.reached);
     }
+    let batching = [reached.deferred_commits, reached.paced_appends, reached.journal_waits];
+    assert!(!batching.contains(&0), "a stage never batched: {reached:?}");
     assert!(reached.stream_lanes > 0 && reached.grpc_lanes > 0, "a transport was never used: {reached:?}");
 }
 

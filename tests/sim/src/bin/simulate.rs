@@ -107,6 +107,9 @@ fn main() -> ExitCode {
         repaired,
         not_repaired,
         retired,
+        deferred_commits,
+        paced_appends,
+        journal_waits,
         stream_lanes,
         grpc_lanes,
     } = reached.into_inner();
@@ -115,6 +118,9 @@ fn main() -> ExitCode {
     );
     println!(
         "{rots} strikes of rot; {repaired} bodies repaired from other replicas, {not_repaired} tries in vain; {retired} segments left behind by the logs"
+    );
+    println!(
+        "{deferred_commits} commits deferred, {paced_appends} appends paced, {journal_waits} journal waits"
     );
     println!("{stream_lanes} lanes opened on peer streams, {grpc_lanes} over gRPC");
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
