@@ -8,6 +8,7 @@ mod faults;
 mod kit;
 mod leadership;
 mod levels;
+mod load;
 mod membership;
 mod repair;
 mod snapshots;
