@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/desk.proto",
             "proto/inspect.proto",
             "proto/mailbox_data.proto",
+            "proto/moves.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/reports.proto",

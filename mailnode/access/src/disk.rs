@@ -142,6 +142,12 @@ impl Disk {
         *self.room.borrow()
     }
 
+    /// Bytes that may still be written before new mail is refused.
+    pub fn room_for_mail(&self) -> u64 {
+        let mark = Marks::new(self.configured, self.size()).no_new_mail;
+        if self.is_nearly_full() { 0 } else { self.free().saturating_sub(mark) }
+    }
+
     /// Whether new mail must be refused.
     pub fn is_nearly_full(&self) -> bool {
         self.room() >= Room::NoNewMail

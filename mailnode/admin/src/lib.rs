@@ -17,6 +17,7 @@ mod lists;
 mod mailbox;
 pub mod mailbox_data;
 pub mod metrics;
+pub mod moves;
 mod ordered_import;
 pub mod quarantine;
 mod queue;

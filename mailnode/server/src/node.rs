@@ -33,6 +33,7 @@ use quorumail_admin::{
     desk::DeskService,
     inspect::InspectService,
     mailbox_data::MailboxDataService,
+    moves::MoveService,
     quarantine::QuarantineService,
     reports::ReportService,
     sharing::SharingService,
@@ -307,7 +308,9 @@ impl Node {
         );
         let admins =
             channels::incoming(admin, Arc::clone(&internal_tls), &[Role::Node, Role::Operator], rest.clone());
-        let service = channels::server().add_service(service.into_server()).add_service(traces);
+        let moves = MoveService::server(&service);
+        let service =
+            channels::server().add_service(service.into_server()).add_service(traces).add_service(moves);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));

@@ -16,6 +16,7 @@ mod kit;
 mod logins;
 mod mail;
 mod memory;
+mod move_requests;
 mod passwords;
 mod public_paths;
 mod reports;
