@@ -22,6 +22,7 @@ pub mod mailinglist;
 pub mod mailnode_config;
 pub mod names;
 pub mod probe_account;
+pub mod rebalance;
 pub mod relays_config;
 pub mod retention;
 pub mod scaling;
