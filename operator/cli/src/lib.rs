@@ -22,8 +22,10 @@ mod list;
 mod mailbox;
 mod members;
 mod migration;
+mod moves;
 mod node;
 mod output;
+mod partition;
 mod password_reset;
 mod probe;
 mod progress;
@@ -141,6 +143,9 @@ enum Command {
     /// Manage mailnodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
+    /// Show the size and load of partitions, and rebalance them.
+    #[command(subcommand)]
+    Partition(partition::PartitionCommand),
     /// Work on the support desk's tickets.
     #[command(subcommand)]
     Ticket(ticket::TicketCommand),
@@ -247,6 +252,7 @@ impl Cli {
             Command::Backup(command) => backup::run(target, format, &command).await,
             Command::Restore(args) => restore::run(target, format, &args).await,
             Command::Node(command) => node::run(target, format, &command).await,
+            Command::Partition(command) => partition::run(target, format, &command).await,
             Command::Ticket(command) => ticket::run(target, format, command).await,
             Command::Volume(command) => volume::run(command).await,
             Command::Check(args) => check::run(target, format, &args).await,
@@ -311,6 +317,11 @@ mod tests {
             "quorumail mailbox export a@example.org --to-mbox sent.mbox --folder Sent",
             "quorumail mailbox export a@example.org --to-imap imap.new.example --user a --password-file p --dry-run",
             "quorumail mailbox export a@example.org --to-imap h:1143 --security none --token-file t --under Old --folder Sent",
+            "quorumail mailbox move a@example.org --to 7 --no-wait",
+            "quorumail mailbox move a@example.org --cancel",
+            "quorumail mailbox moves -o yaml",
+            "quorumail partition list",
+            "quorumail partition rebalance --by load --tolerance 5 --max-moves 10 --yes",
             "quorumail list status",
             "quorumail list members announce@example.org -o json",
             "quorumail list held announce@example.org",
@@ -363,6 +374,8 @@ mod tests {
             "quorumail queue retry ID --all",
             "quorumail list approve announce@example.org",
             "quorumail ticket set 12",
+            "quorumail mailbox move a@example.org --to 0",
+            "quorumail partition rebalance --dry-run --yes",
             "quorumail mailbox export a@example.org",
             "quorumail mailbox export a@example.org --to-mbox m --to-imap h --password-file p",
             "quorumail mailbox export a@example.org --to-mbox m --under Old",

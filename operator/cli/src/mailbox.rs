@@ -30,6 +30,7 @@ use crate::{
     connect::Target,
     deleted, export, import,
     members::{Realm, Which},
+    moves,
     output::{self, Format},
     password_reset, shares, unused,
 };
@@ -68,6 +69,10 @@ pub(super) enum MailboxCommand {
     Archive(unused::ArchiveArgs),
     /// Show who has rights on a mailbox, and which rights it has on others.
     Shares(shares::SharesArgs),
+    /// Move a mailbox to another partition while it is in use, or cancel its move.
+    Move(moves::MoveArgs),
+    /// List the moves in progress.
+    Moves,
     /// Export a mailbox to files or a remote IMAP server, for migration or as a copy. Safe to repeat.
     Export(Box<export::ExportArgs>),
     /// Import mail from a Maildir, mbox files or a remote IMAP server. Safe to repeat: only new messages are added.
@@ -95,6 +100,8 @@ pub(super) async fn run(target: &Target, format: Format, command: &MailboxComman
         MailboxCommand::Shares(args) => shares::list(target, format, args).await,
         MailboxCommand::Unused(args) => unused::list(target, format, args).await,
         MailboxCommand::Archive(args) => unused::archive(target, format, args).await,
+        MailboxCommand::Move(args) => moves::run(target, format, args).await,
+        MailboxCommand::Moves => moves::list(target, format).await,
         MailboxCommand::Export(args) => export::run(target, format, args).await,
         MailboxCommand::Import(args) => import::run(target, format, args).await,
         MailboxCommand::Deleted(args) => deleted::list(target, format, args).await,

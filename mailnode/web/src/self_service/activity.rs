@@ -25,6 +25,8 @@ const ACTIONS: &[(&str, &str, bool)] = &[
     ("approval.withdraw", "Withdrew a request for a change", false),
     ("mailbox.archive", "Archived the mailbox", false),
     ("mailbox.delete", "Deleted the mailbox", false),
+    ("mailbox.move", "Asked to move the mailbox to other storage", false),
+    ("mailbox.move-cancel", "Cancelled a move of the mailbox to other storage", false),
     ("mailbox.resume", "Lifted the suspension of the mailbox", false),
     ("mailbox.suspend", "Suspended the mailbox", false),
     ("password.reset", "Reset your password", false),

@@ -10,6 +10,7 @@ mod desk;
 mod import;
 mod inspect;
 mod mailbox_data;
+mod moves;
 mod quarantine;
 mod reports;
 mod sharing;
