@@ -23,6 +23,7 @@ import checker  # noqa: E402
 import clients  # noqa: E402
 import history as histories  # noqa: E402
 import mail  # noqa: E402
+import moves  # noqa: E402
 import nemesis as nemeses  # noqa: E402
 import nodes  # noqa: E402
 import sandbox  # noqa: E402
@@ -46,6 +47,7 @@ def arguments():
     parser.add_argument("--quiet", type=float, default=3, help="seconds of peace between faults, at most")
     parser.add_argument("--lying-disks", action="store_true",
                         help="disks say that they synced and did not: the run must find mail lost when power is")
+    parser.add_argument("--no-moves", action="store_true", help="do not move mailboxes between partitions meanwhile")
     parser.add_argument("--keep", type=Path, default=None, help="where to keep history and logs when something is found")
     parser.add_argument("--judge", type=Path, help="judge this history and do nothing else")
     return parser.parse_args()
@@ -84,6 +86,8 @@ def run(asked, directory, history):
             raise RuntimeError("the nodes do not replicate over peer streams, so the faults would not test those")
         targets = clients.prepare(cluster, history, asked.seed)
         workers = clients.crew(cluster, history, asked.seed, targets)
+        if not asked.no_moves:
+            workers.append(moves.Mover(cluster, history, "mover", asked.seed))
         for worker in workers:
             worker.start()
         nemesis = nemeses.Nemesis(cluster, history, asked.seed, asked.only, asked.quiet)
@@ -115,6 +119,8 @@ def finish(cluster, history, workers, within):
     if missing:
         history.add(op="not-whole", outcome="ok", why=f"{within} s after the last fault the cluster is not whole: {missing}")
     else:
+        if any(isinstance(worker, moves.Mover) for worker in workers):
+            moves.finish(cluster, history, within)
         clients.news_is_pushed(cluster, history, PUSHED_WITHIN)
         mail.wait_for(lambda: cluster.waiting_local_recipients() == 0, within=within, every=0.5, what="empty local queues")
     # What is still under way somewhere has its last chance to take effect before it is looked at.
@@ -132,6 +138,7 @@ def keep(asked, directory):
     print(f"history and logs are in {kept}")
     only = "".join(f" --only {part!r}" for part in asked.only or ())
     lies = " --lying-disks" if asked.lying_disks else ""
+    only += " --no-moves" if asked.no_moves else ""
     print(f"the same again: {sys.argv[0]} --seed {asked.seed} --minutes {asked.minutes:g} --nodes {asked.nodes} "
           f"--quiet {asked.quiet:g}{lies}{only}")
 
@@ -178,7 +185,7 @@ def report(records, findings):
 # What is looked for; the names of the findings.
 CHECKS = {"harness", "exit", "view", "not-whole", "not-stopped", "pushed", "protocol", "undecided", "lost", "refused-kept",
           "came-back", "twice", "misplaced", "divergence", "unread", "phantom", "body", "uidvalidity", "uid-reused", "uid-order",
-          "not-seen", "modseq-back", "modseq-flags", "flags", "store-echo"}
+          "not-seen", "modseq-back", "modseq-flags", "flags", "store-echo", "placement", "move-stuck"}
 
 
 def pauses_by_kind(records, phases):

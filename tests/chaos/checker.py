@@ -10,6 +10,8 @@ What is demanded, and where it comes from:
 - modseq: RFC 7162 3.1: never goes back, for a message nor for its folder; equal MOD-SEQ means equal flags.
 - flags: each flag of each message is a linearizable register (register.py).
 - nodes: none ends by itself but when its disk fails; each is Ready at the end; clients that idle are told of news.
+- placement: a mailbox is in the partition that its last acknowledged move named; a cancelled move has no effect; every move
+  ends once the cluster is whole.
 
 "Later" is real time over all clients: an operation that began after another one had ended."""
 
@@ -40,6 +42,7 @@ def check(records, nodes):
         findings.append(Finding(kind, text))
 
     check_run(records, found)
+    check_moves(records, found)
     fates = fates_of(records)
     check_final(records, fates, nodes, found)
     check_bodies(records, fates, found)
@@ -62,10 +65,27 @@ def check_run(records, found):
             found("exit", f"node {r['node']} ended by itself ({r['code']}): {r['last']}")
         elif r["op"] == "contradiction":
             found("view", f"{r['client']} was told {r['text']} by node {r['node']}")
-        elif r["op"] in ("not-whole", "not-stopped") or r["op"] == "pushed" and r["outcome"] != "ok":
+        elif r["op"] in ("not-whole", "not-stopped", "move-stuck") or r["op"] == "pushed" and r["outcome"] != "ok":
             found(r["op"], r["why"])
         elif r["outcome"] == "refused" and re.match(r"t\d+ BAD ", r.get("why", "")):
             found("protocol", f"{r['client']}: {r['op']} was answered {r['why']}")
+
+
+def check_moves(records, found):
+    """Moves of mailboxes between partitions (moves.py), which one client makes one after the other."""
+    # By account: where it may be, and the targets of requests that got no response and may take effect at any time.
+    possible, pending = {}, defaultdict(set)
+    for r in records:
+        if r["op"] not in ("relocate", "placed"):
+            continue
+        account, seen = r["account"], r.get("from", r.get("partition"))
+        if seen is None:
+            pending[account].add(r["to"])
+            continue
+        if seen not in possible.get(account, {seen}) | pending[account]:
+            found("placement", f"{account} is in partition {seen}, but its moves left it in {sorted(possible[account])}")
+        target = r.get("to", seen)
+        possible[account] = {"ok": {target}, "refused": {seen}, "unknown": {seen, target}}[r["outcome"]]
 
 
 # ---- what must be where at the end ----------------------------------------------------------------------------

@@ -60,6 +60,20 @@ class Story:
         return {finding.kind for finding in check(self.records, range(nodes))}
 
 
+@pytest.mark.parametrize(("outcome", "source", "allowed"), [
+    ("ok", {"from": 2}, {3}), ("refused", {"from": 2}, {2}), ("unknown", {"from": 2}, {2, 3}), ("unknown", {}, {2, 3}),
+])
+def test_a_mailbox_is_where_its_moves_left_it(outcome, source, allowed):
+    for partition in (1, 2, 3):
+        story = Story().op("relocate", account="ann", to=2, **{"from": 1})
+        story.op("relocate", outcome, account="ann", to=3, **source).op("placed", account="ann", partition=partition)
+        assert story.end({}).kinds() == (set() if partition in allowed else {"placement"})
+
+
+def test_a_move_that_does_not_end_is_found():
+    assert Story().op("move-stuck", why="still copying").end({}).kinds() == {"move-stuck"}
+
+
 def test_a_history_that_keeps_every_promise_is_clean():
     story = Story().send("a", uid=1).send("b", "refused").send("c", "unknown").append(1, "d").append(2, "e")
     story.list([(1, "a")], "INBOX").move(1, "a", 1).on("expunge", 2, "e").list([(1, "d")])
