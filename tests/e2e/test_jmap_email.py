@@ -479,6 +479,22 @@ def test_the_users_vacation_wins_over_the_resource_and_works_beside_sieve(dev):
     mail.wait_for(lambda: "Closed" in [one["Subject"] for one in inbox(dev, BOB)], what="the team's reply")
 
 
+def test_held_mail_can_be_cancelled_and_a_push_stream_goes_on_after_the_mailbox_has_moved(dev):
+    dora, listener = User(dev, DORA), jmap.connect(dev, DORA, node=2)
+    draft, later = dora.draft(BOB), envelope(DORA, BOB, HOLDFOR="3600")
+    before = dora.send(draft, later)["id"]
+    with listener.events() as events:
+        command(dev, "mailbox", "move", DORA)
+        assert dora.send(draft, later)["id"] == before
+        after = dora.send(dora.draft(BOB), later)["id"]
+        events.until(listener.account, "Email", dora.call("Email/get", ids=[])["state"])
+    for held in (before, after):
+        assert held[1:] in command(dev, "queue", "list", "-o", "json")
+        assert dora.update("EmailSubmission/set", held, {"undoStatus": "canceled"}) is None
+        assert dora.call("EmailSubmission/get", ids=[held])["list"][0]["undoStatus"] == "canceled"
+        assert held[1:] not in command(dev, "queue", "list", "-o", "json")
+
+
 def test_held_mail_survives_its_node_and_can_be_cancelled_on_another(dev):
     def queued():
         return command(dev, "queue", "list", "-o", "json")

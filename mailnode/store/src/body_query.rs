@@ -33,6 +33,8 @@ pub enum BodyQuery {
     Read(BodyId, Range<u32>),
     /// The body of an upload that [`Op::KeepUpload`](crate::Op::KeepUpload) keeps.
     LocateUpload(UploadId),
+    /// The body that was staged as the one [`Op::Chunk`](crate::Op::Chunk) of an upload, until a command takes it.
+    LocateStaged(UploadId),
 }
 
 /// The reply to a [`BodyQuery`].
@@ -96,6 +98,9 @@ impl Store {
                 }
                 BodyQuery::LocateUpload(upload) => {
                     Ok(chunks::kept_body(&view, *upload)?.map(|body| reply(LOCATED, &body.0.to_le_bytes())))
+                }
+                BodyQuery::LocateStaged(upload) => {
+                    Ok(chunks::staged_body(&view, *upload)?.map(|body| reply(LOCATED, &body.0.to_le_bytes())))
                 }
                 BodyQuery::Read(body, range) => self.read_range(&view, group, *body, range),
             }

@@ -93,7 +93,16 @@ pub(crate) fn keep(txn: &mut Txn<'_>, upload: UploadId, until: Timestamp) -> Res
 
 /// The body of an upload that is kept.
 pub(crate) fn kept_body<V: View>(view: &V, upload: UploadId) -> Result<Option<BodyId>, StoreError> {
-    let Some(value) = view.get(&keys::chunk(upload, KEPT))? else { return Ok(None) };
+    body_of(view, upload, KEPT)
+}
+
+/// The body of an upload's first chunk, while that waits to be claimed.
+pub(crate) fn staged_body<V: View>(view: &V, upload: UploadId) -> Result<Option<BodyId>, StoreError> {
+    body_of(view, upload, 0)
+}
+
+fn body_of<V: View>(view: &V, upload: UploadId, number: u32) -> Result<Option<BodyId>, StoreError> {
+    let Some(value) = view.get(&keys::chunk(upload, number))? else { return Ok(None) };
     Ok(Some(records::decode::<Chunk>(&value)?.body))
 }
 

@@ -180,7 +180,8 @@ async fn staged_bodies_readers_uploads_and_repeated_commands_outlast_a_move() {
 
     move_mailbox(&node.cluster, ALICE).await;
 
-    let refused = groups.propose_in(source, random_command(), Op::OpenMailbox(id), Bytes::new(), PATIENCE).await;
+    let refused =
+        groups.propose_in(source, random_command(), Op::OpenMailbox(id), Bytes::new(), PATIENCE).await;
     assert!(matches!(refused, Err(CommandFailure::Refused(Refusal::Moved))), "{refused:?}");
     assert_eq!(reading.read(100..u32::MAX).await.unwrap(), Some(first.slice(100..)));
     let repeated = groups.propose(source, command, append_op(id), first.clone(), PATIENCE).await.unwrap();

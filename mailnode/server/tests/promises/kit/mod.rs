@@ -1,6 +1,7 @@
 //! Real `mailnode` processes on loopback addresses, and clients that talk to them as anybody would.
 
 pub mod clients;
+pub mod embedded;
 
 use std::{
     fs,
@@ -105,14 +106,7 @@ impl Cluster {
 
     /// The same with everything in a given directory.
     pub async fn start_in(dir: tempfile::TempDir, nodes: usize, partitions: u32, more: &str) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let authority = Authority::new(&dir.path().join("pki"));
-        authority.issue("node", NODE_NAME);
-        authority.issue("public", "localhost");
-        let operator = InternalTls::load(&authority.issue("operator", OPERATOR_NAME)).unwrap();
-        let offset = free_offset(nodes);
-        let cluster =
-            Self { dir, authority, offset, nodes: (0..nodes).map(|_| Mutex::default()).collect(), operator };
+        let cluster = Self::prepare(dir, nodes);
         for node in 0..nodes {
             fs::write(cluster.config_path(node), cluster.config(node, partitions, more)).unwrap();
             cluster.spawn(node);
@@ -121,6 +115,17 @@ impl Cluster {
             cluster.wait_ready(node).await;
         }
         cluster
+    }
+
+    /// Certificates and ports, for nodes that do not run yet.
+    fn prepare(dir: tempfile::TempDir, nodes: usize) -> Self {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let authority = Authority::new(&dir.path().join("pki"));
+        authority.issue("node", NODE_NAME);
+        authority.issue("public", "localhost");
+        let operator = InternalTls::load(&authority.issue("operator", OPERATOR_NAME)).unwrap();
+        let offset = free_offset(nodes);
+        Self { dir, authority, offset, nodes: (0..nodes).map(|_| Mutex::default()).collect(), operator }
     }
 
     fn config(&self, node: usize, partitions: u32, more: &str) -> String {
