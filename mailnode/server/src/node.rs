@@ -358,6 +358,11 @@ impl Node {
         Ok(Self { groups, ready, mail_is_served, clients, client_tasks, rest, trace, _data: data })
     }
 
+    /// The cluster's Raft groups, as this node sees them.
+    pub fn groups(&self) -> &Arc<Groups> {
+        &self.groups
+    }
+
     /// Runs until `stop` is cancelled, then ends in order; or until something that cannot be mended fails.
     pub async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
         let fatal = tokio::select! {

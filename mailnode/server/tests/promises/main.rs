@@ -17,6 +17,7 @@ mod logins;
 mod mail;
 mod memory;
 mod move_requests;
+mod moves;
 mod passwords;
 mod public_paths;
 mod reports;
