@@ -234,8 +234,8 @@ impl Groups {
         Ok(upload)
     }
 
-    /// Like [`Groups::propose`], but only in this group, which may refuse the command because its mailbox moves, and for
-    /// a body of at most [`CHUNK_BYTES`].
+    /// Like [`Groups::propose`], but only in this group, which may refuse the command because its mailbox moves, and
+    /// for a body of at most [`CHUNK_BYTES`].
     pub async fn propose_in(
         &self,
         group: GroupId,

@@ -1,9 +1,9 @@
 //! Sends a mailbox's commands and queries to the partition that serves it, also while it moves. ADR 34.
 //!
 //! Callers name the partition that they know, which may be outdated. A request for a mailbox goes to the one in this
-//! node's directory instead. If that partition refuses it because of a move, the request waits for the directory and the
-//! target, and is then repeated; a command keeps its id. Callers never see these refusals, only a delay or, once their
-//! timeout is over, a temporary failure.
+//! node's directory instead. If that partition refuses it because of a move, the request waits for the directory and
+//! the target, and is then repeated; a command keeps its id. Callers never see these refusals, only a delay or, once
+//! their timeout is over, a temporary failure.
 
 mod restage;
 
@@ -197,8 +197,8 @@ impl Groups {
         }
     }
 
-    /// Like [`Groups::query_bytes`], for a query about a mailbox, which it follows to another partition. Also returns the
-    /// partition that answered.
+    /// Like [`Groups::query_bytes`], for a query about a mailbox, which it follows to another partition. Also returns
+    /// the partition that answered.
     pub async fn query_mailbox(
         &self,
         (group, mailbox): (GroupId, MailboxId),
@@ -215,7 +215,7 @@ impl Groups {
         }
     }
 
-    /// Answers a [`Query::Usage`] of which some mailboxes have moved. It recurses until each of those is asked for alone.
+    /// Answers a [`Query::Usage`] of which some mailboxes have moved. It recurses until each of those is alone.
     fn usage_in_halves<'a>(
         &'a self,
         group: GroupId,

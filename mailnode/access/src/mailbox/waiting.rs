@@ -1,8 +1,8 @@
 //! Waits for changes in mailboxes, without reading them in the meantime.
 //!
 //! A node learns of a change from its own replica or, without one, from the partition's leader. It polls only while
-//! that leader does not push: during a leader change, or if it runs an older release. A partition announces the departure
-//! of a mailbox like a change, after which waiters subscribe in the new one.
+//! that leader does not push: during a leader change, or if it runs an older release. A partition announces the
+//! departure of a mailbox like a change, after which waiters subscribe in the new one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
