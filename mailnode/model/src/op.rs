@@ -533,7 +533,7 @@ pub enum Op {
         id: QueueId,
         /// The time for which it was queued.
         due: Timestamp,
-        /// Records that note the cancellation.
+        /// Records that note the cancellation. Without writes it is ignored, and its mailbox may be elsewhere.
         commit: crate::RecordCommit,
     },
 

@@ -222,6 +222,16 @@ pub(crate) fn delete_mailbox(
     Ok(applied)
 }
 
+/// Assigns a mailbox to the partition that it has been copied to.
+pub(crate) fn relocate(txn: &mut Txn<'_>, id: MailboxId, to: PartitionId) -> Result<(), Stop> {
+    let mut entry = mailbox_entry(txn, id)?;
+    add(txn, keys::partition(entry.record.partition.0), -1)?;
+    add(txn, keys::partition(to.0), 1)?;
+    entry.record.update(|record| record.partition = to);
+    put_entry(txn, entry);
+    Ok(())
+}
+
 /// Without `archive` it has one when it had one.
 pub(crate) fn put_list(
     txn: &mut Txn<'_>,
@@ -364,6 +374,7 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     if entry.purge_at.is_none() {
         return Err(Refusal::Conflict(format!("mailbox {} is in use", entry.record.address)).into());
     }
+    crate::moves::directory::forget(txn, id)?;
     let deleted = keys::text(keys::DELETED, &entry.record.address.key());
     if read::<MailboxId>(txn, &deleted)? == Some(id) {
         txn.remove(deleted);
@@ -430,6 +441,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
     security::everything(view, &mut all)?;
     crate::mail_settings::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;
+    crate::moves::directory::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }

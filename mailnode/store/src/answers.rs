@@ -116,7 +116,7 @@ pub(crate) fn answer(
         Query::Subscriber { list, address } => {
             Reply::Subscribers(lists::find_subscriber(view, *list, address)?.into_iter().collect())
         }
-        Query::Quarantine(query) => quarantine::answer(view, &bodies, query)?,
+        Query::Quarantine(query) => quarantine::answer(&crate::moves::Served(view), &bodies, query)?,
         Query::Reports { domain, since, until } => {
             Reply::Reports(crate::reports::page(view, domain, *since, *until)?)
         }

@@ -4,13 +4,15 @@ use bytes::Bytes;
 use quorumail_journal::mutation::{self, Mutation};
 
 use crate::{
-    Applied, BodyId, Command, CommandError, CommandId, Op, Outcome, QuarantineChange, QueueId, Refusal,
-    StoreError, StoredKeys, Timestamp, UploadId, accounts,
+    Applied, BodyId, Command, CommandError, CommandId, MailboxId, MoveStep, Op, Outcome, QuarantineChange,
+    QueueId, Refusal, StoreError, StoredKeys, Timestamp, UploadId, accounts,
     body_table::{Arrived, Content},
     chunks, encode_outcome,
     error::Stop,
     folders::{self, Mailbox},
-    keys, lists, queue, restore,
+    keys, lists,
+    moves::{self, Admission},
+    queue, restore,
     store::LogCommand,
     tagged::RecordSource,
     txn::{Txn, View},
@@ -33,7 +35,12 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         }
     };
     let (index, id, uploads) = (log.index, command.id, command.op.uploads());
-    if let Some(outcome) = remembered(txn, id, index)?
+    let admission = Admission::of(txn, &command.op)?;
+    if let Some(refusal) = admission.refusal() {
+        // Not remembered, and its uploads stay: the command is repeated here or in the mailbox's new partition.
+        return Ok(encode_outcome(&Err(refusal)));
+    }
+    if let Some(outcome) = remembered(txn, &admission, id, index)?
         && !skips_active_script(txn, &command.op)?
     {
         // Proposed again with chunks of its own: they are not needed.
@@ -58,7 +65,9 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         Err(Stop::Failed(error)) => return Err(error),
     };
     let outcome = encode_outcome(&outcome);
-    remember(txn, id, index, &outcome)?;
+    let mailbox = admission.mailbox.filter(|_| txn.level >= crate::MAILBOX_DATA_LEVEL);
+    admission.finish(txn, id, index, &outcome)?;
+    remember(txn, id, mailbox, index, &outcome)?;
     Ok(outcome)
 }
 
@@ -83,12 +92,17 @@ fn discard(txn: &mut Txn<'_>, uploads: &[UploadId]) -> Result<(), StoreError> {
     })
 }
 
-/// The outcome of a command that was applied within the window.
-fn remembered(txn: &Txn<'_>, id: CommandId, index: u64) -> Result<Option<Bytes>, StoreError> {
+/// The outcome of a command that was applied within the window, or before its mailbox moved here.
+fn remembered(
+    txn: &Txn<'_>,
+    admission: &Admission,
+    id: CommandId,
+    index: u64,
+) -> Result<Option<Bytes>, StoreError> {
     if mutation::is(Mutation::ForgetCommandIds) {
         return Ok(None);
     }
-    let Some(value) = txn.get(&keys::remembered(id))? else { return Ok(None) };
+    let Some(value) = txn.get(&keys::remembered(id))? else { return admission.moved_outcome(txn, id) };
     let (applied_at, outcome) = split_index(&value)?;
     let within = applied_at.saturating_add(REMEMBERED_COMMANDS) > index;
     Ok(within.then(|| Bytes::copy_from_slice(outcome)))
@@ -96,12 +110,17 @@ fn remembered(txn: &Txn<'_>, id: CommandId, index: u64) -> Result<Option<Bytes>,
 
 /// Remembers an outcome in the ring slot of its index. What the slot held before is out of the window and goes: so
 /// nothing has to be searched for, and the ring's keys never move.
-fn remember(txn: &mut Txn<'_>, id: CommandId, index: u64, outcome: &[u8]) -> Result<(), StoreError> {
+fn remember(
+    txn: &mut Txn<'_>,
+    id: CommandId,
+    mailbox: Option<MailboxId>,
+    index: u64,
+    outcome: &[u8],
+) -> Result<(), StoreError> {
     let slot = keys::recent(index % REMEMBERED_COMMANDS);
     if let Some(value) = txn.get(&slot)? {
-        let (old_index, old_id) = split_index(&value)?;
-        let old_id = old_id.try_into().map_err(|_| StoreError::Damaged("a remembered command has no id"))?;
-        let key = keys::remembered(CommandId(u128::from_be_bytes(old_id)));
+        let (old_index, old_id, _) = split_slot(&value)?;
+        let key = keys::remembered(old_id);
         // The id may have been used again since, at a later index.
         if let Some(value) = txn.get(&key)?
             && split_index(&value)?.0 == old_index
@@ -109,9 +128,35 @@ fn remember(txn: &mut Txn<'_>, id: CommandId, index: u64, outcome: &[u8]) -> Res
             txn.remove(key);
         }
     }
-    txn.put(slot, [&index.to_be_bytes()[..], &id.0.to_be_bytes()].concat());
+    let mailbox = mailbox.map(|mailbox| mailbox.0.to_be_bytes());
+    txn.put(
+        slot,
+        [&index.to_be_bytes()[..], &id.0.to_be_bytes(), mailbox.as_slice().as_flattened()].concat(),
+    );
     txn.put(keys::remembered(id), [&index.to_be_bytes()[..], outcome].concat());
     Ok(())
+}
+
+/// The command in a slot of the ring and its outcome, if it was one of this mailbox.
+pub(crate) fn outcome_in_slot(
+    view: &impl View,
+    slot: &[u8],
+    mailbox: MailboxId,
+) -> Result<Option<(CommandId, Bytes)>, StoreError> {
+    let (_, id, owner) = split_slot(slot)?;
+    if owner != Some(mailbox) {
+        return Ok(None);
+    }
+    let Some(value) = view.get(&keys::remembered(id))? else { return Ok(None) };
+    Ok(Some((id, Bytes::copy_from_slice(split_index(&value)?.1))))
+}
+
+fn split_slot(value: &[u8]) -> Result<(u64, CommandId, Option<MailboxId>), StoreError> {
+    let (index, rest) = split_index(value)?;
+    let (id, rest) =
+        rest.split_first_chunk::<16>().ok_or(StoreError::Damaged("a remembered command has no id"))?;
+    let mailbox = rest.first_chunk::<8>().map(|mailbox| MailboxId(u64::from_be_bytes(*mailbox)));
+    Ok((index, CommandId(u128::from_be_bytes(*id)), mailbox))
 }
 
 fn split_index(value: &[u8]) -> Result<(u64, &[u8]), StoreError> {
@@ -147,6 +192,7 @@ fn execute(
             | Op::ChangeSecurity { .. }
             | Op::SetMailSettings { .. }
             | Op::ChangeAcl { .. }
+            | Op::ChangeMove { .. }
             | Op::RetireList { .. }
             | Op::ForgetRetiredList { .. }
     );
@@ -166,6 +212,7 @@ fn execute(
                     | Op::Quarantine { change: QuarantineChange::Hold { .. }, .. }
                     | Op::Unfiltered { .. }
                     | Op::BringBack(_)
+                    | Op::StepMove { step: MoveStep::Body(_), .. }
             );
             let is_staged = txn.level >= crate::MAILBOX_DATA_LEVEL && matches!(*op, Op::Chunk { .. });
             if !takes_body && !is_staged {
@@ -218,7 +265,15 @@ fn execute(
             at,
             Some(source.forwarding(forwarding)?),
         ),
-        Op::DeleteMailbox { address, purge_at } => accounts::delete_mailbox(txn, &address, purge_at),
+        Op::DeleteMailbox { address, purge_at } => {
+            let applied = accounts::delete_mailbox(txn, &address, purge_at)?;
+            if let Applied::Mailbox { id, .. } = applied {
+                moves::directory::cancel_deleted(txn, id, at)?;
+            }
+            Ok(applied)
+        }
+        Op::ChangeMove { mailbox, change } => moves::directory::change(txn, mailbox, change, at),
+        Op::StepMove { mailbox, id, step } => moves::step(txn, group, (mailbox, id), step, arrived),
         Op::ForgetMailbox(id) => accounts::forget_mailbox(txn, id),
         Op::PurgeMailbox(mailbox) => folders::purge(txn, group, mailbox, at),
         Op::Enqueue(entry) => queue::enqueue(txn, group, entry, arrived),

@@ -11,6 +11,7 @@ use crate::{
     keys,
     lists::ListHead,
     message_reader::uid_of,
+    moves::{self, Served},
     quarantine::{self, Quarantined},
     records::{self, FolderState, MailboxHead, Message, Posted, Queued},
     restore::RestoreState,
@@ -60,6 +61,12 @@ impl Store {
         let (mut posts, mut subscribers) = (BTreeMap::<ListId, u32>::new(), BTreeMap::<ListId, u32>::new());
         let mut lists: BTreeMap<ListId, (u32, u32)> = BTreeMap::new();
         let mut chunks = 0;
+        let residences = self.residences(group).map_err(failed)?;
+        let is_partial = |mailbox: MailboxId| {
+            residences.iter().any(|(id, residence)| *id == mailbox && !residence.state.is_readable())
+        };
+        // Deleted mail of mailboxes that are arriving or have left.
+        let mut partial = Usage::default();
         let mut overlay = Overlay::default();
         view.scan(&[], &[], &mut |key, value| {
             let number = |at: usize| -> u64 {
@@ -67,6 +74,16 @@ impl Store {
                     .map_or(0, |bytes| u64::from_be_bytes(bytes.try_into().unwrap_or_default()))
             };
             let folder = (MailboxId(number(1)), FolderId(number(9)));
+            if key[0] == keys::MOVED_BODY || moves::keyed_mailbox(key).is_some_and(is_partial) {
+                if let Some(body) = moves::reference(key, value)? {
+                    *references.entry(body).or_default() += 1;
+                } else if key[0] == keys::VAULT {
+                    let head: VaultHead = records::decode(value)?;
+                    partial.messages += head.messages;
+                    partial.bytes += head.bytes;
+                }
+                return Ok(ControlFlow::Continue(()));
+            }
             match key[0] {
                 keys::HEAD => drop(heads.insert(folder.0, records::decode(value)?)),
                 keys::FOLDER => drop(states.insert(folder, records::decode(value)?)),
@@ -136,7 +153,7 @@ impl Store {
         })
         .map_err(failed)?;
 
-        quarantine::audit(&view).map_err(failed)??;
+        quarantine::audit(&Served(&view)).map_err(failed)??;
         let told = chunks::waiting(&view).map_err(failed)?;
         if told != chunks {
             return Err(format!("{told} pending chunks are recorded, but {chunks} were counted"));
@@ -164,7 +181,7 @@ impl Store {
         if let Some(left) = kept.first_key_value() {
             return Err(format!("deleted mail exists for a mailbox that records none: {left:?}"));
         }
-        let sum = vaults.values().fold(Usage::default(), |sum, head| Usage {
+        let sum = vaults.values().fold(partial, |sum, head| Usage {
             bytes: sum.bytes + head.bytes,
             messages: sum.messages + head.messages,
         });

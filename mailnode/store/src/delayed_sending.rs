@@ -32,7 +32,10 @@ pub(crate) fn cancel(
     at: Timestamp,
 ) -> Result<Applied, Stop> {
     let done: Vec<_> = waiting(txn, id, due)?.into_iter().map(|recipient| recipient.address).collect();
-    desk::commit(txn, commit, at)?;
+    // The mailbox may have moved since, and nothing of it may be written here then.
+    if !commit.writes.is_empty() {
+        desk::commit(txn, commit, at)?;
+    }
     queue::update(txn, group, id, &done, Vec::new())
 }
 

@@ -13,9 +13,9 @@ use tokio::sync::Notify;
 
 use crate::{
     AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
-    ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord, PasswordOverride,
-    SecretHash, StoredMailbox, StsMode, Timestamp, display_names::DisplayNames, grants::GrantIndex,
-    security::SecurityIndex,
+    ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord, MoveRecord,
+    PartitionId, PasswordOverride, SecretHash, StoredMailbox, StsMode, Timestamp,
+    display_names::DisplayNames, grants::GrantIndex, moves::directory::MoveIndex, security::SecurityIndex,
 };
 
 /// Reads the directory. Cheap to clone.
@@ -74,6 +74,7 @@ pub(crate) enum DirectoryChange {
     MailSettings(MailboxId, Option<Arc<MailSettings>>),
     Security(MailboxId, Option<Arc<AccountSecurity>>),
     Sessions(MailboxId, Vec<BrowserSession>),
+    Move(MailboxId, Option<MoveRecord>),
     Acl(MailboxId, Vec<AclEntry>),
     /// An owner, the key of an address that its shares name, and the mailbox that they are bound to.
     Binding(MailboxId, String, Option<MailboxId>),
@@ -110,6 +111,7 @@ struct Maps {
     addresses: HashMap<String, MailboxId>,
     display_names: DisplayNames,
     grants: GrantIndex,
+    moves: MoveIndex,
     lists: HashMap<ListId, Arc<ListRecord>>,
     /// [`Address::key`] of lists.
     list_addresses: HashMap<String, ListId>,
@@ -235,6 +237,26 @@ impl Directory {
     /// A mailbox by id; none when it is deleted.
     pub fn mailbox(&self, id: MailboxId) -> Option<Arc<MailboxRecord>> {
         self.0.read().mailboxes.get(&id).cloned()
+    }
+
+    /// The partition that a mailbox was created in. Its queue entries and uploads stay there when it moves.
+    pub fn home(&self, mailbox: &MailboxRecord) -> PartitionId {
+        self.0.read().moves.records.get(&mailbox.id).map_or(mailbox.partition, |record| record.home)
+    }
+
+    /// A mailbox's latest move, which may be finished.
+    pub fn mailbox_move(&self, mailbox: MailboxId) -> Option<MoveRecord> {
+        self.0.read().moves.records.get(&mailbox).cloned()
+    }
+
+    /// The latest move of each mailbox that has had one, by mailbox.
+    pub fn moves(&self) -> Vec<MoveRecord> {
+        self.0.read().moves.records.values().cloned().collect()
+    }
+
+    /// The moves that are not finished, in the order of their requests.
+    pub fn unfinished_moves(&self) -> Vec<MoveRecord> {
+        self.0.read().moves.unfinished()
     }
 
     /// Where the mail of a mailbox is sent on to; none: it is not.
@@ -504,6 +526,7 @@ impl Maps {
                 self.without_logins.remove(&id);
                 self.logins.insert(id, history);
             }
+            DirectoryChange::Move(id, record) => self.moves.set(id, record),
             DirectoryChange::Acl(id, entries) => self.grants.set_acl(id, entries),
             DirectoryChange::Binding(id, address, grantee) => self.grants.set_binding(id, address, grantee),
             DirectoryChange::List(id, record) => self.set_list(id, record),

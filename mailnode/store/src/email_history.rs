@@ -84,6 +84,11 @@ pub(crate) fn head(view: &impl View, mailbox: MailboxId) -> Result<Option<Histor
     view.get(&keys::mailbox(keys::EMAIL_HISTORY, mailbox))?.map(|value| records::decode(&value)).transpose()
 }
 
+/// The history that a replica's email index follows: none while the mailbox is arriving or has left.
+pub(crate) fn served_head(view: &impl View, mailbox: MailboxId) -> Result<Option<HistoryHead>, StoreError> {
+    if crate::moves::serves(view, mailbox)? { head(view, mailbox) } else { Ok(None) }
+}
+
 fn save(txn: &mut Txn<'_>, mailbox: MailboxId, head: &HistoryHead) {
     txn.put(keys::mailbox(keys::EMAIL_HISTORY, mailbox), records::encode(head));
 }

@@ -372,6 +372,7 @@ pub(crate) fn purge(
     txn.effects.changes.push(Change::FolderList { group, mailbox });
     if data_cleanup::drop_mailbox(txn, mailbox)? == Applied::More
         || crate::email_history::purge(txn, mailbox)? == Applied::More
+        || crate::moves::drop_outcomes(txn, mailbox)? == Applied::More
     {
         return Ok(Applied::More);
     }

@@ -20,7 +20,7 @@ pub(crate) const ROOT_SEGMENT: u8 = 4;
 pub(crate) const ROOT_SEGMENT_PAGE: u8 = 5;
 
 pub(crate) const POSITION: u8 = 1;
-/// Slot of the ring of remembered commands: index and id.
+/// Slot of the ring of remembered commands: index, id and, from level 3 on, the mailbox if the command has one.
 pub(crate) const RECENT: u8 = 2;
 /// Remembered command: index and outcome.
 pub(crate) const REMEMBERED: u8 = 3;
@@ -178,6 +178,23 @@ pub(crate) const EMAIL_EVENT: u8 = 161;
 /// The email index of a mailbox (`emails/layout.rs`). Of this replica alone.
 pub(crate) const EMAIL_INDEX: u8 = 162;
 
+/// Mailbox, in the directory: its latest move to another partition (`moves/`).
+pub(crate) const MOVE: u8 = 180;
+/// Number of unfinished moves, in the directory.
+pub(crate) const UNFINISHED_MOVES: u8 = 181;
+/// Mailbox that has moved or is moving: whether this partition serves it.
+pub(crate) const RESIDENCE: u8 = 182;
+/// Key that changed in the source of a move, by mailbox and number.
+pub(crate) const MOVE_LOG: u8 = 183;
+/// The target's copy of a body, by mailbox and the source's body id. Holds a reference.
+pub(crate) const MOVED_BODY: u8 = 184;
+/// Mailbox: the log index from which its keys of [`MOVED_OUTCOME`] are removed.
+pub(crate) const MOVED_OUTCOMES_EXPIRY: u8 = 185;
+/// Mailbox: the last key that the cleanup after its move has removed.
+pub(crate) const MOVE_CLEANUP: u8 = 186;
+/// Outcome of a command from before the end of a move, by mailbox and command id.
+pub(crate) const MOVED_OUTCOME: u8 = 187;
+
 /// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
@@ -198,6 +215,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | PASSWORD..=LOGINS
             | SECURITY..=SESSIONS
             | MAIL_SETTINGS
+            | MOVE..=MOVED_OUTCOME
             | ACL..=SHARE_BINDING
             | DESK_RECORD..=DESK_SPACE
     )

@@ -48,6 +48,7 @@ mod mail_settings;
 mod memory;
 mod message_reader;
 mod messages;
+mod moves;
 mod multiappend;
 mod quarantine;
 mod queue;
@@ -90,6 +91,7 @@ pub use grants::Grants;
 pub use live::RECORD_OVERHEAD;
 #[cfg(feature = "simulation")]
 pub use memory::MemoryIndex;
+pub use moves::{MovePage, MoveQuery, MoveReply};
 pub use quorumail_model::*;
 pub use repair::{LostBody, Repair};
 pub use restore::MAX_SOURCE_UID;

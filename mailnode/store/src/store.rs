@@ -267,6 +267,11 @@ impl Store {
         let view = self.view(group.number)?;
         drop(queue);
         let Some(view) = view else { return Ok(answers::nothing(query)) };
+        for mailbox in query.mailboxes() {
+            if !crate::moves::serves(&view, mailbox)? {
+                return Ok(Reply::Moved);
+            }
+        }
         let digests = self.0.digests.get().map_or(&NoDigests as &dyn Digests, AsRef::as_ref);
         let (reply, fresh) = answers::answer(&view, self.reads(group.number), digests, query, index)?;
         if let Query::Messages { mailbox, folder, .. } = query
@@ -309,13 +314,22 @@ impl Store {
     /// As [`Store::query`], with the query and the reply encoded. Also takes a [`BodyQuery`](crate::BodyQuery).
     pub fn query_bytes(&self, group: u32, query: Bytes) -> Bytes {
         if let Some(query) = crate::BodyQuery::decode(&query) {
-            return self.query_body(group, &query);
+            let answer = || self.query_body(group, &query);
+            return match query {
+                crate::BodyQuery::Locate(mailbox, ..) => self.answer_if_served(group, mailbox, answer),
+                _ => answer(),
+            };
         }
         if let Some(query) = crate::SearchQuery::decode(&query) {
-            return crate::SearchQuery::encode_reply(self.search(group, &query));
+            let answer = || crate::SearchQuery::encode_reply(self.search(group, &query));
+            return self.answer_if_served(group, query.mailbox, answer);
         }
         if let Some(query) = crate::emails::EmailQuery::decode(&query) {
-            return crate::emails::EmailQuery::encode_reply(&self.query_emails(group, &query));
+            let answer = || crate::emails::EmailQuery::encode_reply(&self.query_emails(group, &query));
+            return self.answer_if_served(group, query.mailbox, answer);
+        }
+        if let Some(query) = crate::MoveQuery::decode(&query) {
+            return self.query_move(group, &query).encode();
         }
         let reply = match Query::decode(&query) {
             Ok(query) => self.query(group, &query),

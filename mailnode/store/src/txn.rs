@@ -117,6 +117,11 @@ impl<'a> Txn<'a> {
         self.effects.dropped_early.truncate(self.marks[4]);
     }
 
+    /// The keys written since [`Txn::mark`], possibly more than once each.
+    pub(crate) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.undo.iter().map(|(key, _)| key.as_slice())
+    }
+
     pub(crate) fn put(&mut self, key: Vec<u8>, value: impl Into<Value>) {
         self.write(key, Some(value.into()));
     }

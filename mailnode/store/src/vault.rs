@@ -242,6 +242,24 @@ fn less(messages: u64, bytes: u64, fewer: u64, smaller: u64) -> (u64, u64) {
 
 fn save(txn: &mut Txn<'_>, mailbox: MailboxId, head: &VaultHead, total: Usage) {
     txn.put(keys::mailbox(keys::VAULT, mailbox), records::encode(head));
+    save_total(txn, total);
+}
+
+/// Adjusts the partition's total for a move, which replaces one encoded [`VaultHead`] by another.
+pub(crate) fn replace_head(
+    txn: &mut Txn<'_>,
+    old: Option<&[u8]>,
+    new: Option<&[u8]>,
+) -> Result<(), StoreError> {
+    let decode = |value: Option<&[u8]>| value.map_or(Ok(VaultHead::default()), records::decode::<VaultHead>);
+    let (old, new, total) = (decode(old)?, decode(new)?, read_total(txn)?);
+    let (messages, bytes) =
+        less(total.messages + new.messages, total.bytes + new.bytes, old.messages, old.bytes);
+    save_total(txn, Usage { bytes, messages });
+    Ok(())
+}
+
+fn save_total(txn: &mut Txn<'_>, total: Usage) {
     if total == Usage::default() {
         txn.remove(vec![keys::VAULT_TOTAL]);
     } else {
@@ -301,7 +319,10 @@ impl Store {
         view.scan(&[keys::VAULT], &[keys::VAULT], &mut |key, value| {
             if records::decode::<VaultHead>(value)?.oldest.is_some_and(|oldest| oldest < before) {
                 let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("a mailbox key is too short"))?;
-                found.push(MailboxId(u64::from_be_bytes(*id)));
+                let mailbox = MailboxId(u64::from_be_bytes(*id));
+                if crate::moves::serves(&view, mailbox)? {
+                    found.push(mailbox);
+                }
             }
             Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;

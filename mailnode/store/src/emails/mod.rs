@@ -1,6 +1,6 @@
 //! The email index: a mailbox as JMAP sees it (RFC 8621), where an email may be in several folders and belongs to a thread.
 //!
-//! The index is derived data of one replica. Applying a command never touches it, and no snapshot, backup or fingerprint
+//! The index is derived data of one replica. Applying a command never updates it, and no snapshot, backup or fingerprint
 //! contains it. Its keys lie in the group's space, so it goes with the group and is rebuilt after a snapshot install. A
 //! query first brings it up to date in a bounded step, and is answered only from an index that is current.
 
@@ -39,7 +39,7 @@ use crate::{
     MailboxId, Store, StoreError, email_history, folders,
     index::Batch,
     keys, records,
-    txn::{SnapshotView, View},
+    txn::{SnapshotView, Txn, View},
 };
 
 /// Locks for updates, each shared by the mailboxes whose ids have the same remainder. Also bounds their memory.
@@ -95,11 +95,11 @@ impl Store {
         let Some(view) = self.view(group)? else { return Ok(false) };
         let meta = Meta::load(&view, Keys(mailbox))?;
         let is_idle = match meta {
-            None => email_history::head(&view, mailbox)?.is_none(),
+            None => email_history::served_head(&view, mailbox)?.is_none(),
             Some(meta) => !meta.has_skipped && is_current(&view, mailbox, &meta)?,
         };
         // While the disk is nearly full, only queries let an index grow.
-        if is_idle || (self.is_indexing_paused() && email_history::head(&view, mailbox)?.is_some()) {
+        if is_idle || (self.is_indexing_paused() && email_history::served_head(&view, mailbox)?.is_some()) {
             return Ok(false);
         }
         let Some(writer) = self.email_writer(mailbox).try_lock_for(BACKGROUND_STEP) else { return Ok(true) };
@@ -131,7 +131,7 @@ impl Store {
 
     fn try_query_emails(&self, group: u32, query: &EmailQuery) -> Result<(String, Answer), Abort> {
         let mailbox = query.mailbox;
-        let view = self.view(group)?.ok_or(Failure::Untracked)?;
+        let view = self.served_view(group, mailbox)?;
         let reader = Reader::new(self, &view, &view, query)?;
         let is_ready = match Meta::load(&view, Keys(mailbox))? {
             Some(meta) => is_current(&view, mailbox, &meta)?,
@@ -142,7 +142,7 @@ impl Store {
         }
         let writer = self.email_writer(mailbox).try_lock_for(LOCK_TIMEOUT).ok_or(Failure::Busy)?;
         let reading = self.0.readers.enter();
-        let view = self.view(group)?.ok_or(Failure::Untracked)?;
+        let view = self.served_view(group, mailbox)?;
         if !Update::new(self, group, mailbox, &view, Instant::now() + QUERY_STEP).run(false)? {
             return Err(Failure::Busy.into());
         }
@@ -150,6 +150,11 @@ impl Store {
         let index = self.view(group)?.filter(|index| index.space == view.space).ok_or(Failure::Busy)?;
         drop((writer, reading));
         Reader::new(self, &view, &index, query)?.answer(&query.request)
+    }
+
+    fn served_view(&self, group: u32, mailbox: MailboxId) -> Result<SnapshotView<'_>, Abort> {
+        let view = self.view(group)?.ok_or(Failure::Untracked)?;
+        if crate::moves::serves(&view, mailbox)? { Ok(view) } else { Err(Failure::Busy.into()) }
     }
 
     fn email_writer(&self, mailbox: MailboxId) -> &Mutex<()> {
@@ -186,9 +191,18 @@ impl Store {
     }
 }
 
+/// Has an index from a mailbox's earlier stay in this partition rebuilt: it names bodies by ids that they no longer have.
+pub(crate) fn discard_index(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), StoreError> {
+    let key = Keys(mailbox).meta();
+    if txn.get(&key)?.is_some() {
+        txn.put(key, records::encode(&Meta::obsolete()));
+    }
+    Ok(())
+}
+
 /// Whether the index has everything that the view's mailbox has.
 fn is_current(view: &SnapshotView<'_>, mailbox: MailboxId, meta: &Meta) -> Result<bool, StoreError> {
-    let Some(history) = email_history::head(view, mailbox)? else { return Ok(false) };
+    let Some(history) = email_history::served_head(view, mailbox)? else { return Ok(false) };
     let mod_seq = folders::mailbox_head(view, mailbox)?.unwrap_or_default().mod_seq;
     Ok(meta.belongs_to(&history) && meta.current == Some(mod_seq))
 }

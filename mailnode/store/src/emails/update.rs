@@ -66,7 +66,7 @@ impl<'a> Update<'a> {
 
     /// Returns whether the index now matches the view. With `retry`, skipped messages get another try.
     pub(super) fn run(mut self, retry: bool) -> Result<bool, StoreError> {
-        let history = email_history::head(self.view, self.mailbox)?;
+        let history = email_history::served_head(self.view, self.mailbox)?;
         let done = match (Meta::load(&self.txn, self.keys)?, history) {
             (None, None) => return Ok(true),
             (None, Some(history)) => self.follow(Meta::new(&history), &history, retry)?,

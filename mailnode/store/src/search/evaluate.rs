@@ -33,15 +33,18 @@ const MESSAGE_WORK: usize = 2048;
 const MAX_SCANNED: u32 = 1 << 20;
 
 impl Store {
-    /// Does one bounded step of a search, which gets to at least one message. If the index fails, all are undecided.
+    /// Does one bounded step of a search, which gets to at least one message. All are undecided if the index fails, or if
+    /// the partition does not serve the mailbox.
     pub fn search(&self, group: u32, query: &SearchQuery) -> TextHits {
         let address = FolderAddress { group, mailbox: query.mailbox, folder: query.folder };
-        self.try_search(address, query).unwrap_or_else(|error| {
+        let undecided = || TextHits::all_undecided(query.keys.len(), query.uids.clone());
+        let hits = self.while_served(group, query.mailbox, || self.try_search(address, query));
+        hits.and_then(|hits| hits.unwrap_or_else(|| Ok(undecided()))).unwrap_or_else(|error| {
             tracing::warn!(group, %error, "failed to use a folder's full-text index; discarding it");
             if let Err(error) = self.discard_search_index(address) {
                 tracing::warn!(group, %error, "failed to discard a folder's full-text index");
             }
-            TextHits::all_undecided(query.keys.len(), query.uids.clone())
+            undecided()
         })
     }
 
