@@ -707,6 +707,24 @@ def test_the_command_line_takes_the_leads_of_a_mailnode(service):
     mail.send(smtp(service), mail.message("x@elsewhere.example", "alice@example.org", "to a new leader"))
 
 
+def test_a_moved_mailbox_stays_in_its_new_partition_and_its_status_says_so(service):
+    def quorumail(*command):
+        return json.loads(kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, "-o", "json", *command, env=service.env, timeout=180))
+
+    moved = quorumail("mailbox", "move", "bob@example.org")
+    assert moved["state"] == "moved" and moved["from"] != moved["to"], moved
+    # The operator puts the mailbox again, perhaps before it has heard of the move.
+    service.kubectl("-n", NAMESPACE, "patch", "mailbox", "bob", "--type=merge", "-p", json.dumps({"spec": {"displayName": "Bob Moved"}}))
+
+    def is_current():
+        bob = service.get("-n", NAMESPACE, "mailbox", "bob")
+        return (bob["status"]["observedGeneration"], bob["status"]["partition"]) == (bob["metadata"]["generation"], moved["to"])
+
+    mail.wait_for(is_current, within=90, every=1, what="the new partition in the status")
+    service.wait("Ready", "mailbox/bob")
+    assert quorumail("mailbox", "usage", "bob@example.org")[0]["partition"] == moved["to"]
+
+
 def test_volumes_are_grown_in_place_under_mail(service):
     if not isinstance(service, kubernetes.Local):
         pytest.skip("the storage class is changed")

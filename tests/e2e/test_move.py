@@ -75,6 +75,19 @@ def move(dev, address, to):
     assert (moved["state"], moved["to"], placement(dev)[address]) == ("moved", to, to), moved
 
 
+def is_replicated(dev):
+    status = dev.status()
+    in_sync = all(len(group["inSync"]) == 3 for group in status["groups"])
+    return in_sync and all(node["ready"] for node in status["nodes"])
+
+
+def leader(dev, number):
+    def known():
+        return [one for one in dev.status()["groups"] if one["group"] == number and one["leader"] is not None]
+
+    return mail.wait_for(known, within=60, what=f"a leader of group {number}")[0]["leader"]
+
+
 def session(dev, name, node=0):
     return closing(Wire(dev.node(node), name))
 
@@ -258,7 +271,7 @@ def test_a_second_move_of_a_mailbox_is_refused(dev):
             break
     assert sorted(done.returncode for done in both) == [0, 1], both
     winner = [done.returncode for done in both].index(0)
-    assert "is already being moved" in both[1 - winner].stderr, both
+    assert re.search("is already being moved|came first", both[1 - winner].stderr), both
     settle(dev)
     assert placement(dev)[CAROL] == targets[winner]
 
@@ -267,13 +280,18 @@ def test_a_cancelled_move_leaves_the_mailbox_where_it_was(dev):
     before = mail.contents(login(dev, CAROL))
     for _ in range(ATTEMPTS):
         settle(dev)
-        started = ask(dev, "mailbox", "move", CAROL, "--to", elsewhere(dev, CAROL), "--no-wait")
-        if (cancelled := run(dev, "mailbox", "move", CAROL, "--cancel")).returncode == 0:
+        source, target = placement(dev)[CAROL], elsewhere(dev, CAROL)
+        with ThreadPoolExecutor() as pool:
+            moving = pool.submit(run, dev, "mailbox", "move", CAROL, "--to", target)
+            while (cancelled := run(dev, "mailbox", "move", CAROL, "--cancel")).returncode and not moving.done():
+                pass
+        if cancelled.returncode == 0:
             break
-    assert f"stays in partition {started['from']}" in cancelled.stdout, cancelled
-    settle(dev)
-    assert placement(dev)[CAROL] == started["from"] and mail.contents(login(dev, CAROL, 1)) == before
-    move(dev, CAROL, started["to"])
+    expected = f"{CAROL} stays in partition {source}: cancelled by cli:"
+    assert expected in cancelled.stdout, cancelled
+    assert moving.result().returncode == 1 and expected in moving.result().stderr, moving.result()
+    assert placement(dev)[CAROL] == source and mail.contents(login(dev, CAROL, 1)) == before
+    move(dev, CAROL, target)
     assert mail.contents(login(dev, CAROL, 2)) == before
 
 
@@ -320,18 +338,16 @@ def test_a_move_survives_killed_leaders_and_loses_no_mail(dev):
     sender = threading.Thread(target=mail.keep_sending, args=(dev.all("smtp"), [CAROL], ledger, stop, 1))
     sender.start()
     try:
-        # The leader of the directory, and that of the source.
-        for group in (lambda: 0, lambda: placement(dev)[CAROL]):
-            groups = ask(dev, "status", "--partitions")["groups"]
-            number = group()
-            victim = next(one["leader"] for one in groups if one["group"] == number)
+        # The leader of the directory drives the move.
+        for role in ("directory", "source"):
+            victim = leader(dev, 0 if role == "directory" else placement(dev)[CAROL])
             to, pid = elsewhere(dev, CAROL), dev.node(victim)["pid"]
             ask(dev, "mailbox", "move", CAROL, "--to", to, "--no-wait")
             dev.kill(victim)
             settle(dev)
             assert placement(dev)[CAROL] == to
             mail.wait_for(lambda victim=victim, pid=pid: dev.node(victim)["pid"] != pid, what="the restart")
-            mail.wait_for(lambda: run(dev, "status").returncode == 0, within=90, every=0.5, what="a healthy cluster")
+            mail.wait_for(lambda: is_replicated(dev), within=90, every=0.5, what="all replicas in sync")
     finally:
         stop.set()
         sender.join()

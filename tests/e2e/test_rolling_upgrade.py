@@ -1,6 +1,7 @@
 """A cluster of the released version is updated node by node, under load and with a rollback."""
 
 import contextlib
+import json
 import os
 import re
 import signal
@@ -116,6 +117,14 @@ def run_released(*command, **environment):
                           capture_output=True, text=True, timeout=60, check=False)
 
 
+def move_alice(dev):
+    """Asks today's `quorumail` to move Alice to another partition."""
+    command = [BIN / "quorumail", "--dev", dev.directory / "data", "-o", "json", "mailbox"]
+    [usage] = json.loads(subprocess.check_output([*command, "usage", ADDRESSES[0]], timeout=60))
+    move = ["move", ADDRESSES[0], "--to", "2" if usage["partition"] == 1 else "1"]
+    return subprocess.run([*command, *move], capture_output=True, text=True, timeout=180, check=False)
+
+
 def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path):
     old, names, password = release.programs(), list(USERS), "another password"
     rollout, place = Rollout(tmp_path / "programs", old), Directory(tmp_path / "backups")
@@ -131,6 +140,8 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
                 set_accounts(dev, names)
                 wait_for_more_mail(ledger)
                 assert gauge(dev, "format_level") == [release.LEVEL] * 3
+                refused = move_alice(dev)
+                assert refused.returncode == 1 and "needs format level 3" in refused.stderr, refused
                 if programs == BIN:
                     # The first updated node has only released peers; the later ones have one peer of each version.
                     wait_for_transports(dev, node, {"grpc", "stream"} if step else {"grpc"})
@@ -141,6 +152,8 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
             mail.wait_for(lambda: gauge(dev, "format_level") == [level] * 3, within=60, what=f"format level {level}")
             wait_for_more_mail(ledger)
             wait_for_transports(dev, 0, {"stream"})
+            moved = move_alice(dev)
+            assert moved.returncode == 0 and json.loads(moved.stdout)["state"] == "moved", moved
             # Rewrites the records of the release, deletes one and adds one.
             names = [*names[:-1], "newcomer"]
             set_accounts(dev, names, password)

@@ -1,6 +1,6 @@
 //! `quorumail mailbox move` and `quorumail mailbox moves`.
 //!
-//! The cluster carries out a move by itself. These commands only request it and watch, so interrupting them is harmless.
+//! The cluster carries out a move by itself. These commands only request and watch it, so they may be interrupted.
 
 use std::time::{Duration, Instant};
 
@@ -103,7 +103,8 @@ pub(super) async fn run(target: &Target, format: Format, args: &MoveArgs) -> Res
     if !args.no_wait {
         if format == Format::Table && !args.cancel {
             eprintln!(
-                "moving {0} to partition {1}. Ctrl-C only stops waiting; to cancel: quorumail mailbox move {0} --cancel",
+                "moving {0} to partition {1}. Ctrl-C only stops waiting; to cancel: \
+                 quorumail mailbox move {0} --cancel",
                 one.address, one.target
             );
         }

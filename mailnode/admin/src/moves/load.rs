@@ -1,8 +1,8 @@
 //! The write load of mailboxes, as a moving average like the load average of Unix.
 //!
-//! A node counts the changes that the store announces for the partitions that it leads, so the sum over all nodes counts
-//! each change once, wherever leaders and mailboxes have been. It reads the announcements in batches a few times a
-//! second, and not at all while there are none. Only the busiest mailboxes are tracked one by one; the others count
+//! A node counts the changes that the store announces for the partitions that it leads, so the sum over all nodes
+//! counts each change once, wherever leaders and mailboxes have been. It reads the announcements in batches a few times
+//! a second, and not at all while there are none. Only the busiest mailboxes are tracked one by one; the others count
 //! towards their partition. Nothing is stored: a node that restarts begins at zero.
 
 use std::{

@@ -198,8 +198,8 @@ fn check_start(
     match latest {
         Some(latest) if latest_number == *number && latest.to.0 == *target => Ok(Some(latest)),
         _ if cluster.level < MAILBOX_DATA_LEVEL => refuse(format!(
-            "moving a mailbox needs format level {MAILBOX_DATA_LEVEL}, and the cluster is at level {}; `quorumail status` \
-             shows which mailnode must be upgraded",
+            "moving a mailbox needs format level {MAILBOX_DATA_LEVEL}, and the cluster is at level {}; \
+             `quorumail status` shows which mailnode must be upgraded",
             cluster.level
         )),
         _ if !(1..=cluster.partitions).contains(target) => Err(Status::not_found(format!(
