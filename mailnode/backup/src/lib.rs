@@ -12,6 +12,7 @@ mod blocks;
 mod bucket;
 mod chunks;
 mod config;
+mod copies;
 mod credentials;
 mod directory;
 mod error;
@@ -23,6 +24,7 @@ mod lease;
 mod leftovers;
 mod load;
 mod manifest;
+mod moves;
 mod objects;
 mod pack;
 mod pack_table;
@@ -39,6 +41,7 @@ mod verify;
 
 pub use ahead::{LoadedBodies, ReadAhead, SPAN_BYTES, Unread};
 pub use config::{BackupKey, GivesWay, Limits, Location, MIN_PASSPHRASE, RepositoryConfig, S3};
+pub use copies::MailboxCopies;
 pub use credentials::{TemporaryCredentials, WebIdentity};
 pub use error::RepositoryError;
 pub use format::{BackupId, BlobRef, FORMAT, PackId};
@@ -48,6 +51,7 @@ pub use load::{LoadedBackup, Reached};
 pub use manifest::{
     BackupInfo, Cluster, Counts, GroupManifest, Manifest, ManifestDraft, PackUse, Resources, Trigger,
 };
+pub use moves::LoadedMailboxes;
 pub use prune::{PRUNE_GRACE, Pruned};
 pub use repository::{Listing, MAX_RESOURCES, Repository, Unreadable};
 pub use take::{Progress, Source, take_group};

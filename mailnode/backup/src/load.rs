@@ -106,6 +106,18 @@ impl Repository {
         until: Option<Timestamp>,
         dir: &Path,
     ) -> Result<LoadedBackup, RepositoryError> {
+        self.load_at(manifest, groups, until, &BTreeMap::new(), dir).await
+    }
+
+    /// [`Repository::load`], with an `earlier` instant than `until` for some groups.
+    pub(crate) async fn load_at(
+        &self,
+        manifest: &Manifest,
+        groups: &[u32],
+        until: Option<Timestamp>,
+        earlier: &BTreeMap<u32, Timestamp>,
+        dir: &Path,
+    ) -> Result<LoadedBackup, RepositoryError> {
         self.within_deadline(async {
             let kept = self.keep("a restore").await;
             let is_wanted = |group: &&GroupManifest| groups.is_empty() || groups.contains(&group.group);
@@ -119,13 +131,14 @@ impl Repository {
             };
             let mut chosen = Vec::new();
             for group in wanted {
+                let until = earlier.get(&group.group).map(|at| group.applied_at.max(*at)).or(until);
                 let runs = match until {
                     Some(until) => {
                         runs_until(group, archived.get(&group.group).map_or(&[], Vec::as_slice), until)?
                     }
                     None => Vec::new(),
                 };
-                chosen.push((group, runs));
+                chosen.push((group, runs, until));
             }
             if let Some(missing) = groups.iter().find(|wanted| manifest.group(**wanted).is_none()) {
                 let reason = format!("group {missing} is not in the backup {}", manifest.id);
@@ -142,7 +155,7 @@ impl Repository {
                 damage: Vec::new(),
             };
             let mut reached = BTreeMap::new();
-            for (group, runs) in chosen {
+            for (group, runs, until) in chosen {
                 if let Some(at) = loading.group(group, &runs, until).await? {
                     reached.insert(group.group, at);
                 }

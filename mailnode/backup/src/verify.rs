@@ -157,6 +157,7 @@ impl Repository {
                     verifying.group(manifest, group).await?;
                 }
                 verifying.resources(manifest).await?;
+                verifying.moved_mailboxes(manifest).await?;
             }
             verifying.mark().await?;
             let now = told.now();
@@ -431,6 +432,25 @@ impl Verifying<'_> {
         let Some(resources) = &manifest.resources else { return Ok(()) };
         if let Err(what) = self.check(Kind::Resources, &resources.blob).await? {
             self.touch(&resources.blob, what, &(manifest.id.clone(), 0), 0);
+        }
+        Ok(())
+    }
+
+    async fn moved_mailboxes(&mut self, manifest: &Manifest) -> Result<(), RepositoryError> {
+        let missing = match self.repository.missing_mailboxes(manifest).await {
+            Ok(missing) if missing.is_empty() => return Ok(()),
+            Ok(missing) => missing,
+            // The check of the groups has reported it.
+            Err(error) if error.is_damage() => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let bad = self.bad.entry(manifest.id.object()).or_default();
+        bad.whole = Some(format!(
+            "it lacks mailboxes that were moved while it was taken ({}); take a new backup with this version",
+            missing.len()
+        ));
+        for gap in missing {
+            bad.touches.entry((manifest.id.clone(), gap.group)).or_default();
         }
         Ok(())
     }

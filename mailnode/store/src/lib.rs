@@ -13,6 +13,7 @@ mod apply;
 #[cfg(feature = "simulation")]
 mod audit;
 mod backup;
+mod backup_moves;
 mod bodies;
 mod body_query;
 mod body_table;
@@ -77,6 +78,7 @@ use quorumail_message::{Address, Domain};
 
 pub use apply::REMEMBERED_COMMANDS;
 pub use backup::{BackupReader, PairKind, StateLoader, StatePair, StoredBody};
+pub use backup_moves::MovePair;
 pub use bodies::{Bodies, BodyRef, CommandIndex, JournalBodies, KEPT_BODIES};
 pub use body_query::{BodyQuery, BodyReply};
 pub use compaction::{

@@ -11,17 +11,17 @@ use std::{
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use quorumail_backup::{
-    Cluster, GroupManifest, Lease, Location, Manifest, ManifestDraft, Repository, RepositoryConfig,
-    RepositoryError, TemporaryCredentials, Trigger,
+    Cluster, GroupManifest, Lease, Location, MailboxCopies, Manifest, ManifestDraft, Repository,
+    RepositoryConfig, RepositoryError, TemporaryCredentials, Trigger,
 };
 use quorumail_client::admin::{AdminClient, AdminError, GroupFailure};
 use quorumail_proto::admin::{
-    BackupGroupProgress, BackupGroupRequest, BackupRepository, ClusterStatus, S3Location, backup_repository,
+    BackupGroupProgress, BackupGroupRequest, BackupRepository, S3Location, backup_repository,
 };
 use quorumail_store::Timestamp;
 use tokio::time::{Instant, timeout};
 
-use crate::plan::{MAX_ATTEMPTS, NoReplica, Schedule, replicas};
+use crate::plan::{MAX_ATTEMPTS, NoReplica, Replicas, Schedule, replicas};
 
 /// Time that a run may take when nothing else is asked.
 const DEADLINE: Duration = Duration::from_secs(6 * 3600);
@@ -29,6 +29,8 @@ const DEADLINE: Duration = Duration::from_secs(6 * 3600);
 const GROUPS_AT_ONCE: usize = 8;
 /// Before a group is tried again: a node that was killed is back in seconds, and its groups have other leaders.
 const PAUSE: Duration = Duration::from_secs(2);
+/// Times that groups are copied again because mailboxes have moved meanwhile.
+const MAX_MOVE_ROUNDS: usize = 20;
 /// For giving the lease back; it expires otherwise.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -203,7 +205,11 @@ async fn within(
     let lease = lease.insert(held);
     let parent = repository.newest(&status.cluster).await?;
     let started = now();
-    let groups = run_groups(admin, config, options, meter, &status, parent.as_ref()).await?;
+    let all = replicas(&status)?;
+    meter.begin(&all.iter().map(|group| group.group).collect::<Vec<_>>(), parent.as_ref());
+    let copier = Copier { admin, config, options, meter, cluster: &status.cluster };
+    let groups = copier.copy(all, parent.as_ref().map_or(&[], |parent| parent.groups.as_slice())).await?;
+    let groups = copier.follow_moves(&repository, groups).await?;
     let mut taken = taken(started, &groups);
     let resources = match &options.resources {
         Some(resources) => {
@@ -247,63 +253,118 @@ fn taken(started: Timestamp, groups: &[GroupManifest]) -> Taken {
 
 type Attempt<'a> = Pin<Box<dyn Future<Output = (u32, u64, Result<Vec<u8>, GroupFailure>)> + Send + 'a>>;
 
-async fn run_groups(
-    admin: &AdminClient,
-    config: &RepositoryConfig,
-    options: &TakeOptions,
-    meter: &Meter<'_>,
-    status: &ClusterStatus,
-    parent: Option<&Manifest>,
-) -> Result<Vec<GroupManifest>, TakeError> {
-    let groups = replicas(status)?;
-    meter.begin(&groups.iter().map(|group| group.group).collect::<Vec<_>>(), parent);
-    let target = wire(config, options.bytes_per_second);
-    let request = |group: u32| BackupGroupRequest {
-        repository: Some(target.clone()),
-        group,
-        parent: parent
-            .and_then(|parent| parent.groups.iter().find(|known| known.group == group))
-            .map(GroupManifest::encode)
-            .unwrap_or_default(),
-        cluster: status.cluster.clone(),
-    };
-    let mut schedule = Schedule::new(groups, options.groups_at_once);
-    let mut not_before: BTreeMap<u32, Instant> = BTreeMap::new();
-    let mut running: FuturesUnordered<Attempt<'_>> = FuturesUnordered::new();
-    let mut finished = Vec::new();
-    loop {
-        while let Some((group, node)) = schedule.begin() {
-            let (request, not_before) = (request(group), not_before.get(&group).copied());
-            running.push(Box::pin(async move {
-                if let Some(instant) = not_before {
-                    tokio::time::sleep_until(instant).await;
-                }
-                let index = usize::try_from(node).unwrap_or(usize::MAX);
-                let tell = |told: &BackupGroupProgress| meter.set(group, told);
-                (group, node, admin.backup_group(index, request, &tell).await)
-            }));
+/// Has the mailnodes copy groups into the repository.
+#[derive(Clone, Copy)]
+struct Copier<'a> {
+    admin: &'a AdminClient,
+    config: &'a RepositoryConfig,
+    options: &'a TakeOptions,
+    meter: &'a Meter<'a>,
+    /// The cluster's uid.
+    cluster: &'a str,
+}
+
+impl Copier<'_> {
+    /// A mailbox that moved during the backup may be in neither partition's copy: the target was copied before it arrived,
+    /// and the source after it left. Copies such targets again, until every mailbox is whole.
+    async fn follow_moves(
+        self,
+        repository: &Repository,
+        mut groups: Vec<GroupManifest>,
+    ) -> Result<Vec<GroupManifest>, TakeError> {
+        let mut copies = MailboxCopies::default();
+        for group in &groups {
+            repository.read_moves(group, &mut copies).await?;
         }
-        let Some((group, node, outcome)) = running.next().await else { break };
-        match outcome {
-            Ok(bytes) => {
-                schedule.done(group, node);
-                finished.push(GroupManifest::decode(&bytes)?);
-                meter.done(group);
+        let mut outdated = copies.outdated_groups();
+        for _ in 0..MAX_MOVE_ROUNDS {
+            if outdated.is_empty() {
+                break;
             }
-            Err(GroupFailure::Everywhere(reason)) => return Err(TakeError::Group { group, reason }),
-            Err(GroupFailure::Here(reason)) => {
-                tracing::warn!(group, node, reason, "a group was not backed up");
-                if !schedule.failed(group, node) {
-                    let reason = format!("failed after {MAX_ATTEMPTS} attempts; last error: {reason}");
-                    return Err(TakeError::Group { group, reason });
+            tracing::info!(groups = ?outdated, "mailboxes moved during the backup; copying groups again");
+            let mut wanted = replicas(&self.admin.cluster_status().await?)?;
+            // The directory's new copy may name partitions that were added meanwhile.
+            wanted.retain(|held| {
+                outdated.contains(&held.group) || groups.iter().all(|known| known.group != held.group)
+            });
+            if !outdated.iter().all(|group| wanted.iter().any(|held| held.group == *group)) {
+                // The node that reported the status does not know the new partition yet.
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            let copied = self.copy(wanted, &groups).await?;
+            for mut group in copied {
+                repository.read_moves(&group, &mut copies).await?;
+                if let Some(place) = groups.iter().position(|known| known.group == group.group) {
+                    group.uploaded_bytes += groups.swap_remove(place).uploaded_bytes;
                 }
-                not_before.insert(group, Instant::now() + PAUSE);
+                groups.push(group);
             }
+            outdated = copies.outdated_groups();
         }
+        let Some(&group) = outdated.first() else { return Ok(groups) };
+        let reason = format!(
+            "mailboxes kept moving through {MAX_MOVE_ROUNDS} attempts; repeat the backup when `quorumail mailbox \
+             moves` lists fewer moves"
+        );
+        Err(TakeError::Group { group, reason })
     }
-    assert!(schedule.is_done(), "what waits is begun as soon as a node has room");
-    finished.sort_by_key(|group: &GroupManifest| group.group);
-    Ok(finished)
+
+    /// Uploads only what a group's copy among `parents` lacks.
+    async fn copy(
+        self,
+        groups: Vec<Replicas>,
+        parents: &[GroupManifest],
+    ) -> Result<Vec<GroupManifest>, TakeError> {
+        let Self { admin, config, options, meter, cluster } = self;
+        let target = wire(config, options.bytes_per_second);
+        let request = |group: u32| BackupGroupRequest {
+            repository: Some(target.clone()),
+            group,
+            parent: parents
+                .iter()
+                .find(|known| known.group == group)
+                .map(GroupManifest::encode)
+                .unwrap_or_default(),
+            cluster: cluster.to_owned(),
+        };
+        let mut schedule = Schedule::new(groups, options.groups_at_once);
+        let mut not_before: BTreeMap<u32, Instant> = BTreeMap::new();
+        let mut running: FuturesUnordered<Attempt<'_>> = FuturesUnordered::new();
+        let mut finished = Vec::new();
+        loop {
+            while let Some((group, node)) = schedule.begin() {
+                let (request, not_before) = (request(group), not_before.get(&group).copied());
+                running.push(Box::pin(async move {
+                    if let Some(instant) = not_before {
+                        tokio::time::sleep_until(instant).await;
+                    }
+                    let index = usize::try_from(node).unwrap_or(usize::MAX);
+                    let tell = |told: &BackupGroupProgress| meter.set(group, told);
+                    (group, node, admin.backup_group(index, request, &tell).await)
+                }));
+            }
+            let Some((group, node, outcome)) = running.next().await else { break };
+            match outcome {
+                Ok(bytes) => {
+                    schedule.done(group, node);
+                    finished.push(GroupManifest::decode(&bytes)?);
+                    meter.done(group);
+                }
+                Err(GroupFailure::Everywhere(reason)) => return Err(TakeError::Group { group, reason }),
+                Err(GroupFailure::Here(reason)) => {
+                    tracing::warn!(group, node, reason, "a group was not backed up");
+                    if !schedule.failed(group, node) {
+                        let reason = format!("failed after {MAX_ATTEMPTS} attempts; last error: {reason}");
+                        return Err(TakeError::Group { group, reason });
+                    }
+                    not_before.insert(group, Instant::now() + PAUSE);
+                }
+            }
+        }
+        assert!(schedule.is_done(), "what waits is begun as soon as a node has room");
+        Ok(finished)
+    }
 }
 
 /// What the nodes are told of the repository.

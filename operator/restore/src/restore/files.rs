@@ -64,14 +64,14 @@ pub async fn restore_to_files(
     let begun = Instant::now();
     request.scope.check(request)?;
     let directory = Opened::new(repository, request).await?;
-    let parts = directory.parts(request)?;
+    let mut parts = directory.parts(request)?;
     let tally = Tally::new(progress, &parts);
     directory.tell_damage(&tally);
     let groups = parts.groups(None);
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, false));
     }
-    let opened = directory.with_groups(&groups).await?;
+    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
     // Its caches are of no use any more.
     drop(directory);
     opened.count(&parts, &request.scope, &tally).await?;

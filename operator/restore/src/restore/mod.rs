@@ -19,6 +19,7 @@ mod desk;
 pub mod files;
 mod incoming;
 mod lists;
+mod locate;
 mod mail_settings;
 mod maildir;
 mod missing;
@@ -34,7 +35,7 @@ mod walk;
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -300,32 +301,9 @@ impl Opened {
     async fn new(config: &RepositoryConfig, request: &RestoreRequest) -> Result<Self, RestoreError> {
         let repository = Repository::open(config.clone()).await?;
         let Choice { manifest, until, .. } = choose::choose(&repository, request).await?;
-        Self::load(repository, manifest, &[0], until, request.scratch.clone()).await
-    }
-
-    async fn load(
-        repository: Repository,
-        manifest: Manifest,
-        groups: &[u32],
-        until: Option<Timestamp>,
-        scratch: Option<PathBuf>,
-    ) -> Result<Self, RestoreError> {
-        let dir = match &scratch {
-            Some(path) => tempfile::tempdir_in(path),
-            None => tempfile::tempdir(),
-        };
-        let dir = dir.map_err(|source| RestoreError::Io {
-            action: "create a temporary directory for the backup index".to_owned(),
-            source,
-        })?;
-        let loaded = repository.load(&manifest, groups, until, dir.path()).await?;
-        Ok(Self { manifest, until, loaded, repository, scratch, _dir: dir })
-    }
-
-    /// The same backup with other groups.
-    async fn with_groups(&self, groups: &[u32]) -> Result<Self, RestoreError> {
-        let (repository, manifest) = (self.repository.clone(), self.manifest.clone());
-        Self::load(repository, manifest, groups, self.until, self.scratch.clone()).await
+        let dir = scratch_directory(request.scratch.as_deref())?;
+        let loaded = repository.load(&manifest, &[0], until, dir.path()).await?;
+        Ok(Self { manifest, until, loaded, repository, scratch: request.scratch.clone(), _dir: dir })
     }
 
     fn store(&self) -> &Store {
@@ -361,6 +339,13 @@ impl Opened {
             (error, _) => error,
         }
     }
+}
+
+fn scratch_directory(parent: Option<&Path>) -> Result<tempfile::TempDir, RestoreError> {
+    parent.map_or_else(tempfile::tempdir, tempfile::tempdir_in).map_err(|source| RestoreError::Io {
+        action: "create a temporary directory for the backup index".to_owned(),
+        source,
+    })
 }
 
 /// Adds up what is done, and tells it.
@@ -494,7 +479,7 @@ pub async fn restore(
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, request.verify));
     }
-    let opened = directory.with_groups(&groups).await?;
+    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
     let accounts = directory.store().directory();
     // Its caches are of no use any more.
     drop(directory);

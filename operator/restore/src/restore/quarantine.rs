@@ -15,8 +15,8 @@ pub(super) async fn restore(
     mailboxes: &[Part],
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
-    let addresses: HashMap<MailboxId, &str> =
-        mailboxes.iter().map(|part| (part.mailbox, part.to.as_str())).collect();
+    let addresses: HashMap<(u32, MailboxId), &str> =
+        mailboxes.iter().map(|part| ((part.partition.0, part.mailbox), part.to.as_str())).collect();
     let groups: BTreeSet<u32> = mailboxes.iter().map(|part| part.partition.0).collect();
     for group in groups {
         let mut messages = queue::read(store, group, |export, found| {
@@ -24,8 +24,8 @@ pub(super) async fn restore(
         });
         while let Some(read) = messages.recv().await {
             let (message, body): (QuarantinedMessage, _) = read?;
-            // Its mailbox was deleted, or is not restored.
-            let Some(address) = addresses.get(&message.mailbox) else { continue };
+            // Its mailbox was deleted, is not restored, or was being moved and is read from another partition.
+            let Some(address) = addresses.get(&(group, message.mailbox)) else { continue };
             let name = format!("quarantined message {} of {address}", message.number);
             let body = match body {
                 Ok(body) => body,

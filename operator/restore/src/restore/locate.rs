@@ -1,0 +1,40 @@
+//! Opens the partitions that hold what is to be restored. A mailbox that was moving may be whole in another partition than
+//! the one that the backup's directory names.
+
+use quorumail_backup::LoadedMailboxes;
+
+use super::{Opened, RestoreError, Tally, scope::Parts, scratch_directory};
+
+impl Opened {
+    /// Opens `groups` of the backup whose directory this is, and points each mailbox of `parts` to its whole copy. One that
+    /// has none is reported and left out.
+    pub(super) async fn with_partitions(
+        &self,
+        groups: &[u32],
+        parts: &mut Parts,
+        tally: &Tally<'_>,
+    ) -> Result<Self, RestoreError> {
+        let (repository, manifest, until) = (self.repository.clone(), self.manifest.clone(), self.until);
+        let (dir, directory) = (scratch_directory(self.scratch.as_deref())?, self.store().directory());
+        let records: Vec<_> = parts.mailboxes.iter().filter_map(|part| part.record.clone()).collect();
+        let mailboxes = (&directory, records.as_slice());
+        let LoadedMailboxes { backup, partitions } =
+            repository.load_mailboxes(&manifest, mailboxes, groups, until, dir.path()).await?;
+        parts.mailboxes.retain_mut(|part| {
+            // The archive of a mailing list never moves.
+            let Some(record) = &part.record else { return true };
+            let Some(partition) = partitions.get(&record.id) else {
+                tally.problem(format!(
+                    "mailbox {} was being moved, and no partition has all of it; restore it from another backup or \
+                     point in time",
+                    record.address
+                ));
+                tally.left_out(1);
+                return false;
+            };
+            part.partition = *partition;
+            true
+        });
+        Ok(Self { manifest, until, loaded: backup, repository, scratch: self.scratch.clone(), _dir: dir })
+    }
+}
