@@ -17,8 +17,6 @@ use crate::Position;
 const BLOCK: usize = 16 * 1024;
 /// Shorter payloads are always read as a whole.
 pub(crate) const MIN_PAYLOAD: u32 = 64 * 1024;
-/// Payload bytes whose checksums are cached; they take at most 3 MiB of memory.
-const CACHED_PAYLOAD: u64 = 1 << 30;
 
 /// The CRC-32C of the first 0, 1, 2 ... blocks of a payload.
 #[derive(Clone)]
@@ -50,8 +48,11 @@ pub(crate) fn covering(range: &Range<usize>, len: usize) -> Range<usize> {
 }
 
 /// The checksums of the records that were verified last.
-#[derive(Default)]
-pub(crate) struct ChecksumCache(Mutex<Cached>);
+pub(crate) struct ChecksumCache {
+    cached: Mutex<Cached>,
+    /// Payload bytes whose checksums are cached.
+    capacity: u64,
+}
 
 #[derive(Default)]
 struct Cached {
@@ -62,17 +63,21 @@ struct Cached {
 }
 
 impl ChecksumCache {
+    pub(crate) fn new(capacity: u64) -> Self {
+        Self { cached: Mutex::default(), capacity }
+    }
+
     pub(crate) fn get(&self, position: Position) -> Option<BlockChecksums> {
-        self.0.lock().checksums.get(&position).cloned()
+        self.cached.lock().checksums.get(&position).cloned()
     }
 
     pub(crate) fn insert(&self, position: Position, checksums: BlockChecksums) {
-        let mut cached = self.0.lock();
+        let mut cached = self.cached.lock();
         if cached.checksums.insert(position, checksums).is_none() {
             cached.order.push_back(position);
             cached.payload += u64::from(position.len);
         }
-        while cached.payload > CACHED_PAYLOAD
+        while cached.payload > self.capacity
             && let Some(oldest) = cached.order.pop_front()
         {
             cached.checksums.remove(&oldest);
@@ -102,8 +107,8 @@ mod tests {
 
     #[test]
     fn the_oldest_records_leave_a_full_cache() {
-        let cache = ChecksumCache::default();
-        let position = |segment| Position { segment, offset: 0, len: (CACHED_PAYLOAD / 2) as u32 };
+        let cache = ChecksumCache::new(1 << 30);
+        let position = |segment| Position { segment, offset: 0, len: 1 << 29 };
         (1..=3).for_each(|segment| cache.insert(position(segment), BlockChecksums::of(b"")));
         assert_eq!([1, 2, 3].map(|segment| cache.get(position(segment)).is_some()), [false, true, true]);
     }

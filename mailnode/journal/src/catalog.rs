@@ -9,6 +9,7 @@ use std::{
 use parking_lot::Mutex;
 
 use crate::{
+    Class,
     disk::{Disk, DiskFile},
     failure::{self, Failure},
     format::{SegmentHeader, encode_floor},
@@ -33,7 +34,12 @@ pub(crate) struct Known {
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
+    /// Entries are added, replaced and removed only by [`State::insert`] and [`State::remove`], which keep the totals.
     pub(crate) segments: BTreeMap<u64, Known>,
+    /// Length of all segments of the log.
+    pub(crate) log_bytes: u64,
+    /// Length of all kept segments.
+    pub(crate) kept_bytes: u64,
     /// Names of files that wait to be used again.
     pub(crate) pool: Vec<String>,
     pub(crate) floor: u64,
@@ -43,6 +49,28 @@ pub(crate) struct State {
     pub(crate) reused: u64,
     pub(crate) made: u64,
     pub(crate) recycled: u64,
+}
+
+impl State {
+    fn insert(&mut self, number: u64, known: Known) {
+        self.remove(number);
+        *self.total(number) += known.bytes;
+        self.segments.insert(number, known);
+    }
+
+    /// Returns the length of the segment; 0 if there is none.
+    fn remove(&mut self, number: u64) -> u64 {
+        let bytes = self.segments.remove(&number).map_or(0, |known| known.bytes);
+        *self.total(number) -= bytes;
+        bytes
+    }
+
+    fn total(&mut self, number: u64) -> &mut u64 {
+        match segment::class(number) {
+            Class::Log => &mut self.log_bytes,
+            Class::Kept => &mut self.kept_bytes,
+        }
+    }
 }
 
 /// All segments of a journal.
@@ -70,7 +98,10 @@ impl Catalog {
         let waiting = pool.iter().filter_map(|file| segment::number_of_free(file));
         let newest = segments.keys().copied().chain(waiting).max().unwrap_or(0);
         let next_kept = segment::FIRST_KEPT.max(newest + 1);
-        let state = State { segments, pool, floor, next_kept, salts: Some(salts), ..State::default() };
+        let mut state = State { pool, floor, next_kept, salts: Some(salts), ..State::default() };
+        for (number, known) in segments {
+            state.insert(number, known);
+        }
         Catalog {
             disk,
             segment_bytes,
@@ -111,7 +142,7 @@ impl Catalog {
         self.disk.sync_dir()?;
         let known = Known { bytes: file.len()?, records: None, sealed: false };
         let mut state = self.state.lock();
-        state.segments.insert(number, known);
+        state.insert(number, known);
         if reused {
             state.reused += 1;
         } else {
@@ -128,7 +159,7 @@ impl Catalog {
     /// Notes that a segment is complete.
     pub(crate) fn sealed(&self, number: u64, bytes: u64, records: u64) {
         let known = Known { bytes, records: Some(records), sealed: true };
-        self.state.lock().segments.insert(number, known);
+        self.state.lock().insert(number, known);
     }
 
     /// Takes a segment out: from now on it is not there, and its file waits to be used again or is gone. The caller has
@@ -136,7 +167,7 @@ impl Catalog {
     pub(crate) fn retire(&self, number: u64) -> io::Result<()> {
         let (pooled, bytes) = {
             let mut state = self.state.lock();
-            let bytes = state.segments.remove(&number).map_or(0, |known| known.bytes);
+            let bytes = state.remove(number);
             (bytes == self.segment_bytes && state.pool.len() < POOL_SEGMENTS, bytes)
         };
         match self.disk.remove(&segment::index_name(number)) {

@@ -35,6 +35,9 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// `NotFound` when there is none; what the system answers otherwise.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
+    /// Hints that the start of a file will be read soon. It does not wait for the data and reports no error.
+    fn prefetch(&self, _name: &str) {}
+
     /// Gives a file another name, in place of what has that name already.
     ///
     /// # Errors

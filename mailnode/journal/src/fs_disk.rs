@@ -91,6 +91,16 @@ impl Disk for FsDisk {
         Ok(Box::new(FsFile(OpenOptions::new().read(true).write(true).open(self.path(name))?)))
     }
 
+    #[cfg(target_os = "linux")]
+    fn prefetch(&self, name: &str) {
+        use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+        const PAGE: nix::libc::off_t = 4096;
+        if let Ok(file) = File::open(self.path(name)) {
+            // The read that follows reports what is wrong with the file.
+            let _ = posix_fadvise(&file, 0, PAGE, PosixFadviseAdvice::POSIX_FADV_WILLNEED);
+        }
+    }
+
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.path(from), self.path(to))
     }

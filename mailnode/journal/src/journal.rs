@@ -47,6 +47,10 @@ pub struct Options {
     /// Whether a journal whose disk failed is read back and opened when no damage is found; it is refused otherwise.
     /// Reading all of it back takes its time, which is told in the log.
     pub verify_after_failure: bool,
+    /// Segment files that are kept open for reading; the one used longest ago is closed first.
+    pub open_segments: usize,
+    /// Payload bytes whose block checksums are cached for range reads. Each GiB takes at most 3 MiB of memory.
+    pub checksummed_bytes: u64,
 }
 
 impl Options {
@@ -59,6 +63,8 @@ impl Options {
             max_pending_bytes: 256 << 20,
             salt_seed: None,
             verify_after_failure: false,
+            open_segments: 64,
+            checksummed_bytes: 1 << 30,
         }
     }
 }
@@ -200,7 +206,7 @@ impl Journal {
         let pump = Pump::new(Arc::clone(&queue), Arc::clone(&counters), recovered);
         let shared = Shared {
             queue,
-            reader: Reader::new(disk),
+            reader: Reader::new(disk, options),
             keeper: Keeper::new(Arc::clone(&catalog), options.segment_bytes),
             catalog,
             counters,
@@ -350,6 +356,19 @@ impl Journal {
         Ok(infos)
     }
 
+    /// The number and length in bytes of each sealed segment, in the order of [`Journal::segments`]. No I/O.
+    pub fn sealed_segments(&self) -> Vec<(u64, u64)> {
+        let state = self.shared.catalog.state.lock();
+        let sealed = state.segments.iter().filter(|(_, known)| known.sealed);
+        sealed.map(|(number, known)| (*number, known.bytes)).collect()
+    }
+
+    /// The first sealed segment whose number is at least `from`. No I/O.
+    pub fn next_sealed(&self, from: u64) -> Option<u64> {
+        let state = self.shared.catalog.state.lock();
+        state.segments.range(from..).find(|(_, known)| known.sealed).map(|(number, _)| *number)
+    }
+
     /// The records of a sealed segment, in order, from its side index. Blocking I/O.
     ///
     /// # Errors
@@ -458,7 +477,6 @@ impl Journal {
     pub fn stats(&self) -> Stats {
         let counters = *self.shared.counters.lock();
         let state = self.shared.catalog.state.lock();
-        let kept_bytes = state.segments.range(segment::FIRST_KEPT..).map(|(_, known)| known.bytes).sum();
         Stats {
             appended_records: counters.appended_records,
             appended_bytes: counters.appended_bytes,
@@ -467,9 +485,10 @@ impl Journal {
             last_sync: counters.last_sync,
             pending_bytes: self.pending_bytes(),
             segments: state.segments.len() as u64,
-            disk_bytes: state.segments.values().map(|known| known.bytes).sum::<u64>()
+            disk_bytes: state.log_bytes
+                + state.kept_bytes
                 + state.pool.len() as u64 * self.shared.catalog.segment_bytes,
-            kept_bytes,
+            kept_bytes: state.kept_bytes,
             floor: state.floor,
             free_segments: state.pool.len() as u64,
             made_segments: state.made,

@@ -23,6 +23,8 @@ use crate::{
 
 /// Read buffer of the scan, and step of the search for headers behind an invalid record.
 const SCAN_BUFFER: usize = 1 << 20;
+/// Files whose headers are requested from the disk together.
+const PREFETCHED_FILES: usize = 128;
 
 /// What was found: all segments, and where to write.
 pub(crate) struct Recovered {
@@ -134,7 +136,9 @@ fn read_floor(disk: &dyn Disk) -> Result<Option<u64>, OpenError> {
 fn find(disk: &dyn Disk, files: &[String], floor: Option<u64>) -> Result<BTreeMap<u64, Found>, OpenError> {
     let mut found = BTreeMap::new();
     let (was_set, floor) = (floor.is_some(), floor.unwrap_or(1));
-    for number in files.iter().filter_map(|file| segment::number_of(file)) {
+    let mut numbers: Vec<u64> = files.iter().filter_map(|file| segment::number_of(file)).collect();
+    numbers.sort_unstable();
+    for number in prefetched(disk, &numbers, segment::name) {
         let is_needed = (floor..segment::FIRST_KEPT).contains(&number);
         let header = match open(disk, number) {
             Ok((_, header)) => Some(header),
@@ -157,6 +161,15 @@ fn find(disk: &dyn Disk, files: &[String], floor: Option<u64>) -> Result<BTreeMa
         Some(missing) => Err(OpenError::Missing { segment: segment::name(missing), dir: disk.path("") }),
         None => Ok(found),
     }
+}
+
+/// Yields `numbers`, and has the disk fetch the headers of their files ahead, many at a time. A TiB has 16,384
+/// segments, so one read after the other would make startup wait for that many round trips to the volume.
+fn prefetched(disk: &dyn Disk, numbers: &[u64], name: fn(u64) -> String) -> impl Iterator<Item = u64> {
+    numbers.chunks(PREFETCHED_FILES).flat_map(move |batch| {
+        batch.iter().for_each(|number| disk.prefetch(&name(*number)));
+        batch.iter().copied()
+    })
 }
 
 /// Opens a segment and checks its header.
@@ -246,7 +259,7 @@ fn find_unsealed(
     known: &mut BTreeMap<u64, Known>,
 ) -> Result<Vec<Scanned>, OpenError> {
     let mut unsealed = Vec::new();
-    for &number in kept {
+    for number in prefetched(disk, kept, segment::index_name) {
         let Some(header) = &found[&number].header else { continue };
         let name = segment::index_name(number);
         let count = index::count(disk, header);

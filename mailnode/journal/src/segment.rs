@@ -12,14 +12,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
-    Class, Position, ReadError,
+    Class, Options, Position, ReadError,
     block_checksums::{self, BlockChecksums, ChecksumCache},
     disk::{Disk, DiskFile},
     format::{Kind, RECORD_HEADER, RecordHeader, SEGMENT_HEADER, SegmentHeader},
 };
 
-/// Segment files that are kept open for reading; the one used longest ago is closed first.
-const OPEN_SEGMENTS: usize = 64;
 /// Kept segments are numbered from here, so that the log's numbers stay without gaps.
 pub(crate) const FIRST_KEPT: u64 = 1 << 62;
 const LOG: &str = ".seg";
@@ -106,16 +104,19 @@ struct OpenSegment {
 /// Reads records from segments, with a bounded number of open files.
 pub(crate) struct Reader {
     disk: Arc<dyn Disk>,
+    /// The one used longest ago first.
     open: Mutex<VecDeque<Arc<OpenSegment>>>,
+    max_open: usize,
     checksums: ChecksumCache,
 }
 
 impl Reader {
-    pub(crate) fn new(disk: Arc<dyn Disk>) -> Reader {
+    pub(crate) fn new(disk: Arc<dyn Disk>, options: &Options) -> Reader {
         Reader {
             disk,
-            open: Mutex::new(VecDeque::with_capacity(OPEN_SEGMENTS)),
-            checksums: ChecksumCache::default(),
+            open: Mutex::default(),
+            max_open: options.open_segments.max(1),
+            checksums: ChecksumCache::new(options.checksummed_bytes),
         }
     }
 
@@ -172,7 +173,7 @@ impl Reader {
 
     fn segment(&self, position: Position) -> Result<Arc<OpenSegment>, ReadError> {
         let mut open = self.open.lock();
-        if let Some(at) = open.iter().position(|segment| segment.header.number == position.segment) {
+        if let Some(at) = open.iter().rposition(|segment| segment.header.number == position.segment) {
             let segment = open.remove(at).expect("the index was found in this very list");
             open.push_back(Arc::clone(&segment));
             return Ok(segment);
@@ -180,7 +181,7 @@ impl Reader {
         drop(open);
         let segment = Arc::new(self.open(position)?);
         let mut open = self.open.lock();
-        while open.len() >= OPEN_SEGMENTS {
+        while open.len() >= self.max_open {
             open.pop_front();
         }
         open.push_back(Arc::clone(&segment));

@@ -1,7 +1,7 @@
 //! Where message bodies lie. The index keeps references; the bytes stay in the node's journal.
 
 use bytes::Bytes;
-use quorumail_journal::{Class, Journal, Position, Record, RecordInfo, SegmentInfo, StreamId};
+use quorumail_journal::{Class, Journal, Position, Record, RecordInfo, StreamId};
 
 use crate::{BodyId, BodyRecord, Segment, Segments};
 
@@ -96,15 +96,11 @@ impl JournalBodies {
 impl Segments for JournalBodies {
     fn sealed(&self) -> Vec<Segment> {
         let floor = self.journal.stats().floor;
-        let segments = self.journal.segments().unwrap_or_else(|error| {
-            tracing::warn!(%error, "failed to list the journal segments; skipping compaction");
-            Vec::new()
-        });
-        let free = |info: &SegmentInfo| info.sealed && (info.class == Class::Kept || info.number < floor);
-        segments
+        self.journal
+            .sealed_segments()
             .into_iter()
-            .filter(free)
-            .map(|info| Segment { number: info.number, bytes: info.bytes })
+            .filter(|(number, _)| Class::of(*number) == Class::Kept || *number < floor)
+            .map(|(number, bytes)| Segment { number, bytes })
             .collect()
     }
 

@@ -77,10 +77,8 @@ impl JournalBodies {
     /// The first sealed segment from a number on, and whether the logs need it.
     pub fn next_sealed(&self, from: u64) -> Result<Option<(u64, bool)>, String> {
         let floor = self.journal.stats().floor;
-        let segments = self.journal.segments().map_err(|error| error.to_string())?;
-        let next =
-            segments.iter().filter(|info| info.sealed && info.number >= from).min_by_key(|info| info.number);
-        Ok(next.map(|info| (info.number, info.class == Class::Log && info.number >= floor)))
+        let next = self.journal.next_sealed(from);
+        Ok(next.map(|number| (number, Class::of(number) == Class::Log && number >= floor)))
     }
 
     /// Has nothing more written to a segment in which something has rotted, if it is one of kept bodies: at the next start

@@ -381,6 +381,40 @@ fn segments_below_the_floor_are_listed_recycled_and_written_over() {
 }
 
 #[test]
+fn totals_and_sealed_segments_agree_with_the_full_list_through_recycling_and_a_restart() {
+    let check = |journal: &Journal| {
+        let (segments, stats) = (journal.segments().unwrap(), journal.stats());
+        let bytes = |class: Class| segments.iter().filter(|s| s.class == class).map(|s| s.bytes).sum::<u64>();
+        assert_eq!(stats.kept_bytes, bytes(Class::Kept));
+        assert_eq!(stats.disk_bytes, bytes(Class::Log) + bytes(Class::Kept) + stats.free_segments * 4096);
+        let sealed: Vec<_> = segments.iter().filter(|s| s.sealed).map(|s| (s.number, s.bytes)).collect();
+        assert_eq!(journal.sealed_segments(), sealed);
+        let walked = std::iter::successors(journal.next_sealed(0), |number| journal.next_sealed(number + 1));
+        assert!(walked.eq(sealed.iter().map(|(number, _)| *number)));
+    };
+    let dir = TempDir::new().unwrap();
+    let options = Options { open_segments: 1, ..small(&dir) };
+    let journal = open(&options);
+    // More segments than recovery prefetches at once. The last record makes its file longer than the others.
+    let mut records: Vec<Record> = (0..130u8).map(|i| record(1, &[i; 3000])).collect();
+    records.push(record(1, &[130; 9000]));
+    let logged = journal.append(records.clone(), || {});
+    journal.flush();
+    let kept = journal.keep(&records[..3]).unwrap();
+    check(&journal);
+
+    journal.set_floor(logged[130].segment).unwrap();
+    journal.recycle(logged[0].segment).unwrap();
+    journal.recycle(kept[0].segment).unwrap();
+    check(&journal);
+
+    drop(journal);
+    let journal = open(&options);
+    check(&journal);
+    assert!(contents_of(&journal, &logged[1..130]).eq(1..130u8));
+}
+
+#[test]
 fn kept_records_are_durable_beside_the_log_and_not_visited() {
     let dir = TempDir::new().unwrap();
     let options = small(&dir);
