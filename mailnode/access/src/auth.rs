@@ -28,6 +28,7 @@ pub use self::{
     second_factor::{CodeError, PasswordStep},
     service::{Purpose, Reader, Service},
 };
+pub use crate::login_cache::DEFAULT_CACHED_LOGINS;
 use crate::{
     credential::{Credential, Proof},
     generated::APP_PASSWORD,
@@ -158,7 +159,7 @@ impl Authenticator {
             checks: Arc::new(Semaphore::new(processors)),
             slow_checks: Semaphore::new(1),
             waiting: Semaphore::new(QUEUE_SIZE),
-            cache: Mutex::new(LoginCache::new()),
+            cache: Mutex::new(LoginCache::new(DEFAULT_CACHED_LOGINS)),
             last_logins: Mutex::default(),
             recorder: LoginRecorder::default(),
             recent: RecentLogins::default(),
@@ -166,6 +167,13 @@ impl Authenticator {
             codes: second_factor::Codes::default(),
             sso: None,
         }
+    }
+
+    /// Remembers the logins of this many mailboxes instead of [`DEFAULT_CACHED_LOGINS`].
+    #[must_use]
+    pub fn with_cached_logins(mut self, mailboxes: usize) -> Self {
+        self.cache = Mutex::new(LoginCache::new(mailboxes));
+        self
     }
 
     /// Ends the sessions of replaced passwords and records last logins, until `stop` is cancelled.

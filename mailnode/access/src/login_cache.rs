@@ -17,13 +17,15 @@ const PASSWORD_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 const NETWORK_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Familiar networks of one mailbox.
 const MAX_NETWORKS: usize = 16;
-/// Mailboxes remembered. A full cache drops the half that logged in longest ago.
-const MAX_MAILBOXES: usize = 50_000;
+/// Mailboxes whose logins a node remembers, unless it is sized for more.
+pub const DEFAULT_CACHED_LOGINS: usize = 50_000;
 
 /// Holds no password, only hashes under a random key that never leaves the process.
 pub(crate) struct LoginCache {
     key: [u8; 32],
     mailboxes: HashMap<MailboxId, Entry>,
+    /// Mailboxes remembered. A full cache drops the half that logged in longest ago.
+    capacity: usize,
 }
 
 struct Entry {
@@ -35,8 +37,8 @@ struct Entry {
 }
 
 impl LoginCache {
-    pub(crate) fn new() -> Self {
-        Self { key: rand::random(), mailboxes: HashMap::new() }
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self { key: rand::random(), mailboxes: HashMap::new(), capacity: capacity.max(2) }
     }
 
     /// Whether `password` was recently verified against `hash`.
@@ -48,9 +50,9 @@ impl LoginCache {
     }
 
     pub(crate) fn add_password(&mut self, mailbox: MailboxId, hash: &str, password: &str, now: Instant) {
-        if self.mailboxes.len() >= MAX_MAILBOXES && !self.mailboxes.contains_key(&mailbox) {
+        if self.mailboxes.len() >= self.capacity && !self.mailboxes.contains_key(&mailbox) {
             let mut ages: Vec<_> = self.mailboxes.iter().map(|(id, entry)| (entry.verified, *id)).collect();
-            let (oldest, ..) = ages.select_nth_unstable_by_key(MAX_MAILBOXES / 2, |(verified, _)| *verified);
+            let (oldest, ..) = ages.select_nth_unstable_by_key(self.capacity / 2, |(verified, _)| *verified);
             for (_, id) in oldest {
                 self.mailboxes.remove(id);
             }
@@ -91,10 +93,11 @@ mod tests {
     use super::*;
 
     const ALICE: MailboxId = MailboxId(1);
+    const MAX_MAILBOXES: usize = 1000;
 
     #[test]
     fn a_verified_login_is_recognised_for_hours_or_until_the_password_changes() {
-        let (mut cache, now) = (LoginCache::new(), Instant::now());
+        let (mut cache, now) = (LoginCache::new(MAX_MAILBOXES), Instant::now());
         cache.add_password(ALICE, "hash", "secret", now);
         assert!(cache.is_verified(ALICE, "hash", "secret", now + Duration::from_secs(8 * 3600)));
         assert!(!cache.is_verified(ALICE, "hash", "Secret", now));
@@ -105,7 +108,7 @@ mod tests {
 
     #[test]
     fn the_most_recent_networks_stay_familiar_across_a_password_change() {
-        let (mut cache, now) = (LoginCache::new(), Instant::now());
+        let (mut cache, now) = (LoginCache::new(MAX_MAILBOXES), Instant::now());
         let client = |n: u8| IpAddr::from([192, 0, 2, n]);
         cache.add_password(ALICE, "hash", "secret", now);
         for n in (0..MAX_NETWORKS as u8).chain([0, 99]) {
@@ -122,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_keeps_the_recent_logins() {
-        let (mut cache, start) = (LoginCache::new(), Instant::now());
+        let (mut cache, start) = (LoginCache::new(MAX_MAILBOXES), Instant::now());
         let last = MAX_MAILBOXES as u64;
         for n in 0..=last {
             cache.add_password(MailboxId(n), "hash", "secret", start + Duration::from_millis(n));

@@ -8,6 +8,7 @@ mod filters;
 mod mail_limits;
 mod proxy;
 pub mod quarantine;
+mod rates;
 mod relays;
 mod reports;
 pub mod sso;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 pub use crate::filters::Filters;
 pub use crate::mail_limits::{BlockList, Greylisting, RateLimits, SendingLimits, parse_return_code};
 pub use crate::proxy::ProxyProtocol;
+pub use crate::rates::ConfiguredRates;
 pub use crate::relays::DomainRelay;
 pub use crate::reports::Reports;
 pub use crate::trace::Trace;
@@ -47,6 +49,8 @@ const MAX_CHECK: Duration = Duration::from_secs(60);
 const MIN_SNAPSHOT_RATE: u64 = 1024 * 1024;
 /// An idle node with its caches takes about this much memory.
 const MIN_MEMORY: u64 = 128 * 1024 * 1024;
+/// The cache is divided into parts, each of which must hold the index's largest blocks.
+const MIN_INDEX_CACHE: u64 = 16 * 1024 * 1024;
 
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -155,13 +159,16 @@ pub struct Config {
     /// How the disk is searched for rot.
     #[serde(default)]
     pub scrub: Scrub,
+    /// The rates that the file sets; see [`Config::configured_rates`].
+    #[serde(skip)]
+    pub rates_in_file: ConfiguredRates,
 }
 
 /// How the disk is searched for rot: all that is kept is read and compared with its checksums.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Scrub {
-    /// Rate of reading; 0: nothing is read. At the default 100 GiB take 29 hours.
+    /// Rate of reading; 0: nothing is read. If absent, the node raises the default on a large volume.
     pub bytes_per_second: u64,
     /// A pass begins at the earliest so long after the one before it began; at least a second.
     #[serde(deserialize_with = "duration")]
@@ -195,7 +202,7 @@ impl Default for DeletedMail {
 pub struct Compaction {
     /// Share of a segment of the journal that must be dead before the rest of it is copied away, above 0 and at most 1.
     pub dead_share: f64,
-    /// Rate of copying.
+    /// Rate of copying. If absent, the node raises the default on a large volume.
     pub bytes_per_second: u64,
 }
 
@@ -211,7 +218,7 @@ impl Default for Compaction {
 pub struct Snapshots {
     /// Sent at once.
     pub at_once: usize,
-    /// Rate of all of them together.
+    /// Rate of all of them together. If absent, the node raises the default on a large volume.
     pub bytes_per_second: u64,
 }
 
@@ -454,7 +461,7 @@ impl Default for Retry {
     }
 }
 
-/// Limits on connections and memory. Absent connection limits keep the defaults of the protocol crates.
+/// Limits on connections and memory. The node derives absent ones from its memory limit.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Limits {
@@ -466,6 +473,12 @@ pub struct Limits {
     pub imap_connections: Option<usize>,
     /// Sessions at a time from one address, on each of those listeners.
     pub imap_connections_per_address: Option<usize>,
+    /// HTTPS connections at a time.
+    pub https_connections: Option<usize>,
+    /// HTTPS connections at a time from one address.
+    pub https_connections_per_address: Option<usize>,
+    /// Bytes of memory for cached blocks of the index.
+    pub index_cache: Option<u64>,
     /// Bytes of memory that the node sizes its buffers for. Absent: the limit of its cgroup, or 2 GiB without one.
     pub memory: Option<u64>,
 }
@@ -533,6 +546,8 @@ impl Config {
         let mut config: Self = serde_yaml::from_str(&text)
             .map_err(|source| ConfigError::Parse { path: path.to_owned(), source })?;
         config.file = path.to_owned();
+        config.rates_in_file = ConfiguredRates::parse(&text)
+            .map_err(|source| ConfigError::Parse { path: path.to_owned(), source })?;
         let given = node.or(config.node);
         config.node = given.or_else(|| pod_ordinal(&std::env::var(POD_NAME).ok()?));
         config.check(given.is_some())?;
@@ -622,6 +637,12 @@ impl Config {
         }
         if self.limits.memory.is_some_and(|bytes| bytes < MIN_MEMORY) {
             return invalid("limits.memory", format!("must be at least {MIN_MEMORY} bytes (128 MiB)"));
+        }
+        if self.limits.index_cache.is_some_and(|bytes| bytes < MIN_INDEX_CACHE) {
+            return invalid(
+                "limits.indexCache",
+                format!("must be at least {MIN_INDEX_CACHE} bytes (16 MiB)"),
+            );
         }
         if self.snapshots.at_once == 0 {
             return invalid("snapshots.atOnce", "must be at least 1".to_owned());
@@ -720,6 +741,19 @@ smtp:
     }
 
     #[test]
+    fn a_rate_counts_as_configured_also_if_it_equals_the_default() {
+        let mut config = load(GOOD, None).unwrap();
+        assert_eq!(config.configured_rates(), ConfiguredRates::default());
+        config.compaction.bytes_per_second = 5;
+        assert_eq!(config.configured_rates().compaction, Some(5));
+
+        let text = format!("{GOOD}scrub: {{bytesPerSecond: 1048576}}\nsnapshots: {{atOnce: 2}}\n");
+        let expected =
+            ConfiguredRates { scrub: Some(1 << 20), snapshots_at_once: Some(2), ..Default::default() };
+        assert_eq!(load(&text, None).unwrap().configured_rates(), expected);
+    }
+
+    #[test]
     fn the_command_line_wins_over_the_file() {
         assert_eq!(load(GOOD, Some(0)).unwrap().node(), 0);
     }
@@ -748,6 +782,7 @@ smtp:
             ("replicas: 3", "replicas: 3\nsnapshots: {bytesPerSecond: 1000}", "snapshots.bytesPerSecond"),
             ("replicas: 3", "replicas: 3\ndeletedMail: {keep: two weeks}", "deletedMail"),
             ("replicas: 3", "replicas: 3\nlimits: {memory: 512}", "limits.memory"),
+            ("replicas: 3", "replicas: 3\nlimits: {indexCache: 512}", "limits.indexCache"),
             ("replicas: 3", "generation: 0", "generation"),
             ("replicas: 3", "proxyProtocol: {trustedNetworks: [10.0.0.1]}", "proxyProtocol"),
             ("smtp:\n", "smtp:\n  authentication: {within: 0s}\n", "smtp.authentication.within"),

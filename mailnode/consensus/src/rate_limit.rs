@@ -1,5 +1,6 @@
 //! A limit on bytes per second that all senders share.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,14 +12,22 @@ const BURST: Duration = Duration::from_millis(100);
 /// Gives turns to bytes so that no more pass than the rate allows.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
-    bytes_per_second: u64,
+    bytes_per_second: AtomicU64,
     /// When all bytes that were given a turn have passed.
     busy_until: Mutex<Instant>,
 }
 
 impl RateLimiter {
     pub(crate) fn new(bytes_per_second: u64) -> RateLimiter {
-        RateLimiter { bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::new(Instant::now()) }
+        RateLimiter {
+            bytes_per_second: AtomicU64::new(bytes_per_second.max(1)),
+            busy_until: Mutex::new(Instant::now()),
+        }
+    }
+
+    /// Changes the rate for the turns that are given from now on.
+    pub(crate) fn set_rate(&self, bytes_per_second: u64) {
+        self.bytes_per_second.store(bytes_per_second.max(1), Relaxed);
     }
 
     /// When so many bytes may pass. Turns are in the order of the calls.
@@ -26,7 +35,8 @@ impl RateLimiter {
         let mut busy_until = self.busy_until.lock();
         let now = Instant::now();
         let turn = (*busy_until).max(now.checked_sub(BURST).unwrap_or(now));
-        *busy_until = turn + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        *busy_until =
+            turn + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.load(Relaxed) as f64);
         turn
     }
 }

@@ -2,6 +2,7 @@
 //! each receiver until it has caught up.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::config::CAUGHT_UP_LAG;
 use crate::machine::{GroupId, NodeId};
+use crate::node::Consensus;
 use crate::rate_limit::RateLimiter;
 use crate::runtime::random_number;
 
@@ -30,6 +32,8 @@ struct RetainedLog {
 pub(crate) struct SnapshotSenders {
     /// One for each that may be sent at once.
     pub(crate) turns: Semaphore,
+    /// All permits of `turns`, those in use included.
+    at_once: AtomicUsize,
     pub(crate) rate_limiter: RateLimiter,
     kept: Mutex<BTreeMap<(GroupId, NodeId), RetainedLog>>,
 }
@@ -38,9 +42,16 @@ impl SnapshotSenders {
     pub(crate) fn new(at_once: usize, bytes_per_second: u64) -> SnapshotSenders {
         SnapshotSenders {
             turns: Semaphore::new(at_once.max(1)),
+            at_once: AtomicUsize::new(at_once.max(1)),
             rate_limiter: RateLimiter::new(bytes_per_second),
             kept: Mutex::default(),
         }
+    }
+
+    fn set_limits(&self, at_once: usize, bytes_per_second: u64) {
+        let before = self.at_once.fetch_max(at_once, Relaxed);
+        self.turns.add_permits(at_once.saturating_sub(before));
+        self.rate_limiter.set_rate(bytes_per_second);
     }
 
     /// Up to where the group's log is not needed by receivers of snapshots; none when none needs it. `has` tells up to
@@ -62,6 +73,13 @@ impl SnapshotSenders {
         });
         let of_group = kept.iter().filter(|((of, _), _)| *of == group);
         of_group.map(|((_, node), kept)| kept.index.max(has(*node))).min()
+    }
+}
+
+impl Consensus {
+    /// Changes the limits on the snapshots that this node sends, also for those under way. `at_once` never falls.
+    pub fn set_snapshot_limits(&self, at_once: usize, bytes_per_second: u64) {
+        self.0.core.links.sending.set_limits(at_once, bytes_per_second);
     }
 }
 
@@ -94,5 +112,21 @@ impl Drop for RetentionGuard<'_> {
         } else {
             all.remove(&self.of);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_limits_apply_while_a_snapshot_is_being_sent() {
+        let senders = SnapshotSenders::new(2, 1000);
+        let _sending = senders.turns.try_acquire().unwrap();
+        senders.set_limits(4, 2000);
+        senders.set_limits(3, 4000);
+        assert_eq!(senders.turns.available_permits(), 3);
+        let first = senders.rate_limiter.turn(400_000);
+        assert_eq!(senders.rate_limiter.turn(0) - first, Duration::from_secs(100));
     }
 }

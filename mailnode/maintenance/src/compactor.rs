@@ -1,12 +1,10 @@
 //! Gives back the disk space of deleted mail, one segment of the journal at a time, at a bounded rate.
 
 use std::{
-    ops::ControlFlow,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    thread,
     time::Duration,
 };
 
@@ -15,6 +13,8 @@ use quorumail_config as config;
 use quorumail_journal::Journal;
 use quorumail_store::{Compacted, CompactionPolicy, Compactor, JournalBodies, Space, Store};
 use tokio_util::sync::CancellationToken;
+
+use crate::pacer::Pacer;
 
 /// Between looks when there is nothing to do.
 const LOOK: Duration = Duration::from_secs(10);
@@ -67,6 +67,12 @@ pub struct Compaction {
 impl Compaction {
     /// Runs until cancelled.
     pub async fn run(self, stop: CancellationToken) {
+        let rate = self.options.bytes_per_second;
+        self.run_at(move || rate, stop).await;
+    }
+
+    /// Like [`Compaction::run`], but asks `bytes_per_second` for the rate before each segment.
+    pub async fn run_at(self, bytes_per_second: impl Fn() -> u64, stop: CancellationToken) {
         let Self { store, bodies, journal, disk, options, totals } = self;
         let policy = CompactionPolicy { dead_share: options.dead_share };
         let mut compactor = Compactor::new(store, Arc::new(bodies), policy);
@@ -74,8 +80,10 @@ impl Compaction {
         while !stop.is_cancelled() {
             let (journal, disk, totals, stopping) =
                 (journal.clone(), Arc::clone(&disk), Arc::clone(&totals), stop.clone());
+            let rate = bytes_per_second();
             let step = tokio::task::spawn_blocking(move || {
-                let mut pace = |bytes| pace(bytes, options.bytes_per_second, &stopping);
+                let mut pacer = Pacer::start();
+                let mut pace = |bytes| pacer.pace(bytes, rate, &stopping);
                 let done =
                     compactor.step(journal.stats().appended_bytes, disk.room() != Room::Enough, &mut pace);
                 if let Ok(done) = done {
@@ -108,16 +116,4 @@ impl Compaction {
             let _ = tokio::time::timeout(wait, stop.cancelled()).await;
         }
     }
-}
-
-/// Waits as long as so many bytes may take; breaks off when the node stops.
-pub(crate) fn pace(bytes: u64, bytes_per_second: u64, stop: &CancellationToken) -> ControlFlow<()> {
-    const SLICE: Duration = Duration::from_millis(100);
-    let mut left = Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64);
-    while !left.is_zero() && !stop.is_cancelled() {
-        let slice = left.min(SLICE);
-        thread::sleep(slice);
-        left -= slice;
-    }
-    if stop.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }

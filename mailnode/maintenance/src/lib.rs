@@ -11,6 +11,7 @@ pub mod indexer;
 pub mod janitor;
 pub mod mail_load;
 pub mod metrics;
+mod pacer;
 pub mod quota;
 pub mod repairer;
 pub mod retention;

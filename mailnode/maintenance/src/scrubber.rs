@@ -24,7 +24,7 @@ use quorumail_store::{Findings, JournalBodies, Repair as _, Store};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::{compactor::pace, repairer::Repairer};
+use crate::{pacer::Pacer, repairer::Repairer};
 
 /// Between looks while no pass is under way.
 const LOOK: Duration = Duration::from_secs(1);
@@ -151,6 +151,12 @@ impl Progress {
 impl Scrubbing {
     /// Runs until cancelled.
     pub async fn run(self, stop: CancellationToken) {
+        let rate = self.options.bytes_per_second;
+        self.run_at(move || rate, stop).await;
+    }
+
+    /// Like [`Scrubbing::run`], but asks `bytes_per_second` for the rate before each segment.
+    pub async fn run_at(self, bytes_per_second: impl Fn() -> u64, stop: CancellationToken) {
         let scrub = Arc::new(self);
         let mut progress = Progress::load(&scrub.dir);
         scrub.totals.finished.store(progress.finished, Relaxed);
@@ -166,15 +172,15 @@ impl Scrubbing {
                 rotten_log.extend(met);
                 scrub.retire(&mut rotten_log).await;
             }
-            let is_on = scrub.options.bytes_per_second > 0;
-            if !is_on || !progress.is_due(scrub.options.every, unix_seconds()) {
+            let rate = bytes_per_second();
+            if rate == 0 || !progress.is_due(scrub.options.every, unix_seconds()) {
                 // An elapsed time is the normal case.
                 let _ = tokio::time::timeout(LOOK, stop.cancelled()).await;
                 continue;
             }
             let (on, until) = (Arc::clone(&scrub), stop.clone());
             let step = tokio::task::spawn_blocking(move || {
-                let rotten = on.step(&mut progress, &mut seen, &until);
+                let rotten = on.step(&mut progress, &mut seen, rate, &until);
                 (progress, seen, rotten)
             });
             // Fails only when the step panicked: an invariant is broken.
@@ -195,16 +201,17 @@ impl Scrubbing {
         &self,
         progress: &mut Progress,
         seen: &mut HashSet<Position>,
+        rate: u64,
         stop: &CancellationToken,
     ) -> Option<u64> {
         if progress.next == 0 {
             progress.begun = unix_seconds();
         }
+        let mut pacer = Pacer::start();
         let mut next = |bytes: u64| -> ControlFlow<()> {
             self.totals.bytes.fetch_add(bytes, Relaxed);
-            let rate = self.options.bytes_per_second;
             let is_busy = self.journal.pending_bytes() > 0;
-            pace(bytes, if is_busy { (rate / YIELD).max(1) } else { rate }, stop)
+            pacer.pace(bytes, if is_busy { rate / YIELD } else { rate }, stop)
         };
         let rotten = match look(&self.store, &self.bodies, progress.next, &mut next) {
             Ok(Looked::End) => {

@@ -3,9 +3,9 @@
 const MIB: u64 = 1024 * 1024;
 /// The limit that is assumed for a node that has none, in bytes.
 pub const DEFAULT_LIMIT: u64 = 2048 * MIB;
-/// What a node needs whatever its limit: the program, the directory, and the caches of the index.
+/// What a node needs whatever its limit: the program, the directory, and the index with its default cache.
 const BASE: u64 = 128 * MIB;
-/// The rest is divided into this many shares. Nine are left for connections and the allocator.
+/// The rest is divided into this many shares. Nine are left for connections, larger caches and the allocator.
 const SHARES: u64 = 32;
 /// No share is smaller, however low the limit is.
 const MIN_SHARE: u64 = 2 * MIB;
@@ -54,6 +54,14 @@ impl Plan {
             proposals: size(2, 128),
             delivery: size(4, 256),
         }
+    }
+
+    /// Bytes of the limit that neither the base nor a buffer takes.
+    pub fn unassigned(&self) -> u64 {
+        let Self { limit, receive, send, reads, small, large, passwords, log_cache, proposals, delivery } =
+            *self;
+        let buffers = receive + send + reads + small + large + passwords + log_cache + proposals + delivery;
+        limit.saturating_sub(BASE + buffers as u64)
     }
 }
 

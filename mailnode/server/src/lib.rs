@@ -15,6 +15,7 @@ pub mod node;
 mod portal;
 mod reports;
 mod services;
+mod sizing;
 pub mod smtp;
 mod trace;
 pub mod transport;

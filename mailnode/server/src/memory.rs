@@ -10,11 +10,16 @@ use tokio_util::sync::CancellationToken;
 /// How often the spool is resized.
 const RESIZE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The budget for the configured limit, else for that of the cgroup, else for the default.
-pub(crate) fn budget(config: &Config) -> Arc<Budget> {
+/// The configured limit, else that of the cgroup, else the default; and which of them it is.
+pub(crate) fn limit(config: &Config) -> (u64, &'static str) {
     let configured = config.limits.memory.map(|limit| (limit, "limits.memory"));
     let found = configured.or_else(|| cgroup_limit().map(|limit| (limit, "cgroup")));
-    let (limit, source) = found.unwrap_or((DEFAULT_LIMIT, "default"));
+    found.unwrap_or((DEFAULT_LIMIT, "default"))
+}
+
+/// The budget for the [`limit`].
+pub(crate) fn budget(config: &Config) -> Arc<Budget> {
+    let (limit, source) = limit(config);
     tracing::info!(limit, source, "sizing buffers for the memory limit");
     Budget::with_spool(Plan::new(limit), &config.data_dir)
 }

@@ -76,6 +76,7 @@ use crate::{
     portal::{Pages, PortalParts, UserRoutes},
     reports::Reporting,
     services::{self, Services},
+    sizing::{Sizing, runtime::Sizer},
     smtp::SmtpAdapter,
     trace::Trace,
     transport::{Outgoing, delivery_config},
@@ -148,14 +149,23 @@ fn bind(mut address: SocketAddr) -> anyhow::Result<TcpListener> {
 }
 
 /// Opens what the node has on disk.
-fn open_data(data: &DataDir) -> anyhow::Result<(Journal, quorumail_consensus::RecoveredLog, Store)> {
+fn open_data(
+    data: &DataDir,
+    sizing: Sizing,
+) -> anyhow::Result<(Journal, quorumail_consensus::RecoveredLog, Store)> {
     let index = data.index();
     std::fs::create_dir_all(&index).with_context(|| format!("failed to create {}", index.display()))?;
     // After a failure of the disk all of it is read back first, and the node is not ready before.
-    let options = Options { verify_after_failure: true, ..Options::new(data.journal()) };
+    let options = Options {
+        verify_after_failure: true,
+        open_segments: sizing.open_segments,
+        checksummed_bytes: sizing.checksummed_bytes,
+        ..Options::new(data.journal())
+    };
     let (journal, recovered) = open_log(options).context("failed to open the journal")?;
     let bodies = Arc::new(JournalBodies::new(journal.clone(), command_index));
-    let store = Store::open(&index, bodies).map_err(|error| damaged_index(&index, error))?;
+    let store = Store::open_with_cache(&index, bodies, sizing.index_cache)
+        .map_err(|error| damaged_index(&index, error))?;
     store.digest_with(Arc::new(ImapDigests));
     Ok((journal, recovered, store))
 }
@@ -189,10 +199,12 @@ impl Node {
         let reporting = Reporting::new(&config)?;
         let data = DataDir::open(&config.data_dir, &config.cluster, config.node(), LEVELS);
         let data = Arc::new(data.context("this data directory cannot be used")?);
+        let sizer = Sizer::start(&config);
+        let (sizing, config) = (sizer.current(), Arc::new(sizer.complete(&config)));
         let Sockets { mail, http, web, https, admin, peer } = Sockets::bind(&config)?;
         let rest = CancellationToken::new();
         let (ready, is_ready) = watch::channel(Err("replaying the log".to_owned()));
-        let metrics = Arc::new(Metrics::default());
+        let metrics = Arc::new(Metrics::with_sizing(sizer.subscribe()));
         let limits =
             Limits::new(&config, metrics.limits.clone()).context("failed to set up limits on mail")?;
         let filters = start_filters(&config, &metrics, &rest)?;
@@ -205,7 +217,7 @@ impl Node {
             Pages::listen(&config, [web, https], public_tls.server_config(), &public, &metrics, &rest);
         tokio::spawn(tls::watch(Arc::clone(&public_tls), Arc::clone(&internal_tls), rest.clone()));
 
-        let (journal, groups) = start_groups(&config, &data, &internal_tls, peer, &rest).await?;
+        let (journal, groups) = start_groups(&config, sizing, &data, &internal_tls, peer, &rest).await?;
         public.open(groups.store.directory());
         let disk = Disk::watch(&config.data_dir, config.disk, rest.clone());
         let trace = Trace::start(&config, Arc::clone(&disk), metrics.trace.clone())?;
@@ -252,16 +264,18 @@ impl Node {
             internal_tls: Arc::clone(&internal_tls),
             ready: is_ready.clone(),
         });
-        tokio::spawn(compaction.run(rest.clone()));
+        tokio::spawn(compaction.run_at(sizer.rate(|sizing| sizing.compaction_rate), rest.clone()));
         tokio::spawn(quorumail_maintenance::indexer::run(
             groups.store.clone(),
             Arc::clone(&disk),
             rest.clone(),
         ));
         tokio::spawn(repairs.run(rest.clone()));
-        tokio::spawn(scrubbing.run(rest.clone()));
+        tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
+        tokio::spawn(sizer.follow_volume(Arc::clone(&disk), groups.consensus.clone(), rest.clone()));
         tokio::spawn(archiver.clone().run(rest.clone()));
-        let auth = Arc::new(Authenticator::new(Arc::clone(&groups)).with_sso(config.sso.as_ref()));
+        let auth = Authenticator::new(Arc::clone(&groups)).with_cached_logins(sizing.cached_logins);
+        let auth = Arc::new(auth.with_sso(config.sso.as_ref()));
         tokio::spawn(Arc::clone(&auth).run(rest.clone()));
         let passwords =
             Arc::new(Passwords::new(Arc::clone(&groups), Arc::clone(&auth), config.hostname.clone()));
@@ -433,6 +447,7 @@ impl Node {
 /// Opens the data, starts consensus and the service that peers call.
 async fn start_groups(
     config: &Config,
+    sizing: Sizing,
     data: &Arc<DataDir>,
     tls: &Arc<InternalTls>,
     peer: TcpListener,
@@ -441,7 +456,7 @@ async fn start_groups(
     // Before anything is opened: what it refuses must be left as it is.
     let topology = topology::at_start(config, tls).await?;
     let opening = Arc::clone(data);
-    let opened = tokio::task::spawn_blocking(move || open_data(&opening))
+    let opened = tokio::task::spawn_blocking(move || open_data(&opening, sizing))
         .await
         .context("failed to open the data directory")?;
     let (journal, recovered, store) = opened?;

@@ -49,7 +49,11 @@ impl Pages {
         spawn("web", plain.serve(web, stop.clone()));
         let routes = public.routes().merge(Arc::clone(&pages.links).routes());
         let routes = Arc::clone(&pages.deferred).behind(routes.merge(Arc::clone(&pages.releases).routes()));
-        let secure = Server::new(Some(tls), routes, Limits::WEBMAIL, metrics.http.clone());
+        let (configured, mut limits) = (&config.limits, Limits::WEBMAIL);
+        limits.connections = configured.https_connections.unwrap_or(limits.connections);
+        limits.connections_per_address =
+            configured.https_connections_per_address.unwrap_or(limits.connections_per_address);
+        let secure = Server::new(Some(tls), routes, limits, metrics.http.clone());
         spawn("https", secure.serve(https, stop.clone()));
         pages
     }

@@ -78,8 +78,8 @@ impl Batch {
 
 impl Index {
     /// Opens or creates the form on disk.
-    pub(crate) fn open(dir: &Path) -> Result<Self, StoreError> {
-        let recovery::Opened { database, keyspace, checkpoint } = recovery::open(dir)?;
+    pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
+        let recovery::Opened { database, keyspace, checkpoint } = recovery::open(dir, cache_bytes)?;
         let checkpoint = Mutex::new(checkpoint);
         let write_back = WriteBack::start(dir.to_owned()).map_err(fjall::Error::from)?;
         let (committing, latest) = (Mutex::default(), RwLock::new(database.snapshot()));
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn who_reads_while_batches_are_committed_and_tables_are_written_sees_whole_batches() {
         let dir = tempfile::tempdir().unwrap();
-        let index = Index::open(dir.path()).unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
         let (index, has_ended) = (&index, &AtomicBool::new(false));
         let commit = |number: u64| {
             let mut batch = Batch::default();

@@ -95,6 +95,7 @@ pub use live::RECORD_OVERHEAD;
 pub use memory::MemoryIndex;
 pub use moves::{MovePage, MoveQuery, MoveReply};
 pub use quorumail_model::*;
+pub use recovery::DEFAULT_INDEX_CACHE;
 pub use repair::{LostBody, Repair};
 pub use restore::MAX_SOURCE_UID;
 pub use scrub::{Findings, Scrubbed};

@@ -17,8 +17,8 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, config::PartitioningPolic
 
 use crate::{StoreError, keys};
 
-/// Memory for blocks of the index that were read.
-const CACHE_BYTES: u64 = 32 * 1024 * 1024;
+/// Bytes of memory for blocks of the index that were read, unless the caller chooses another size.
+pub const DEFAULT_INDEX_CACHE: u64 = 32 * 1024 * 1024;
 /// Size at which the index in memory is written out. Several may be in memory while the disk is slow.
 const MEMTABLE_BYTES: u64 = 16 * 1024 * 1024;
 /// Bound of the index's own journal, which is cut as memtables are written out.
@@ -39,9 +39,9 @@ pub(crate) struct Opened {
 }
 
 /// Opens or creates the index in `dir`.
-pub(crate) fn open(dir: &Path) -> Result<Opened, StoreError> {
+pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     let safe = read_checkpoint(dir)?;
-    let error = match try_open(dir) {
+    let error = match try_open(dir, cache_bytes) {
         Ok(index) if index.checkpoint >= safe => return Ok(index),
         Ok(_) => return Err(lost()),
         Err(error) if error.is_damage() => error,
@@ -51,7 +51,7 @@ pub(crate) fn open(dir: &Path) -> Result<Opened, StoreError> {
     tracing::warn!(%error, journal = %journal.display(), "the index's journal is damaged; cutting it before the damage");
     let backup = journal.with_extension("damaged");
     fs::copy(&journal, &backup).map_err(fjall::Error::from)?;
-    match search(dir, &journal, &backup, safe)? {
+    match search(dir, &journal, &backup, safe, cache_bytes)? {
         Some(index) => {
             fs::remove_file(&backup).map_err(fjall::Error::from)?;
             Ok(index)
@@ -97,10 +97,10 @@ fn lost() -> StoreError {
     StoreError::Damaged("the index lost data that had been synced to disk")
 }
 
-fn try_open(dir: &Path) -> Result<Opened, StoreError> {
+fn try_open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     let open = || -> Result<Opened, StoreError> {
         let database = Database::builder(dir)
-            .cache_size(CACHE_BYTES)
+            .cache_size(cache_bytes)
             .max_journaling_size(INDEX_JOURNAL_BYTES)
             .worker_threads(INDEX_WORKERS)
             .open()?;
@@ -152,7 +152,13 @@ pub(crate) fn newest_journal(dir: &Path) -> Result<Option<PathBuf>, StoreError> 
 
 /// Tries shorter and shorter parts of the journal until one can be read; when that one is older than the checkpoint,
 /// parts between it and the last that could not be read. At most some 40 attempts for a journal of 64 MiB.
-fn search(dir: &Path, journal: &Path, backup: &Path, safe: u64) -> Result<Option<Opened>, StoreError> {
+fn search(
+    dir: &Path,
+    journal: &Path,
+    backup: &Path,
+    safe: u64,
+    cache_bytes: u64,
+) -> Result<Option<Opened>, StoreError> {
     let used = used_bytes(backup).map_err(fjall::Error::from)?;
     let (mut too_old, mut damaged, mut step) = (None, used, FIRST_CUT);
     loop {
@@ -164,7 +170,7 @@ fn search(dir: &Path, journal: &Path, backup: &Path, safe: u64) -> Result<Option
             return Ok(None);
         }
         write_part(backup, journal, cut).map_err(fjall::Error::from)?;
-        match try_open(dir) {
+        match try_open(dir, cache_bytes) {
             Ok(index) if index.checkpoint >= safe => {
                 tracing::warn!(kept = cut, dropped = used - cut, "the index resumes from before the damage");
                 return Ok(Some(index));

@@ -136,7 +136,16 @@ impl std::fmt::Debug for Store {
 impl Store {
     /// Opens or creates the index in a directory of its own.
     pub fn open(dir: &Path, bodies: Arc<dyn Bodies>) -> Result<Self, StoreError> {
-        Self::start(Index::open(dir)?, bodies)
+        Self::open_with_cache(dir, bodies, crate::DEFAULT_INDEX_CACHE)
+    }
+
+    /// Like [`Store::open`], with this many bytes of memory for cached blocks of the index.
+    pub fn open_with_cache(
+        dir: &Path,
+        bodies: Arc<dyn Bodies>,
+        cache_bytes: u64,
+    ) -> Result<Self, StoreError> {
+        Self::start(Index::open(dir, cache_bytes)?, bodies)
     }
 
     /// Opens the store on an index in memory, as the last crash left it.
@@ -602,7 +611,7 @@ mod tests {
         store.checkpoint().unwrap();
         drop(store);
         let everything = || {
-            let index = Index::open(dir.path()).unwrap();
+            let index = Index::open(dir.path(), crate::DEFAULT_INDEX_CACHE).unwrap();
             let pairs = index.range(Vec::new()..vec![u8::MAX; 8]);
             pairs
                 .map(|pair| pair.unwrap())

@@ -6,6 +6,7 @@
 mod imap;
 pub mod sampled;
 mod services;
+mod sizing;
 mod smtp;
 
 use std::sync::{Arc, OnceLock};
@@ -26,6 +27,9 @@ use quorumail_trace::metrics::TraceMetrics;
 use quorumail_web::metrics::HttpMetrics;
 use sampled::Sources;
 pub(crate) use services::ServiceMetrics;
+use tokio::sync::watch;
+
+use crate::sizing::Sizing;
 
 /// All numbers of the node.
 pub struct Metrics {
@@ -48,6 +52,7 @@ pub struct Metrics {
     pub(crate) authentication: AuthenticationMetrics,
     pub(crate) verdicts: VerdictMetrics,
     sources: OnceLock<Sources>,
+    sizing: Option<watch::Receiver<Sizing>>,
 }
 
 impl Default for Metrics {
@@ -86,6 +91,7 @@ impl Default for Metrics {
             authentication,
             verdicts,
             sources: OnceLock::new(),
+            sizing: None,
         }
     }
 }
@@ -97,6 +103,11 @@ impl AsRef<ListMetrics> for Metrics {
 }
 
 impl Metrics {
+    /// Also shows the sizing in effect.
+    pub(crate) fn with_sizing(sizing: watch::Receiver<Sizing>) -> Self {
+        Self { sizing: Some(sizing), ..Self::default() }
+    }
+
     /// What is sampled from now on. Set once, when the node has started.
     pub fn sample(&self, sources: Sources) {
         let set = self.sources.set(sources);
@@ -109,6 +120,9 @@ impl Metrics {
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         let mut text = String::from_utf8_lossy(&text).into_owned();
         text.push_str(&sampled::process());
+        if let Some(current) = &self.sizing {
+            text.push_str(&sizing::text(*current.borrow()));
+        }
         if let Some(sources) = self.sources.get() {
             text.push_str(&sources.text());
         }

@@ -14,6 +14,7 @@ use quorumail_net::{
     metrics as net,
     tls::{InternalTls, PublicTls},
 };
+use rustix::process::{Resource, getrlimit};
 use tokio::sync::watch;
 
 use crate::http::Readiness;
@@ -92,9 +93,11 @@ pub(super) fn process() -> String {
         std::fs::read_to_string("/proc/self/status").ok().and_then(|status| resident_bytes(&status));
     let descriptors = std::fs::read_dir("/proc/self/fd").map(Iterator::count).ok();
     let threads = std::fs::read_dir("/proc/self/task").map(Iterator::count).ok();
+    let max_descriptors = getrlimit(Resource::Nofile).current.and_then(|n| i64::try_from(n).ok());
     for (name, help, value) in [
         ("process_resident_memory_bytes", "Resident memory.", resident),
         ("process_open_fds", "Open file descriptors.", descriptors.and_then(|n| i64::try_from(n).ok())),
+        ("process_max_fds", "Limit on open file descriptors.", max_descriptors),
         ("process_threads", "Threads.", threads.and_then(|n| i64::try_from(n).ok())),
     ] {
         if let Some(value) = value {

@@ -73,3 +73,16 @@ async fn large_messages_beyond_the_budget_take_turns_and_are_read_back_through_e
         assert!(metrics.lines().any(|found| found == line), "{line}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_much_memory_has_a_larger_index_cache_and_keeps_a_configured_rate() {
+    let settings = "limits: {memory: 8589934592}\nscrub: {bytesPerSecond: 1048576}";
+    let cluster = Cluster::start_with(1, 1, settings).await;
+    let (_, metrics) = cluster.get(0, "/metrics").await.unwrap();
+    for line in [
+        "quorumail_index_cache_capacity_bytes 1644167168",
+        "quorumail_maintenance_max_bytes_per_second{task=\"scrub\"} 1048576",
+    ] {
+        assert!(metrics.lines().any(|found| found == line), "{line}");
+    }
+}
