@@ -9,6 +9,7 @@ mod reports;
 mod service;
 mod sso;
 mod trace;
+mod tuning;
 mod welcome;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ pub use self::service::{
 };
 pub use self::sso::Sso;
 pub use self::trace::Trace;
+pub use self::tuning::{ConnectionLimits, MaintenanceRates, Tuning};
 pub use self::welcome::Welcome;
 use crate::{DeletionPolicy, SecretRef, Size, Span};
 
@@ -106,6 +108,11 @@ pub struct MailClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::resources")]
     pub resources: Option<ResourceRequirements>,
+
+    /// Cache size, connection limits and background rates of each mailnode. By default they follow its memory limit and
+    /// the size of its volume. A change triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tuning: Option<Tuning>,
 
     /// Scheduling constraints for the mailnodes.
     #[serde(default)]

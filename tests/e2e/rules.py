@@ -70,6 +70,13 @@ MADE = [
                     "filters.quarantine.digest.interval", "filters.rateLimits.period", "trace.keep"]),
     ("MailCluster", {"trace.maxSize": "1 GB"}, SIZE),
     ("MailCluster", {"trace.maxSize": "1Gi"}, None),
+    *(("MailCluster", {f"tuning.{field}": value}, refusal)
+      for field, lowest in [("indexCacheSize", "16Mi"), ("bytesPerSecond.refill", "1Mi"), ("bytesPerSecond.compaction", "1Mi")]
+      for value, refusal in [("fast", SIZE), ("1M", f"tuning.{field} must be at least {lowest}"), (lowest, None)]),
+    ("MailCluster", {"tuning.bytesPerSecond.scrub": "fast"}, SIZE),
+    ("MailCluster", {"tuning.bytesPerSecond.scrub": "0"}, None),
+    ("MailCluster", {"tuning.maxConnections.imap": 0}, "should be greater than or equal to 1"),
+    ("MailCluster", {"tuning.maxConnections.imap": 50000, "tuning.maxConnectionsPerAddress.https": 5000}, None),
     *(("MailCluster", {"sso": {"issuer": issuer, "clientId": "mail"}}, refusal) for issuer, refusal in [
         ("https://login.example.org:8443/realms/staff", None),
         ("http://localhost:8080", None),

@@ -31,4 +31,5 @@ pub mod secret_keys;
 pub mod sso_config;
 pub mod tenancy;
 pub mod trace_config;
+pub mod tuning_config;
 pub mod verification;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::filters_config::FiltersConfig;
 use crate::trace_config::TraceConfig;
+use crate::tuning_config::{LimitsConfig, RateConfig};
 
 /// Where the mailnode finds its data in a pod.
 pub const DATA_DIR: &str = "/var/lib/quorumail";
@@ -97,6 +98,18 @@ pub struct MailnodeConfig {
     /// The message that new mailboxes get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub welcome: Option<Welcome>,
+    /// Connection limits and the size of the index cache.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<LimitsConfig>,
+    /// The rate of scrubbing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scrub: Option<RateConfig>,
+    /// The rate at which other replicas are refilled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshots: Option<RateConfig>,
+    /// The rate of compaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compaction: Option<RateConfig>,
 }
 
 /// For how long deleted mail is kept.
@@ -350,6 +363,15 @@ mod tests {
             reports: Some(Reports { from: "reports@example.org".into(), dmarc: true, tls: false }),
             sso: None,
             welcome: Some(Welcome { text: Some("Hello: \"you\"\n".into()) }),
+            limits: Some(LimitsConfig {
+                index_cache: Some(1 << 30),
+                https_connections: Some(5),
+                https_connections_per_address: Some(3),
+                ..Default::default()
+            }),
+            scrub: Some(RateConfig { bytes_per_second: 0 }),
+            snapshots: Some(RateConfig { bytes_per_second: 1 << 20 }),
+            compaction: None,
         };
         let text = config.to_yaml();
         assert!(
@@ -364,6 +386,9 @@ mod tests {
         assert_eq!(loaded.welcome.as_ref().unwrap().text, "Hello: \"you\"\n");
         assert_eq!((loaded.trace.keep.as_secs(), loaded.trace.max_size), (24 * 3600, Some(1 << 21)));
         assert!(loaded.smtp.delay_warning.is_zero());
+        assert_eq!((loaded.limits.index_cache, loaded.limits.https_connections), (Some(1 << 30), Some(5)));
+        let rates = loaded.configured_rates();
+        assert_eq!([rates.scrub, rates.snapshots, rates.compaction], [Some(0), Some(1 << 20), None]);
         assert_eq!(loaded.deleted_mail.keep.as_secs(), 7 * 24 * 3600);
         assert!(loaded.reports.as_ref().is_some_and(|reports| reports.dmarc && !reports.tls));
         assert_eq!(loaded.proxy_protocol.trusted_networks[0].to_string(), "10.0.0.0/24");

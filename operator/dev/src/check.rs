@@ -163,6 +163,7 @@ pub fn cluster(spec: &MailClusterSpec) -> Vec<String> {
         problems.push(format!("spec.smtp.relay.implicitTls needs tls Opportunistic or Required; {advice}"));
     }
     problems.extend(crate::relays::problems(&spec.smtp));
+    problems.extend(spec.tuning.iter().flat_map(quorumail_crds::mailcluster::Tuning::problems));
     problems.extend(spec.sso.as_ref().and_then(crate::sso::problem));
     let mut namespaces = BTreeSet::new();
     for AllowedDomains { namespace, domains } in &spec.allowed_domains {

@@ -48,6 +48,7 @@ use quorumail_core::{
         TlsFiles,
     },
     secret_keys::{CA_KEY, CERT_KEY, KEY_KEY, text},
+    tuning_config::{LimitsConfig, RateConfig},
 };
 use quorumail_crds::{MailCluster, MailClusterSpec};
 use tokio::{
@@ -474,6 +475,10 @@ fn prepare(
             reports: spec.and_then(|cluster| cluster.spec.reports.clone()),
             sso: sso.clone(),
             welcome: spec.and_then(|cluster| cluster.spec.welcome.clone()),
+            limits: spec.and_then(LimitsConfig::of),
+            scrub: spec.and_then(RateConfig::scrub),
+            snapshots: spec.and_then(RateConfig::snapshots),
+            compaction: spec.and_then(RateConfig::compaction),
         };
         let path = dir.join("mailnode.yaml");
         state::write(&path, config.to_yaml().as_bytes())?;

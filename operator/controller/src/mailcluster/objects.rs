@@ -22,6 +22,7 @@ use quorumail_core::{
     relays_config::DomainRelayConfig,
     scaling::Shape,
     secret_keys::{CA_KEY, CERT_KEY, KEY_KEY},
+    tuning_config::{LimitsConfig, RateConfig},
 };
 use quorumail_crds::{
     MailCluster, Span,
@@ -267,6 +268,10 @@ pub fn config(
         reports: spec.reports.clone(),
         sso: quorumail_core::sso_config::SsoConfig::of(cluster),
         welcome: spec.welcome.clone(),
+        limits: LimitsConfig::of(cluster),
+        scrub: RateConfig::scrub(cluster),
+        snapshots: RateConfig::snapshots(cluster),
+        compaction: RateConfig::compaction(cluster),
     }
 }
 
