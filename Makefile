@@ -110,6 +110,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/console.py
 	$(BENCH) $(PYTHON) tests/bench/webmail.py
 	$(BENCH) $(PYTHON) tests/bench/budget.py
+	$(BENCH) $(PYTHON) tests/bench/scale.py
 	$(BENCH) $(PYTHON) tests/bench/move.py
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release
