@@ -1,0 +1,131 @@
+//! Moves of mailboxes between partitions: requesting and cancelling them, and their driver on the directory's leader.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use quorumail_access::{
+    disk::Disk,
+    groups::{self, CommandFailure, DIRECTORY, Groups},
+};
+use quorumail_consensus::GroupId;
+use quorumail_mover::{Cluster, Event, Settings};
+use quorumail_store::{
+    Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MoveQuery, MoveRecord, MoveReply, Op,
+    Outcome, PartitionId, Refusal, Residence, ResidenceState, Usage,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::metrics::MoveMetrics;
+
+/// For a request, a cancellation, and a read of the progress.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the unfinished moves are counted for their metric.
+const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Queues the move of a mailbox. The caller checks that the target has room for it.
+pub async fn request(groups: &Groups, mailbox: MailboxId, to: PartitionId) -> Result<MoveId, CommandFailure> {
+    if groups.consensus.level() < MAILBOX_DATA_LEVEL {
+        let reason = format!("moving a mailbox needs format level {MAILBOX_DATA_LEVEL}; finish the upgrade");
+        return Err(CommandFailure::Unavailable(reason));
+    }
+    // The target may have been added a moment ago.
+    refresh(groups).await?;
+    match change(groups, mailbox, MoveChange::Request { to, partitions: groups.partition_count() }).await? {
+        Applied::MoveRequested(id) => Ok(id),
+        other => Err(CommandFailure::Unavailable(format!("the directory answered {other:?}"))),
+    }
+}
+
+/// Has the mailbox's latest move undone. Refused once that move is past its switch.
+pub async fn cancel(groups: &Groups, mailbox: MailboxId, reason: &str) -> Result<(), CommandFailure> {
+    refresh(groups).await?;
+    let record = groups.directory().mailbox_move(mailbox);
+    let record = record.ok_or_else(|| Refusal::NotFound("a move of this mailbox".to_owned()))?;
+    let reason = if reason.is_empty() { "cancelled by an administrator" } else { reason };
+    change(groups, mailbox, MoveChange::Cancel { id: record.id, reason: reason.to_owned() }).await?;
+    Ok(())
+}
+
+/// How much the target has of the mailbox; the bytes include deleted and quarantined mail. `None` unless the mailbox is
+/// arriving there and the target answers.
+pub async fn progress(groups: &Groups, record: &MoveRecord) -> Option<Usage> {
+    let query = MoveQuery::Residence(record.mailbox).encode();
+    let reply = groups.query_bytes(Groups::group(record.to), query, TIMEOUT).await.ok()?;
+    match MoveReply::decode(&reply) {
+        MoveReply::Residence(Some(Residence { id, state: ResidenceState::Arriving { messages, bytes, .. } }))
+            if id == record.id =>
+        {
+            Some(Usage { bytes, messages })
+        }
+        _ => None,
+    }
+}
+
+async fn refresh(groups: &Groups) -> Result<(), CommandFailure> {
+    groups.directory_is_current().await.map_err(|error| CommandFailure::Unavailable(error.to_string()))
+}
+
+async fn change(groups: &Groups, mailbox: MailboxId, change: MoveChange) -> Result<Applied, CommandFailure> {
+    let op = Op::ChangeMove { mailbox, change };
+    groups.propose_in(DIRECTORY, groups::random_command(), op, Bytes::new(), TIMEOUT).await
+}
+
+/// Drives the moves whenever this node leads the directory, until cancelled.
+pub async fn run(groups: Arc<Groups>, disk: Arc<Disk>, metrics: MoveMetrics, stop: CancellationToken) {
+    let (node, settings) = (LocalNode { groups, disk, metrics }, Settings::default());
+    tokio::select! {
+        () = quorumail_mover::run(&node, &settings) => {}
+        () = node.count_unfinished() => {}
+        () = stop.cancelled() => {}
+    }
+}
+
+struct LocalNode {
+    groups: Arc<Groups>,
+    disk: Arc<Disk>,
+    metrics: MoveMetrics,
+}
+
+impl LocalNode {
+    async fn count_unfinished(&self) {
+        loop {
+            let count = if self.is_driver() { self.directory().unfinished_moves().len() } else { 0 };
+            self.metrics.set_unfinished(count);
+            tokio::time::sleep(COUNT_INTERVAL).await;
+        }
+    }
+}
+
+impl Cluster for LocalNode {
+    async fn propose(&self, group: u32, op: Op, body: Bytes, within: Duration) -> Result<Outcome, String> {
+        match self.groups.propose_in(GroupId(group), groups::random_command(), op, body, within).await {
+            Ok(applied) => Ok(Ok(applied)),
+            Err(CommandFailure::Refused(refusal)) => Ok(Err(refusal)),
+            Err(CommandFailure::Unavailable(reason)) => Err(reason),
+        }
+    }
+
+    async fn query(&self, group: u32, query: Bytes, within: Duration) -> Result<Bytes, String> {
+        self.groups.query_bytes(GroupId(group), query, within).await.map_err(|error| error.to_string())
+    }
+
+    fn directory(&self) -> Directory {
+        self.groups.directory()
+    }
+
+    fn is_driver(&self) -> bool {
+        self.groups.consensus.leads(DIRECTORY)
+    }
+
+    fn random(&self) -> u128 {
+        groups::random_command().0
+    }
+
+    fn has_room(&self, partition: PartitionId) -> bool {
+        !(self.disk.is_nearly_full() && self.groups.consensus.holds(Groups::group(partition)))
+    }
+
+    fn observe(&self, event: Event) {
+        self.metrics.observe(event);
+    }
+}
