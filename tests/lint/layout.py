@@ -16,7 +16,7 @@ MAILNODE = [
     ["oidc", "sanitize", "webmail"],
     ["model", "config", "smtp-client", "authentication", "consensus", "screening", "trace", "feedback", "text"],
     ["smtp", "imap", "pop3", "managesieve", "sieve", "store", "delivery", "filter"],
-    ["replica", "backup"],
+    ["replica", "backup", "mover"],
     ["access", "net"],
     ["lists", "quarantine", "session"],
     ["pipeline", "maintenance"],

@@ -1,6 +1,6 @@
 //! Background tasks that keep a mailnode's data healthy: compaction, scrubbing, repair of corrupt records from other
-//! replicas, removal of expired data, retention, quota warnings, welcome messages, and shipping to the continuous
-//! archive.
+//! replicas, removal of expired data, retention, quota warnings, welcome messages, moves of mailboxes, and shipping
+//! to the continuous archive.
 //!
 //! Each task runs until it is cancelled; `quorumail-server` starts them. None is on the path of a client's request,
 //! except the repair of a body that a reader finds corrupt.
@@ -11,6 +11,7 @@ pub mod indexer;
 pub mod janitor;
 pub mod mail_load;
 pub mod metrics;
+pub mod mover;
 mod pacer;
 pub mod quota;
 pub mod repairer;

@@ -10,8 +10,8 @@ use quorumail_access::{
 use quorumail_consensus::GroupId;
 use quorumail_mover::{Cluster, Event, Settings};
 use quorumail_store::{
-    Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MoveQuery, MoveRecord, MoveReply, Op,
-    Outcome, PartitionId, Refusal, Residence, ResidenceState, Usage,
+    Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MoveQuery, MoveRecord, MoveReply,
+    Op, Outcome, PartitionId, Refusal, Residence, ResidenceState, Usage,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -52,11 +52,10 @@ pub async fn progress(groups: &Groups, record: &MoveRecord) -> Option<Usage> {
     let query = MoveQuery::Residence(record.mailbox).encode();
     let reply = groups.query_bytes(Groups::group(record.to), query, TIMEOUT).await.ok()?;
     match MoveReply::decode(&reply) {
-        MoveReply::Residence(Some(Residence { id, state: ResidenceState::Arriving { messages, bytes, .. } }))
-            if id == record.id =>
-        {
-            Some(Usage { bytes, messages })
-        }
+        MoveReply::Residence(Some(Residence {
+            id,
+            state: ResidenceState::Arriving { messages, bytes, .. },
+        })) if id == record.id => Some(Usage { bytes, messages }),
         _ => None,
     }
 }

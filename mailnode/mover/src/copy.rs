@@ -153,7 +153,10 @@ impl<C: Cluster> Driver<'_, C> {
     async fn read_page(&self, cursor: &Bytes) -> Result<MovePage, Failure> {
         self.check()?;
         let (mailbox, id, limit) = (self.record.mailbox, self.record.id, self.settings.page_records);
-        match self.query(self.record.from, MoveQuery::Page { mailbox, id, cursor: cursor.clone(), limit }).await? {
+        match self
+            .query(self.record.from, MoveQuery::Page { mailbox, id, cursor: cursor.clone(), limit })
+            .await?
+        {
             MoveReply::Page(page) => Ok(page),
             other => Err(unexpected(other)),
         }
@@ -277,7 +280,9 @@ fn total_bytes(bodies: &[(BodyId, u32)]) -> u64 {
 }
 
 fn changes_too_fast() -> Failure {
-    Failure::Fatal("the mailbox changes faster than it can be copied; try again when it is less busy".to_owned())
+    Failure::Fatal(
+        "the mailbox changes faster than it can be copied; try again when it is less busy".to_owned(),
+    )
 }
 
 fn unexpected(reply: MoveReply) -> Failure {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorumail_store::{Applied, MailboxId, MoveChange, MovePhase, MoveRecord, MoveStep, Op, Outcome, PartitionId, Refusal};
+use quorumail_store::{
+    Applied, MailboxId, MoveChange, MovePhase, MoveRecord, MoveStep, Op, Outcome, PartitionId, Refusal,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -88,7 +90,12 @@ impl<'a, C: Cluster> Driver<'a, C> {
         let MoveRecord { mailbox, id, from, to, .. } = self.record;
         self.change(MoveChange::Start(id)).await?;
         self.progressed = Instant::now();
-        tracing::info!(mailbox = mailbox.0, from = from.0, to = to.0, "moving a mailbox to another partition");
+        tracing::info!(
+            mailbox = mailbox.0,
+            from = from.0,
+            to = to.0,
+            "moving a mailbox to another partition"
+        );
         Ok(())
     }
 
@@ -113,7 +120,12 @@ impl<'a, C: Cluster> Driver<'a, C> {
         self.clean(from).await?;
         self.change(MoveChange::Finish(id)).await?;
         self.cluster.observe(Event::Done);
-        tracing::info!(mailbox = mailbox.0, from = from.0, to = to.0, "a mailbox has moved to another partition");
+        tracing::info!(
+            mailbox = mailbox.0,
+            from = from.0,
+            to = to.0,
+            "a mailbox has moved to another partition"
+        );
         Ok(())
     }
 

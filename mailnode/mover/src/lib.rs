@@ -130,8 +130,8 @@ async fn drive_all<C: Cluster>(cluster: &C, settings: &Settings, pace: &Pace) {
         }
         match timeout(POLL_INTERVAL, drivers.next()).await {
             Ok(Some(mailbox)) => {
- running.remove(&mailbox);
- }
+                running.remove(&mailbox);
+            }
             Ok(None) => return,
             Err(_) => {}
         }

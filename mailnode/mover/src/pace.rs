@@ -26,7 +26,8 @@ impl Pace {
         let turn = {
             let mut free_at = self.free_at.lock();
             let turn = (*free_at).max(Instant::now());
-            *free_at = turn + Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / self.bytes_per_second);
+            *free_at =
+                turn + Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / self.bytes_per_second);
             turn
         };
         sleep_until(turn).await;
