@@ -90,7 +90,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--messages", type=int, nargs="+", default=[100, 100_000], help="sizes of the mailboxes")
     parser.add_argument("--size", type=int, default=8192, help="bytes of a message")
-    parser.add_argument("--moves", type=int, default=3, help="moves of each mailbox")
+    parser.add_argument("--moves", type=int, default=2, help="moves of each mailbox")
     asked = parser.parse_args()
     names = {count: f"user{count}" for count in asked.messages}
     resources = {"people.yaml": people(list(names.values()), password=PASSWORD)}

@@ -6,7 +6,7 @@
 //! towards their partition. Nothing is stored: a node that restarts begins at zero.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -83,10 +83,16 @@ impl LoadMeter {
         });
         let mut weights = self.weights();
         weights.decay(Instant::now());
+        // A move announces the folder list and then every folder. That must count once, or the move would look like
+        // load that calls for another move.
+        let mut listed = HashSet::new();
         for change in std::iter::once(first).chain(later.flatten()) {
-            if let Change::Folder { group, mailbox, .. } = change
-                && led.contains(&GroupId(group))
-            {
+            let (group, mailbox) = match change {
+                Change::FolderList { group, mailbox } if listed.insert(mailbox) => (group, mailbox),
+                Change::Folder { group, mailbox, .. } if !listed.contains(&mailbox) => (group, mailbox),
+                _ => continue,
+            };
+            if led.contains(&GroupId(group)) {
                 weights.add(group, mailbox);
             }
         }
@@ -203,5 +209,17 @@ mod tests {
         let meter = LoadMeter(Mutex::new(Weights::new(Instant::now())));
         meter.count(change(1, 7), &mut changes, &[GroupId(1)]);
         assert_eq!(meter.weights().tracked, HashMap::from([((1, MailboxId(7)), 3.0)]));
+    }
+
+    #[test]
+    fn the_announcement_of_a_whole_mailbox_counts_once() {
+        let (group, mailbox) = (1, MailboxId(7));
+        let (sender, mut changes) = broadcast::channel(128);
+        for folder in 0..100 {
+            sender.send(Change::Folder { group, mailbox, folder: FolderId(folder) }).unwrap();
+        }
+        let meter = LoadMeter(Mutex::new(Weights::new(Instant::now())));
+        meter.count(Change::FolderList { group, mailbox }, &mut changes, &[GroupId(1)]);
+        assert_eq!(meter.weights().tracked, HashMap::from([((group, mailbox), 1.0)]));
     }
 }
