@@ -22,6 +22,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/inspect.proto",
             "proto/mailbox_data.proto",
             "proto/moves.proto",
+            "proto/partitions.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/reports.proto",

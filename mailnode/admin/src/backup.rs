@@ -302,7 +302,13 @@ pub(crate) async fn restore_queue_entry(
     let entry = first.entry.ok_or_else(|| Status::invalid_argument("the first message has no entry"))?;
     let body = rest_of(mem::take(&mut first.body), stream, |more| more.body).await?;
     // Where it was: there an entry that never went is found again. Of a cluster with more partitions, always the same.
-    let group = GroupId(1 + entry.partition.saturating_sub(1) % groups.partitions);
+    if entry.partition > groups.partition_count() {
+        groups.directory_is_current().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    }
+    let group = match (1..=groups.partition_count()).contains(&entry.partition) {
+        true => GroupId(entry.partition),
+        false => GroupId(1 + entry.partition.saturating_sub(1) % groups.partitions),
+    };
     let entry = held(entry, first.eight_bit, groups::now())?;
     let command = groups::random_command();
     match groups.propose(group, command, Op::BringBack(Box::new(Op::Enqueue(entry))), body, TIMEOUT).await {

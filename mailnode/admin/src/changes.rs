@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _, future::join_all};
+use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
 use quorumail_access::{groups::Groups, watch::Watchers};
 use quorumail_consensus::GroupId;
 use quorumail_net::{channels, tls::InternalTls};
@@ -118,8 +118,19 @@ pub async fn receive(
     stop: CancellationToken,
 ) {
     let receiver = Receiver { groups, watchers, tls, channels: Mutex::default() };
-    let partitions: Vec<_> = receiver.groups.partitions().map(|group| receiver.follow(group)).collect();
-    stop.run_until_cancelled(join_all(partitions)).await;
+    let mut count = receiver.groups.consensus.watch_partitions();
+    let mut followed = FuturesUnordered::new();
+    loop {
+        let partitions = *count.borrow_and_update();
+        for partition in (1..=partitions).skip(followed.len()) {
+            followed.push(receiver.follow(GroupId(partition)));
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = count.changed() => if changed.is_err() { return },
+            Some(()) = followed.next() => unreachable!("a partition is followed until the node stops"),
+        }
+    }
 }
 
 /// The receiving end of all streams.

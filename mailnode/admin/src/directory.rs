@@ -52,7 +52,7 @@ pub(crate) async fn apply(groups: &Groups, changes: Vec<DirectoryChange>) -> Vec
     let mut round: Vec<(usize, Planned)> = Vec::new();
     let mut touched: HashSet<String> = HashSet::new();
     for (index, change) in changes.into_iter().enumerate() {
-        match plan(change, now, groups.partitions) {
+        match plan(change, now, groups.partition_count()) {
             Err(reason) => results[index] = Some(result(Code::Invalid, reason, 0)),
             Ok(planned) => {
                 let waits = round.first().is_some_and(|(_, first)| first.domains != planned.domains)

@@ -11,6 +11,7 @@ pub mod desk;
 mod directory;
 mod export;
 mod filter_policy;
+pub mod growth;
 mod import;
 pub mod inspect;
 mod lists;

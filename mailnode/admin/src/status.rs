@@ -19,7 +19,7 @@ use crate::{AdminService, queue::class_out};
 /// For a peer to tell its status, where the request does not say.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Peers asked at a time.
-const PEERS_AT_ONCE: usize = 16;
+const PEERS_AT_ONCE: usize = 32;
 
 /// What this node sees.
 pub(crate) fn of_node(service: &AdminService) -> NodeStatus {
@@ -28,7 +28,8 @@ pub(crate) fn of_node(service: &AdminService) -> NodeStatus {
         Err(reason) => (false, reason.clone()),
     };
     let consensus = &service.groups.consensus;
-    let groups = consensus.status().into_iter().map(|status| GroupStatus {
+    let count = consensus.partition_count();
+    let groups = consensus.status_of_all_replicas().into_iter().map(|status| GroupStatus {
         group: status.group.0,
         voters: status.voters,
         learners: status.learners,
@@ -50,6 +51,9 @@ pub(crate) fn of_node(service: &AdminService) -> NodeStatus {
         level: consensus.level(),
         max_level: consensus.levels().max,
         health: Some(health(service)),
+        partitions: count.active,
+        target_partitions: count.target,
+        growth: count.step.unwrap_or_default(),
     }
 }
 
@@ -118,9 +122,15 @@ pub(crate) async fn of_cluster(service: &AdminService, request: &GetClusterStatu
     let reports = futures::stream::iter(reports.collect::<Vec<_>>()).buffered(PEERS_AT_ONCE);
     let (nodes, cluster): (Vec<NodeReport>, _) =
         futures::join!(reports.collect(), tokio::time::timeout(within, service.cluster_uid(within)));
-    let groups = merge(nodes.iter().filter_map(|report| report.status.as_ref()));
+    let statuses = || nodes.iter().filter_map(|report| report.status.as_ref());
+    // This node's directory replica may be behind, and a backup must not miss a partition.
+    let initial_partitions = service.groups.partitions;
+    let partitions = statuses().map(|status| status.partitions).fold(initial_partitions, u32::max);
+    let target_partitions = statuses().map(|status| status.target_partitions).fold(partitions, u32::max);
+    let growth = statuses().map(|status| status.growth.clone()).find(|step| !step.is_empty());
+    let mut groups = merge(statuses());
+    groups.retain(|group| group.group <= partitions);
     let topology = Some(topology::to_admin(&topology));
-    let partitions = service.groups.partitions;
     // Without a majority a new cluster cannot say who it is.
     let cluster = cluster.ok().and_then(Result::ok).unwrap_or_default();
     let expected = service.groups.directory().expected().filter(|until| groups::now() < *until);
@@ -131,6 +141,9 @@ pub(crate) async fn of_cluster(service: &AdminService, request: &GetClusterStatu
         topology,
         cluster,
         expects_accounts_until: expected.map_or(0, |until| until.0),
+        initial_partitions,
+        target_partitions,
+        growth: growth.unwrap_or_default(),
         ..ClusterStatus::default()
     };
     add_plan(&mut status);

@@ -396,7 +396,7 @@ impl Repository {
     }
 
     /// The log index of a group that is to be shipped next: after the last run, or, where there is none, after the newest
-    /// backup; none when there is neither. `known`: that it is not before this one.
+    /// backup, which is the beginning for a partition that was added since; none when there is neither. `known`: that it is not before this one.
     pub async fn archive_next(
         &self,
         cluster_uid: &str,
@@ -407,7 +407,8 @@ impl Repository {
             return Ok(self.shipped_from(cluster_uid, group, known).await?.max(known));
         }
         let newest = self.newest(cluster_uid).await?;
-        let held = newest.and_then(|newest| Some(newest.group(group)?.log_index.saturating_add(1)));
+        let held =
+            newest.map(|newest| newest.group(group).map_or(1, |held| held.log_index.saturating_add(1)));
         // The last run mostly lies behind the newest backup, and a million before it.
         let mut shipped = self.shipped_from(cluster_uid, group, held).await?;
         if shipped.is_none() && held.is_some() {

@@ -14,6 +14,7 @@ use quorumail_store::Timestamp;
 use crate::{
     Manifest, Repository, RepositoryError,
     archive::{Point, RunInfo, Window, intersect, join, runs_below, windows},
+    growth::added_until,
     objects::{Listed, Objects},
     repository::READS_AT_ONCE,
 };
@@ -150,6 +151,13 @@ impl Repository {
                 inventory.groups.entry(group).or_default();
             }
             let cluster_uid = inventory.cluster_uid.clone();
+            // Partitions that were added after the newest backup.
+            while let Some(next) = inventory.groups.keys().next_back().and_then(|last| last.checked_add(1)) {
+                if self.announcement(&cluster_uid, next).await?.is_none() {
+                    break;
+                }
+                inventory.groups.insert(next, Archived::default());
+            }
             let looks: Vec<_> = mem::take(&mut inventory.groups)
                 .into_iter()
                 .map(|(group, archived)| self.look_at_runs(runs_below(&cluster_uid, group), group, archived))
@@ -275,7 +283,9 @@ fn windows_of(manifest: &Manifest, runs: &Runs) -> Vec<Window> {
         let point = Point { log_index: group.log_index, at: group.applied_at };
         windows(&[point], runs.get(&group.group).map_or(&[], Vec::as_slice))
     });
-    groups.reduce(|some, others| intersect(&some, &others)).unwrap_or_default()
+    let added =
+        added_until(manifest, runs).map(|latest| vec![Window { earliest: Timestamp(i64::MIN), latest }]);
+    groups.chain(added).reduce(|some, others| intersect(&some, &others)).unwrap_or_default()
 }
 
 /// The last instant that can be restored from one backup.

@@ -17,6 +17,7 @@ mod credentials;
 mod directory;
 mod error;
 mod format;
+mod growth;
 mod inventory;
 mod keys;
 mod known;

@@ -376,6 +376,12 @@ impl Pruning<'_> {
     ) -> Result<Cleared, RepositoryError> {
         let mut needed_after = BTreeMap::<(&str, u32), u64>::new();
         let leading = staying.iter().filter(|backup| bases.lead_on_from(&backup.manifest));
+        // For each cluster, the partitions above this one are missing from one of these backups.
+        let mut in_all = BTreeMap::<&str, u32>::new();
+        for backup in leading.clone() {
+            let last = in_all.entry(&backup.manifest.cluster.uid).or_insert(u32::MAX);
+            *last = backup.manifest.last_partition().min(*last);
+        }
         for group in leading.flat_map(|backup| &backup.manifest.groups) {
             let index = needed_after.entry((&group.cluster_uid, group.group)).or_insert(u64::MAX);
             *index = group.log_index.min(*index);
@@ -388,6 +394,10 @@ impl Pruning<'_> {
                 return if clusters.contains(&*cluster) { Fate::Stays } else { goes };
             }
             let Some(run) = RunInfo::from_object(&found.name, found.bytes) else { return Fate::Stays };
+            let is_added = in_all.get(run.cluster_uid.as_str()).is_some_and(|last| run.group > *last);
+            if is_added && run.is_announcement() {
+                return Fate::StaysUpTo(archive::behind_runs(&run.cluster_uid, run.group));
+            }
             match needed_after.get(&(run.cluster_uid.as_str(), run.group)) {
                 // They ascend: a month of them need not be looked at.
                 Some(index) if run.first > index.saturating_add(1) => {

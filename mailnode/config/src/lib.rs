@@ -110,7 +110,8 @@ pub struct Config {
     /// The nodes that founded the cluster; all of them when absent, which only the first generation may leave it.
     #[serde(default)]
     pub founders: Vec<u64>,
-    /// Number of partitions.
+    /// Number of partitions that the cluster is created with. It must stay the same; partitions are added through the
+    /// admin API.
     pub partitions: u32,
     /// Voters of each partition.
     #[serde(default = "default_replicas")]

@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use crate::growth::{GrowError, PartitionCount};
 use crate::node::Consensus;
+use crate::status::{self, GroupStatus};
 
 impl Consensus {
     /// The number of partitions in use, as of this node's directory replica. It only grows.
@@ -23,6 +24,11 @@ impl Consensus {
         let layout = self.0.core.layout();
         let step = self.0.coordinator.growth_step().filter(|_| layout.active < layout.target);
         PartitionCount { initial: layout.initial, active: layout.active, target: layout.target, step }
+    }
+
+    /// Like [`Consensus::status`], but with the partitions that are not in use yet, as far as this node knows.
+    pub fn status_of_all_replicas(&self) -> Vec<GroupStatus> {
+        self.0.core.groups().iter().map(|group| status::status_of(&self.0.core, group)).collect()
     }
 
     /// Requests that the cluster have this many partitions, and returns once the request is durable. The cluster then

@@ -145,6 +145,8 @@ struct Course {
     looked: Option<Instant>,
     /// Log that was purged before it was shipped.
     gap: Option<Gap>,
+    /// For the directory: the partitions up to this one need not be announced.
+    announced: Option<u32>,
 }
 
 /// A hole in the archive of a group, until a backup holds what comes before its end.
@@ -349,6 +351,7 @@ impl Rounds<'_> {
         course: &mut Course,
     ) -> Result<(), RepositoryError> {
         (course.next, course.waiting, course.clear, course.gap) = (None, None, None, None);
+        course.announced = None;
         if course.looked.is_none_or(|at| at.elapsed() >= LOOK) {
             course.known = repository.archive_next(self.cluster, group, course.known).await?;
             course.looked = Some(Instant::now());
@@ -375,6 +378,7 @@ impl Rounds<'_> {
             None => repository.archive_next(self.cluster, group, course.known).await?.unwrap_or(applied),
         };
         self.close_gap(repository, group, course).await?;
+        self.announce_partitions(repository, group, course).await?;
         loop {
             course.next = Some(next);
             course.known = Some(next);
@@ -414,6 +418,8 @@ impl Rounds<'_> {
             if after == next {
                 return Ok(());
             }
+            // Again, because the run may refer to partitions that were added while it was read.
+            self.announce_partitions(repository, group, course).await?;
             let bytes = run.bytes() as u64;
             let info = repository.ship(run.finish(Timestamp(0))).await?;
             inner.totals.bytes.fetch_add(bytes, Relaxed);
@@ -426,6 +432,31 @@ impl Rounds<'_> {
             });
             next = after;
         }
+    }
+
+    /// If `group` is the directory, announces the partitions that were added, so that a restore from an earlier backup
+    /// includes them. This must precede the directory's entries from the time after they were added.
+    async fn announce_partitions(
+        &self,
+        repository: &Repository,
+        group: u32,
+        course: &mut Course,
+    ) -> Result<(), RepositoryError> {
+        let count = self.inner.consensus.partition_count();
+        if group != groups::DIRECTORY.0 || course.announced == Some(count.active) {
+            return Ok(());
+        }
+        let newest = if count.active > count.initial { repository.newest(self.cluster).await? } else { None };
+        let in_backup = newest.as_ref().map_or(count.active, |newest| newest.last_partition());
+        let shipped = self.inner.report.lock().groups.get(&group).and_then(|standing| standing.through);
+        for partition in course.announced.unwrap_or(in_backup) + 1..=count.active {
+            // It was empty as far as the directory is archived, and when a backup without it began.
+            let backed_up = newest.as_ref().filter(|_| partition > in_backup).map(|newest| newest.started);
+            let empty_until = shipped.max(backed_up).unwrap_or(Timestamp(0));
+            repository.announce_partition(self.cluster, partition, empty_until).await?;
+        }
+        course.announced = Some(count.active);
+        Ok(())
     }
 
     /// Puts committed log into a run until it is full or there is no more; answers the log index after it.

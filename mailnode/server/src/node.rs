@@ -31,6 +31,7 @@ use quorumail_admin::{
     backup::Backups,
     changes::{self, ChangeService},
     desk::DeskService,
+    growth::GrowthService,
     inspect::InspectService,
     mailbox_data::MailboxDataService,
     moves::MoveService,
@@ -332,6 +333,7 @@ impl Node {
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
+        let service = service.add_service(GrowthService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let service = service.add_service(ChangeService::server(Arc::clone(&groups), rest.clone()));
         let watchers = Watchers::start(&groups.store, rest.clone());

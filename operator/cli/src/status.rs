@@ -164,6 +164,10 @@ struct Partitions {
     moving: u32,
     /// Why none is begun for now.
     paused: String,
+    /// The number that the cluster is growing to; equal to `total` if it is not growing.
+    target: u32,
+    /// The current step of the growth, or what it waits for.
+    growth: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -445,6 +449,8 @@ fn facts(
             .count(),
         moving: status.moving,
         paused: status.paused,
+        target: status.target_partitions.max(status.partitions),
+        growth: status.growth,
     };
     let Resources { backups, domains, .. } = resources;
     Facts {
@@ -642,12 +648,17 @@ fn table(facts: &Facts, with_partitions: bool, now: Timestamp) -> String {
     }
     text +=
         &output::table(["NODE", "ADDRESS", "ZONE", "STATE", "LEADS", "REPLICAS", "FREE", "VERSION"], nodes);
-    let Partitions { total, leaderless, under_replicated, moving, paused } = &facts.partitions;
+    let Partitions { total, leaderless, under_replicated, moving, paused, target, growth } =
+        &facts.partitions;
     text += &format!(
         "\n{total} partitions, {leaderless} without a leader, {under_replicated} under-replicated\n"
     );
     text += &summary(facts, now);
     text += &levels(facts);
+    if target > total {
+        let separator = if growth.is_empty() { "" } else { ": " };
+        text += &format!("growing to {target} partitions{separator}{growth}\n");
+    }
     if *moving > 0 {
         text += &format!("{moving} groups are changing membership\n");
     }

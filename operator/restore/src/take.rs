@@ -209,6 +209,7 @@ async fn within(
     meter.begin(&all.iter().map(|group| group.group).collect::<Vec<_>>(), parent.as_ref());
     let copier = Copier { admin, config, options, meter, cluster: &status.cluster };
     let groups = copier.copy(all, parent.as_ref().map_or(&[], |parent| parent.groups.as_slice())).await?;
+    let groups = copier.add_new_partitions(groups).await?;
     let groups = copier.follow_moves(&repository, groups).await?;
     let mut taken = taken(started, &groups);
     let resources = match &options.resources {
@@ -265,6 +266,20 @@ struct Copier<'a> {
 }
 
 impl Copier<'_> {
+    /// Copies the partitions that were added while `groups` were copied: the directory among those may refer to them.
+    async fn add_new_partitions(
+        self,
+        mut groups: Vec<GroupManifest>,
+    ) -> Result<Vec<GroupManifest>, TakeError> {
+        let status = self.admin.cluster_status().await?;
+        if groups.len() <= status.partitions as usize {
+            let mut added = replicas(&status)?;
+            added.retain(|held| groups.iter().all(|known| known.group != held.group));
+            groups.extend(self.copy(added, &[]).await?);
+        }
+        Ok(groups)
+    }
+
     /// A mailbox that moved during the backup may be in neither partition's copy: the target was copied before it arrived,
     /// and the source after it left. Copies such targets again, until every mailbox is whole.
     async fn follow_moves(

@@ -7,6 +7,7 @@
 mod accounts;
 mod backup;
 mod desk;
+mod growth;
 mod import;
 mod inspect;
 mod mailbox_data;

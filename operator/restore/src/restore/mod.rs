@@ -301,6 +301,10 @@ impl Opened {
     async fn new(config: &RepositoryConfig, request: &RestoreRequest) -> Result<Self, RestoreError> {
         let repository = Repository::open(config.clone()).await?;
         let Choice { manifest, until, .. } = choose::choose(&repository, request).await?;
+        let manifest = match until {
+            Some(until) => repository.with_added_partitions(manifest, until).await?,
+            None => manifest,
+        };
         let dir = scratch_directory(request.scratch.as_deref())?;
         let loaded = repository.load(&manifest, &[0], until, dir.path()).await?;
         Ok(Self { manifest, until, loaded, repository, scratch: request.scratch.clone(), _dir: dir })
