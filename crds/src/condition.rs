@@ -79,6 +79,10 @@ pub mod reason {
     pub const SETTLED: &str = "Settled";
     /// Replicas are moving because the number of nodes changed.
     pub const MOVING: &str = "ReplicasMoving";
+    /// Partitions are being added because spec.partitions was increased.
+    pub const ADDING_PARTITIONS: &str = "AddingPartitions";
+    /// Partitions cannot be added until all mailnodes have been updated.
+    pub const WAITING_FOR_FORMAT_LEVEL: &str = "WaitingForFormatLevel";
     /// Pods are being created or replaced.
     pub const ROLLING_OUT: &str = "RollingOut";
     /// The next pod is not replaced yet: replicas are missing or behind, or another pod is down.

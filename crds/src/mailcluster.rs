@@ -67,21 +67,23 @@ pub const CERT_MANAGER: &str = "cert-manager.io";
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MailClusterSpec {
-    /// Number of mailnodes: 1, 3, 5, 7 or 9. Every message is stored on a majority of its partition's three replicas
-    /// before it is acknowledged. Can be changed at any time: replicas move without downtime, and surplus nodes are
-    /// removed once they are empty. Their volumes are kept or deleted according to storage.deletionPolicy.
+    /// Number of mailnodes: 1, 3, 5, 7 or any number from 9 to 32. Every message is stored on a majority of its
+    /// partition's three replicas before it is acknowledged. Can be changed at any time: replicas move without
+    /// downtime, and surplus nodes are removed once they are empty. Their volumes are kept or deleted according to
+    /// storage.deletionPolicy.
     #[serde(default = "default_nodes")]
     #[x_kube(
-        validation = Rule::new("self in [1, 3, 5, 7, 9]").message("nodes must be 1, 3, 5, 7 or 9: an even number \
-            tolerates no more failures than the odd number below it"),
+        validation = Rule::new("self in [1, 3, 5, 7] || (self >= 9 && self <= 32)").message("nodes must be 1, 3, 5, 7 or 9, \
+            or 10 to 32: in a small cluster, an even number tolerates no more failures than the odd number below it"),
     )]
     pub nodes: u32,
 
-    /// Number of partitions that mailboxes and queues are spread over, 1 to 256. Cannot be changed yet.
+    /// Number of partitions that mailboxes and queues are spread over, 1 to 256. Can be increased at any time, without
+    /// a restart, but not decreased. New partitions get the new mailboxes; existing ones stay until they are moved.
     #[serde(default = "default_partitions")]
     #[x_kube(
         validation = Rule::new("self >= 1 && self <= 256").message("partitions must be between 1 and 256"),
-        validation = Rule::new("self == oldSelf").message("partitions cannot be changed yet: create a new MailCluster with the other number"),
+        validation = Rule::new("self >= oldSelf").message("partitions cannot shrink, since they hold mailboxes and queues: create a new MailCluster with the smaller number and restore a backup into it"),
     )]
     pub partitions: u32,
 
@@ -691,7 +693,7 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsStatus {
-    /// Total number of partitions.
+    /// Partitions in use. Less than spec.partitions while the cluster grows.
     pub total: u32,
     /// Partitions with a leader; their mail can be read and written.
     pub available: u32,

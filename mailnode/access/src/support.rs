@@ -44,7 +44,7 @@ pub struct DeskRecords {
     space: String,
 }
 
-/// The partition that holds the record space of this name. The number of partitions never changes.
+/// The partition that holds the record space of this name. It stays the same when the cluster grows.
 pub fn partition_of(groups: &Groups, space: &str) -> GroupId {
     let [a, b, c, d, ..] = *blake3::hash(space.as_bytes()).as_bytes();
     GroupId(1 + u32::from_be_bytes([a, b, c, d]) % groups.partitions)

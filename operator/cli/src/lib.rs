@@ -368,7 +368,7 @@ mod tests {
             "quorumail",
             "quorumail fly",
             "quorumail dev --nodes 0",
-            "quorumail dev --nodes 10",
+            "quorumail dev --nodes 33",
             "quorumail queue retry",
             "quorumail trace --id ID --to bob@example.org",
             "quorumail queue retry ID --all",

@@ -15,6 +15,7 @@ pub mod dkim;
 pub mod dns;
 pub mod filter_policy;
 pub mod filters_config;
+pub mod growth;
 pub mod lease;
 pub mod mailbox;
 pub mod maildomain;

@@ -7,6 +7,9 @@
 use quorumail_proto::admin::{ClusterStatus, NodeStatus, Topology, TopologyNode};
 use serde::{Deserialize, Serialize};
 
+/// The most nodes of a cluster. The rule on `spec.nodes` has the same number.
+pub const MAX_NODES: u64 = 32;
+
 /// The nodes of a cluster, as its configuration lists them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -10,7 +10,7 @@ const STRIDE: u16 = 10_000;
 /// Port of the console, of which there is one for all nodes.
 const CONSOLE_PORT: u16 = 8090;
 /// Most nodes that one machine is asked to run.
-pub const MAX_NODES: u64 = 9;
+pub const MAX_NODES: u64 = quorumail_core::scaling::MAX_NODES;
 
 /// Why the nodes cannot listen.
 #[derive(Debug, thiserror::Error)]

@@ -15,6 +15,7 @@ mod check_verdicts;
 mod content_filters;
 pub mod desk;
 pub mod fleet;
+mod growth;
 pub mod layout;
 pub mod nodes;
 mod normalize;
@@ -177,6 +178,7 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
         .collect::<Result<Vec<_>, _>>()?;
     // A change that the last run did not finish goes on.
     let scaling = cluster.shape.running != cluster.shape.staying;
+    let complete_partitions = cluster.grown_partitions.is_none().then_some(cluster.partitions);
     let told = BTreeSet::new();
     let mut service = Service {
         options,
@@ -186,6 +188,9 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
         cluster,
         scaling,
         scale_problem: None,
+        complete_partitions,
+        growing: false,
+        growth_message: None,
         applier,
         told,
         every_node,
@@ -199,7 +204,7 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
 enum After {
     /// All is as asked.
     Resync,
-    /// The nodes are being changed.
+    /// The nodes or the partitions are being changed.
     Scaling,
     /// The mailnodes did not take something.
     Retry,
@@ -219,6 +224,12 @@ struct Service {
     scaling: bool,
     /// Why the nodes could not be changed, as it was told last.
     scale_problem: Option<String>,
+    /// The number of partitions, if the cluster is known not to be growing.
+    complete_partitions: Option<u32>,
+    /// Whether a growth has been reported, but not yet its end.
+    growing: bool,
+    /// What was printed last about the partitions.
+    growth_message: Option<String>,
     applier: Applier,
     /// Problems that were told already.
     told: BTreeSet<String>,
@@ -301,7 +312,8 @@ impl Service {
             return After::Retry;
         }
         let wanted = self.wanted_nodes(&resources);
-        match self.scale(wanted, &resources, fleet).await {
+        let is_scaled = self.scale(wanted, &resources, fleet).await;
+        match self.grow(&resources).await && is_scaled {
             true => After::Resync,
             false => After::Scaling,
         }

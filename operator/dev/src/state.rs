@@ -58,7 +58,7 @@ pub enum StateError {
     #[error("another quorumail dev is running in {}", .0.display())]
     InUse(PathBuf),
     /// It is of another shape than what is asked.
-    #[error("{} holds {kept}, not the requested {asked}; omit that setting, or use another --data", path.display())]
+    #[error("{} holds {kept}, not the requested {asked}; keep that number, or use another --data", path.display())]
     OtherShape {
         /// The directory.
         path: PathBuf,
@@ -89,13 +89,21 @@ pub struct Cluster {
     /// Its nodes.
     #[serde(flatten)]
     pub shape: Shape,
-    /// Number of partitions.
+    /// The number of partitions that it was created with, which its nodes' configuration keeps.
     pub partitions: u32,
+    /// The number that it has grown or is growing to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grown_partitions: Option<u32>,
     /// `host:port` of each node's admin service, by its number.
     pub admin: Vec<String>,
 }
 
 impl Cluster {
+    /// The number of partitions that it has or is growing to.
+    pub(crate) fn requested_partitions(&self) -> u32 {
+        self.grown_partitions.unwrap_or(self.partitions)
+    }
+
     /// Sets the nodes' admin addresses. Other addresses make a new generation, because a node prefers its stored list of
     /// peers to a configuration of the same generation.
     pub(crate) fn move_to(&mut self, admin: Vec<String>) {
@@ -179,16 +187,17 @@ impl State {
     }
 
     /// Decides on the number of nodes and partitions of a new cluster: what is asked, else 3 and 16. One that was kept is
-    /// begun as it was: its nodes can be changed once they run, its partitions cannot.
+    /// begun as it was: its nodes can be changed and partitions added once they run. Fewer partitions are refused.
     pub fn shape(&self, nodes: Option<u64>, partitions: Option<u32>) -> Result<Cluster, StateError> {
         let Some(kept) = cluster(&self.dir)? else {
             let (nodes, partitions) = (nodes.unwrap_or(3), partitions.unwrap_or(16));
             let id = format!("dev-{:016x}", rand::random::<u64>());
             let shape = Shape::founded(nodes);
-            return Ok(Cluster { id, shape, partitions, admin: Vec::new() });
+            return Ok(Cluster { id, shape, partitions, grown_partitions: None, admin: Vec::new() });
         };
-        if let Some(asked) = partitions.filter(|asked| *asked != kept.partitions) {
-            let (kept, asked) = (format!("{} partitions", kept.partitions), asked.to_string());
+        if let Some(asked) = partitions.filter(|asked| *asked < kept.requested_partitions()) {
+            let kept = format!("{} partitions", kept.requested_partitions());
+            let asked = format!("{asked}, and partitions cannot shrink");
             return Err(StateError::OtherShape { path: self.dir.clone(), kept, asked });
         }
         Ok(kept)
@@ -388,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partitions_of_a_kept_directory_cannot_change_and_its_nodes_are_begun_as_they_were() {
+    fn the_partitions_of_a_kept_directory_cannot_shrink_and_its_nodes_are_begun_as_they_were() {
         let dir = tempfile::tempdir().unwrap();
         let state = State::open(Some(dir.path())).unwrap();
         let fresh = state.shape(None, Some(8)).unwrap();
@@ -397,8 +406,12 @@ mod tests {
         assert_eq!(state.shape(None, None).unwrap(), fresh);
         assert_eq!(state.shape(Some(3), Some(8)).unwrap(), fresh);
         assert_eq!(state.shape(Some(5), None).unwrap(), fresh);
-        let error = state.shape(None, Some(16)).unwrap_err().to_string();
-        assert!(error.contains("holds 8 partitions, not the requested 16"), "{error}");
+        assert_eq!(state.shape(None, Some(16)).unwrap(), fresh, "it grows once it runs");
+        let error = state.shape(None, Some(4)).unwrap_err().to_string();
+        assert!(error.contains("holds 8 partitions, not the requested 4"), "{error}");
+        state.save_cluster(&Cluster { grown_partitions: Some(16), ..fresh }).unwrap();
+        let error = state.shape(None, Some(8)).unwrap_err().to_string();
+        assert!(error.contains("holds 16 partitions") && error.contains("cannot shrink"), "{error}");
     }
 
     #[test]

@@ -53,7 +53,9 @@ pub(super) async fn request(cluster: &MailCluster, client: &Connection, status: 
     }
     match client.admin.grow_partitions(partitions).await {
         Ok(()) => tracing::info!(cluster = cluster.name_any(), partitions, "requested more partitions"),
-        Err(error) => tracing::warn!(%error, cluster = cluster.name_any(), "failed to request more partitions"),
+        Err(error) => {
+            tracing::warn!(%error, cluster = cluster.name_any(), "failed to request more partitions")
+        }
     }
 }
 
@@ -71,7 +73,11 @@ pub(super) fn progressing(cluster: &MailCluster, status: &ClusterStatus) -> Opti
 /// The Degraded condition of a cluster that has more partitions than its spec.
 pub(super) fn degraded(cluster: &MailCluster, status: &ClusterStatus) -> Option<Observed> {
     let growth @ Growth::Refused(_) = Growth::of(cluster.spec.partitions, status) else { return None };
-    Some(Observed::yes(kind::DEGRADED, reason::INVALID_SPEC, growth.message(cluster.spec.partitions, status)?))
+    Some(Observed::yes(
+        kind::DEGRADED,
+        reason::INVALID_SPEC,
+        growth.message(cluster.spec.partitions, status)?,
+    ))
 }
 
 #[cfg(test)]

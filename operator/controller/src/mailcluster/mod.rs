@@ -4,6 +4,7 @@ pub mod anti_affinity;
 pub mod certificates;
 pub mod disruption;
 mod filters;
+mod growth;
 pub mod hosts;
 pub mod issuance;
 pub mod network;
@@ -201,14 +202,17 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     let written = kept.as_ref().map(|(shape, _)| shape.generation);
     let told_status = told.as_ref().ok();
     let mut unfit = None;
+    let mut initial_partitions = growth::configured(map.as_ref(), CONFIG_FILE);
     let kept = match kept {
         Some(kept) => kept,
         None => {
             let before = Before::read(cluster, context).await?;
             unfit = before.problem(cluster);
+            initial_partitions = initial_partitions.or(before.initial_partitions(cluster));
             before.nodes(u64::from(cluster.spec.nodes))
         }
     };
+    let cluster = &growth::resolved(cluster, initial_partitions);
     let (known, known_zones) = newest(kept, told_status);
     // The first list is changed only once a mailnode answers: of volumes that are taken over, they know which list they follow.
     let next = match (known.generation, told_status) {
@@ -271,6 +275,10 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         seen.nodes = Some(applied);
         seen.step = Some(step?);
         seen.volumes = Volumes::grow(cluster, context, (&shape, &zones)).await?;
+        // After the claims have recorded the number: a MailCluster that takes them over must not have fewer.
+        if let (Some(client), Some(told)) = (&client, told_status) {
+            growth::request(cluster, client, told).await;
+        }
         if seen.step == Some(Step::Idle) && rollout.outgrown(&objects.nodes) {
             seen.nodes = Some(rollout.make_anew(cluster, context, &objects.nodes).await?);
         }
@@ -319,12 +327,15 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     };
     let status = status::status(cluster, &seen, now);
     let ready = status.conditions.iter().any(|c| c.type_ == kind::READY && c.status == "True");
+    let is_growing = status.conditions.iter().any(|c| c.reason == reason::ADDING_PARTITIONS);
     report(cluster, context, &status).await?;
     if let Some(error) = refused {
         return Err(error);
     }
-    let waits =
-        is_blocked || matches!(seen.step, Some(Step::Wait { .. })) || surroundings.drains != Drains::One;
+    let waits = is_blocked
+        || is_growing
+        || matches!(seen.step, Some(Step::Wait { .. }))
+        || surroundings.drains != Drains::One;
     Ok(Action::requeue(under_way.unwrap_or(if ready && !waits { POLL } else { POLL_UNREADY })))
 }
 

@@ -33,7 +33,7 @@ use quorumail_proto::admin::{Topology, TopologyNode};
 use super::{
     certificates::{self, Certificates},
     disruption::{self, Drains},
-    network, pod, service,
+    growth, network, pod, service,
 };
 use crate::runtime::run_state::in_words;
 
@@ -235,7 +235,7 @@ pub fn config(
         peers: topology.nodes.into_iter().map(peer).collect(),
         generation: topology.generation,
         founders: topology.founders,
-        partitions: spec.partitions,
+        partitions: growth::initial(cluster),
         replicas: REPLICAS,
         tls: TlsFiles {
             internal: InternalTls {

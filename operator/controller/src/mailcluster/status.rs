@@ -24,6 +24,7 @@ use quorumail_proto::admin::{ClusterStatus, GroupStatus};
 use semver::Version;
 
 use super::{
+    growth,
     update::{REVISION_LABEL, Step},
     volumes::Volumes,
 };
@@ -259,6 +260,11 @@ fn unready(seen: &Observation) -> String {
     whys.concat()
 }
 
+/// The status that the mailnodes have reported.
+fn reported(seen: &Observation) -> Option<&ClusterStatus> {
+    seen.told.as_ref()?.as_ref().ok()
+}
+
 /// Number of pods that are made from the template that the StatefulSet has.
 fn updated(seen: &Observation) -> usize {
     let set = seen.nodes.as_ref();
@@ -293,6 +299,9 @@ fn progressing(cluster: &MailCluster, seen: &Observation) -> Observed {
         Some(Step::Idle | Step::Settled) | None => {}
     }
     let ready = set.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0);
+    if let Some(growing) = reported(seen).and_then(|told| growth::progressing(cluster, told)) {
+        return growing;
+    }
     if let Some(text) = moving(seen).filter(|_| ready >= wanted) {
         return yes(reason::MOVING, text);
     }
@@ -313,7 +322,7 @@ fn progressing(cluster: &MailCluster, seen: &Observation) -> Observed {
 /// anybody waits for.
 fn unfinished(seen: &Observation, progressing: &Observed, degraded: &Observed) -> Option<Observed> {
     let is_held_up = seen.held_up.as_ref().is_some_and(|why| !WAITING.contains(&why.reason));
-    let is_refused = degraded.reason == reason::VOLUMES_NOT_GROWN;
+    let is_refused = [reason::VOLUMES_NOT_GROWN, reason::INVALID_SPEC].contains(&degraded.reason);
     if is_held_up || is_refused || seen.failed_update.is_some() || matches!(seen.step, Some(Step::Stuck(_))) {
         return Some(degraded.stalled());
     }
@@ -321,7 +330,8 @@ fn unfinished(seen: &Observation, progressing: &Observed, degraded: &Observed) -
     let changes = is_replaced
         || seen.held_up.is_some()
         || is_resized(seen)
-        || progressing.reason == reason::VOLUMES_GROWING;
+        || [reason::VOLUMES_GROWING, reason::ADDING_PARTITIONS, reason::WAITING_FOR_FORMAT_LEVEL]
+            .contains(&progressing.reason);
     (changes && progressing.status == Some(true))
         .then(|| Observed { kind: kind::RECONCILING, ..progressing.clone() })
 }
@@ -400,6 +410,9 @@ fn degraded(
             text.push_str(&format!("; do not drain any node until they recover: {}", unguarded.message));
         }
         return Observed::yes(kind::DEGRADED, reason::UNDER_REPLICATED, text);
+    }
+    if let Some(observed) = reported(seen).and_then(|told| growth::degraded(cluster, told)) {
+        return observed;
     }
     if let Some(observed) = seen.volumes.degraded(&cluster.spec.storage.size) {
         return observed;

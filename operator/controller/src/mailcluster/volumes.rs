@@ -14,7 +14,10 @@ use kube::{
     Api, ResourceExt as _,
     api::{Patch, PatchParams},
 };
-use quorumail_core::{names::FIELD_MANAGER, scaling::Shape};
+use quorumail_core::{
+    names::FIELD_MANAGER,
+    scaling::{MAX_NODES, Shape},
+};
 use quorumail_crds::{
     MailCluster, Size,
     condition::{Observed, kind, reason},
@@ -22,17 +25,18 @@ use quorumail_crds::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Error, failed};
+use super::{
+    Error, failed,
+    growth::{self, INITIAL_PARTITIONS},
+};
 use crate::runtime::context::Context;
 
 const STORAGE: &str = "storage";
-/// Annotation of claims with the number of partitions, which no other MailCluster of the same name may change.
+/// Annotation of claims with `spec.partitions`. A MailCluster that takes them over must begin with the same number.
 const PARTITIONS: &str = "quorumail.io/partitions";
 /// Annotation of claims with the newest list of nodes that mailnodes may have been told of. A MailCluster of the same name that is applied
 /// after this one was deleted goes on from there, and gives no generation to two lists.
 const NODES: &str = "quorumail.io/nodes";
-/// Most nodes of a MailCluster.
-const MAX_NODES: u64 = 9;
 
 /// What there is of the volumes, and what keeps them from growing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -108,6 +112,8 @@ impl Listed {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Noted {
     partitions: Option<String>,
+    /// Absent on claims from versions that could not add partitions.
+    initial_partitions: Option<String>,
     nodes: Option<Listed>,
 }
 
@@ -130,6 +136,7 @@ impl Before {
             };
             let noted = Noted {
                 partitions: claim.annotations().get(PARTITIONS).cloned(),
+                initial_partitions: claim.annotations().get(INITIAL_PARTITIONS).cloned(),
                 nodes: claim.annotations().get(NODES).and_then(|text| Listed::read(text)),
             };
             before.0.insert(number, noted);
@@ -152,11 +159,21 @@ impl Before {
         (Shape::founded(last.map_or(wanted, |(last, _)| last + 1)), Vec::new())
     }
 
+    /// The notes on the claims that the cluster will use.
+    fn used(&self, cluster: &MailCluster) -> impl Iterator<Item = &Noted> + use<'_> {
+        let wanted = u64::from(cluster.spec.nodes);
+        self.0.range(..self.nodes(wanted).0.running.max(wanted)).map(|(_, noted)| noted)
+    }
+
+    /// The number of partitions that the cluster on these volumes was created with.
+    pub(super) fn initial_partitions(&self, cluster: &MailCluster) -> Option<u32> {
+        let initial = self.used(cluster).find_map(|noted| noted.initial_partitions.as_ref());
+        initial.or_else(|| self.used(cluster).find_map(|noted| noted.partitions.as_ref()))?.parse().ok()
+    }
+
     /// Why mailnodes must not be started on them, as a condition of type Ready.
     pub fn problem(&self, cluster: &MailCluster) -> Option<Observed> {
-        let wanted = u64::from(cluster.spec.nodes);
-        let mut used = self.0.range(..self.nodes(wanted).0.running.max(wanted));
-        let noted = used.find_map(|(_, noted)| noted.partitions.as_ref());
+        let noted = self.used(cluster).find_map(|noted| noted.partitions.as_ref());
         let noted = noted.filter(|noted| **noted != cluster.spec.partitions.to_string())?;
         let text = format!(
             "the volumes of an earlier MailCluster of this name have {noted} partitions, but spec.partitions is {}: \
@@ -176,7 +193,11 @@ fn claim_name(cluster: &MailCluster, number: u64) -> String {
 fn notes(cluster: &MailCluster, (shape, zones): (&Shape, &[String])) -> BTreeMap<&'static str, String> {
     let listed = Listed { shape: *shape, zones: zones.to_vec() };
     let nodes = serde_json::to_string(&listed).expect("a list of nodes is what JSON can say");
-    BTreeMap::from([(PARTITIONS, cluster.spec.partitions.to_string()), (NODES, nodes)])
+    BTreeMap::from([
+        (PARTITIONS, cluster.spec.partitions.to_string()),
+        (INITIAL_PARTITIONS, growth::initial(cluster).to_string()),
+        (NODES, nodes),
+    ])
 }
 
 /// Writes the notes on a claim; answers whether it did not have them.
@@ -370,7 +391,7 @@ mod tests {
     }
 
     fn before(there: &[u64], partitions: Option<&str>) -> Before {
-        let noted = Noted { partitions: partitions.map(ToOwned::to_owned), nodes: None };
+        let noted = Noted { partitions: partitions.map(ToOwned::to_owned), ..Noted::default() };
         Before(there.iter().map(|number| (*number, noted.clone())).collect())
     }
 
@@ -393,7 +414,7 @@ mod tests {
             let notes = notes(&cluster, (shape, &["west".to_owned()]));
             let nodes = Listed::read(&notes[NODES]);
             assert!(nodes.is_some(), "{notes:?}");
-            (*number, Noted { partitions: notes.get(PARTITIONS).cloned(), nodes })
+            (*number, Noted { partitions: notes.get(PARTITIONS).cloned(), nodes, ..Noted::default() })
         };
         Before(claims.iter().map(noted).collect())
     }
@@ -419,8 +440,8 @@ mod tests {
                 json!({"generation": 2, "founders": 3, "staying": staying, "running": running, "zones": []});
             Listed::read(&text.to_string())
         };
-        assert!(read(3, 5).is_some());
-        assert_eq!((read(0, 3), read(5, 3), read(3, 10), Listed::read("3")), (None, None, None, None));
+        assert!(read(3, 5).is_some() && read(12, 32).is_some());
+        assert_eq!((read(0, 3), read(5, 3), read(3, 33), Listed::read("3")), (None, None, None, None));
     }
 
     #[test]
@@ -434,6 +455,24 @@ mod tests {
         let told = problem(Some("32")).unwrap();
         assert_eq!((told.status, told.reason), (Some(false), reason::INVALID_SPEC));
         assert!(told.message.contains("apply it with partitions: 32"), "{}", told.message);
+    }
+
+    #[test]
+    fn volumes_of_a_grown_cluster_keep_its_initial_number_of_partitions() {
+        let cluster: MailCluster = serde_yaml::from_str(
+            "{apiVersion: quorumail.io/v1alpha1, kind: MailCluster, metadata: {name: mc}, spec: {partitions: 16}}",
+        )
+        .unwrap();
+        let notes = notes(&growth::resolved(&cluster, Some(4)), (&Shape::founded(3), &[]));
+        let noted = Noted {
+            partitions: notes.get(PARTITIONS).cloned(),
+            initial_partitions: notes.get(INITIAL_PARTITIONS).cloned(),
+            nodes: None,
+        };
+        let grown = Before([(0, noted)].into());
+        assert_eq!((grown.initial_partitions(&cluster), grown.problem(&cluster)), (Some(4), None));
+        assert_eq!(before(&[0], Some("16")).initial_partitions(&cluster), Some(16));
+        assert_eq!(before(&[], None).initial_partitions(&cluster), None);
     }
 
     #[test]
