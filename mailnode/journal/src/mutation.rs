@@ -36,12 +36,16 @@ pub enum Mutation {
     RecycleBeforeCheckpoint,
     /// The scrubber calls a rotten record good.
     CallRotGood,
+    /// A partition takes commands for a mailbox that has moved away.
+    AcceptAfterMove,
+    /// The source of a move does not log the keys that change while they are copied.
+    ForgetChangesDuringMove,
 }
 
 #[cfg(feature = "simulation")]
 impl Mutation {
     /// All of them.
-    pub const ALL: [Mutation; 13] = [
+    pub const ALL: [Mutation; 15] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::ForgetLastEntryAtStart,
         Mutation::VoteBeforeSync,
@@ -55,6 +59,8 @@ impl Mutation {
         Mutation::PurgeBeforeCheckpoint,
         Mutation::RecycleBeforeCheckpoint,
         Mutation::CallRotGood,
+        Mutation::AcceptAfterMove,
+        Mutation::ForgetChangesDuringMove,
     ];
 }
 

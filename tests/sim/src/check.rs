@@ -7,8 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorumail_consensus::{GroupId, NodeId};
-use quorumail_store::{Command, CommandId};
+use quorumail_store::{Command, CommandId, MailboxId, PartitionId, decode_outcome};
 
+use crate::placement::Placement;
 use crate::trace::Trace;
 
 /// Compares what the nodes do with each other and with what clients sent.
@@ -25,6 +26,7 @@ struct Inner {
     /// By group and term.
     leaders: BTreeMap<(GroupId, u64), NodeId>,
     sent: BTreeSet<CommandId>,
+    placement: Placement,
 }
 
 fn hash_of(bytes: &[u8]) -> u64 {
@@ -43,15 +45,30 @@ impl Checker {
         self.inner.lock().sent.insert(id);
     }
 
+    /// A client is about to use a mailbox that may move.
+    pub(crate) fn place(&self, mailbox: MailboxId, partition: PartitionId) {
+        self.inner.lock().placement.add(mailbox, partition);
+    }
+
+    /// Those mailboxes, each with the partition that the directory's log has assigned it to.
+    pub(crate) fn placement(&self) -> Vec<(MailboxId, PartitionId)> {
+        self.inner.lock().placement.all()
+    }
+
     /// A node has applied a command: every node applies the same at the same index, with the same outcome, after a
     /// crash as well, and nothing that nobody sent.
     pub(crate) fn applied(&self, node: NodeId, group: GroupId, index: u64, command: &Bytes, outcome: &Bytes) {
         let hashes = (hash_of(command), hash_of(outcome));
         self.trace.mark((node, group.0, index, hashes));
         let mut inner = self.inner.lock();
+        let is_first = !inner.applied.contains_key(&(group, index));
         let known = *inner.applied.entry((group, index)).or_insert(hashes);
-        let id = Command::decode(command).map(|command| command.id);
-        let was_sent = id.is_ok_and(|id| inner.sent.contains(&id));
+        let command = Command::decode(command);
+        let was_sent = command.as_ref().is_ok_and(|command| inner.sent.contains(&command.id));
+        let placed = match (command, decode_outcome(outcome)) {
+            (Ok(command), Ok(outcome)) if is_first => inner.placement.applied(group, &command.op, &outcome),
+            _ => Ok(()),
+        };
         drop(inner);
         if known.0 != hashes.0 {
             self.wrong(format!("node {node} applies another command at {index} of group {}", group.0));
@@ -59,6 +76,8 @@ impl Checker {
             self.wrong(format!("node {node} has another outcome at {index} of group {}", group.0));
         } else if !was_sent {
             self.wrong(format!("node {node} applies at {index} of group {} what nobody sent", group.0));
+        } else if let Err(reason) = placed {
+            self.wrong(reason);
         }
     }
 

@@ -30,8 +30,11 @@ pub(crate) struct Client {
     world: Arc<World>,
     number: u64,
     random: Random,
+    /// Holds its queue entries.
     group: GroupId,
     mailbox: MailboxId,
+    /// Where it last knew its mailbox to be. Like a stale directory, it changes only after a refusal.
+    partition: GroupId,
     inbox: Option<KnownFolder>,
     archive: Option<KnownFolder>,
     /// Entries that must be in the queue, with their tags.
@@ -62,6 +65,7 @@ impl Client {
             random,
             group,
             mailbox: MailboxId(number + 1),
+            partition: group,
             inbox: None,
             archive: None,
             queue: BTreeMap::new(),
@@ -81,6 +85,11 @@ impl Client {
     }
 
     async fn work(&mut self) -> Result<(), String> {
+        if self.world.moves.is_enabled {
+            let (mailbox, partition) = self.put_account(&format!("client{}", self.number)).await?;
+            (self.mailbox, self.partition) = (mailbox, GroupId(partition.0));
+            self.world.checker.place(mailbox, partition);
+        }
         while !self.world.closing.load(Ordering::Relaxed) {
             sleep(Duration::from_millis(self.random.within(0..60))).await;
             self.step().await?;
@@ -88,6 +97,7 @@ impl Client {
                 return Ok(());
             }
         }
+        self.world.moves.ended().await;
         for archive in [false, true] {
             self.look(archive).await?;
             self.read_bodies(archive).await?;
@@ -142,22 +152,40 @@ impl Client {
         Command { id, at: self.world.clock(), op, body }.encode_at(level.unwrap_or(FIRST_LEVEL))
     }
 
-    /// Proposes until the outcome is known.
+    /// Proposes until the outcome is known. A command for the mailbox follows it to its partition, with the same id.
     async fn propose(&mut self, group: GroupId, op: Op, body: Bytes) -> Result<Outcome, String> {
+        let follows = op.mailbox().is_some();
         let command = self.command(op, body);
         loop {
-            if let Some(answer) = self.attempt(group, &command, true).await {
-                return decode_outcome(&answer).map_err(|error| error.to_string());
+            let group = if follows { self.partition } else { group };
+            let Some(answer) = self.attempt(group, &command, true).await else { continue };
+            match decode_outcome(&answer).map_err(|error| error.to_string())? {
+                Err(Refusal::Moving | Refusal::Moved) => self.find_mailbox().await,
+                outcome => return Ok(outcome),
             }
         }
     }
 
+    /// Asks the directory of some node, which may lag.
+    async fn find_mailbox(&mut self) {
+        self.world.note(|reached| reached.rerouted += 1);
+        sleep(Duration::from_millis(self.random.within(5..60))).await;
+        if let Some(record) = self.some_node().and_then(|node| node.store.directory().mailbox(self.mailbox)) {
+            self.partition = GroupId(record.partition.0);
+        }
+    }
+
     async fn ask(&mut self, query: &Query) -> Result<Reply, String> {
-        let query = query.encode();
+        let (follows, query) = (!query.mailboxes().is_empty(), query.encode());
         loop {
             let before = self.world.has_lost_something();
-            if let Some(answer) = self.attempt(self.group, &query, false).await {
+            let group = if follows { self.partition } else { self.group };
+            if let Some(answer) = self.attempt(group, &query, false).await {
                 return match Reply::decode(&answer) {
+                    Ok(Reply::Moved) => {
+                        self.find_mailbox().await;
+                        continue;
+                    }
                     // Another replica has it.
                     Ok(Reply::Unreadable(_)) if before || self.world.has_lost_something() => continue,
                     Ok(Reply::Unreadable(reason)) => Err(format!("a query is not answered: {reason}")),
@@ -191,6 +219,11 @@ impl Client {
             Ok(answer) => {
                 self.world.answered.fetch_add(1, Ordering::Relaxed);
                 Some(answer)
+            }
+            // The node may not know yet of the new partition that the mailbox has moved to.
+            Err(ProposeError::NoSuchGroup) if group.0 > self.world.shape.partitions => {
+                sleep(Duration::from_millis(50)).await;
+                None
             }
             Err(ProposeError::NoSuchGroup | ProposeError::TooLarge) => {
                 self.world.trace.violation(format!("a command is refused: {outcome:?}"));
@@ -473,7 +506,8 @@ impl Client {
         if let Some(node) = self.some_node() {
             let within = Duration::from_millis(self.random.within(0..40));
             // Whatever comes of it is looked at in the end.
-            let _ = tokio::time::timeout(within, node.consensus.propose(self.group, command, ATTEMPT)).await;
+            let _ =
+                tokio::time::timeout(within, node.consensus.propose(self.partition, command, ATTEMPT)).await;
         }
         Ok(())
     }
@@ -585,6 +619,16 @@ impl Client {
     }
 
     async fn put_mailbox(&mut self) -> Result<(), String> {
+        let which = self.random.within(0..4);
+        let (id, _) = self.put_account(&format!("user{which}.of{}", self.number)).await?;
+        let known = *self.mailbox_ids.entry(which).or_insert(id);
+        if known != id {
+            return Err(format!("mailbox {which} was {known} and is {id} now"));
+        }
+        Ok(())
+    }
+
+    async fn put_account(&mut self, name: &str) -> Result<(MailboxId, PartitionId), String> {
         let directory = GroupId(0);
         let record = DomainRecord {
             domain: domain(),
@@ -595,10 +639,9 @@ impl Client {
         };
         let outcome = self.propose(directory, Op::PutDomain(record), Bytes::new()).await?;
         outcome.map_err(|refusal| refusal.to_string())?;
-        let which = self.random.within(0..4);
         let record = MailboxRecord {
             id: MailboxId(0),
-            address: address(&format!("user{which}.of{}@example.org", self.number)),
+            address: address(&format!("{name}@example.org")),
             partition: PartitionId(0),
             display_name: String::new(),
             aliases: Vec::new(),
@@ -618,13 +661,7 @@ impl Client {
         };
         let op = Op::PutMailbox { record, partitions: self.world.shape.partitions };
         match self.propose(directory, op, Bytes::new()).await? {
-            Ok(Applied::Mailbox { id, .. }) => {
-                let known = *self.mailbox_ids.entry(which).or_insert(id);
-                if known != id {
-                    return Err(format!("mailbox {which} was {known} and is {id} now"));
-                }
-                Ok(())
-            }
+            Ok(Applied::Mailbox { id, partition }) => Ok((id, partition)),
             other => Err(format!("a mailbox is answered with {other:?}")),
         }
     }

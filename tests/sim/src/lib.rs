@@ -6,8 +6,8 @@
 //!
 //! Modules: `world` is the cluster and `node` one of its nodes; `network` and `calls` connect the nodes; `faults`
 //! injects failures; `membership` adds and removes nodes; `compaction` reclaims space; `corruption` corrupts disks and
-//! repairs them; `client` and `mailbox` generate load and track the expected contents; `check` holds the cluster-wide
-//! invariants; `trace` records the run.
+//! repairs them; `client` and `mailbox` generate load and track the expected contents; `moves` moves their mailboxes
+//! between partitions; `check` and `placement` hold the cluster-wide invariants; `trace` records the run.
 //!
 //! What is not simulated: threads (all blocking work is done in place), TLS, and the index's own files (the index in
 //! memory keeps fjall's promises, and has no bugs of fjall's).
@@ -21,8 +21,10 @@ mod faults;
 mod machine;
 mod mailbox;
 mod membership;
+mod moves;
 mod network;
 mod node;
+mod placement;
 mod random;
 mod trace;
 mod world;
@@ -122,7 +124,7 @@ async fn history(world: &Arc<World>) {
     }
     tokio::spawn(world.clone().watch());
     let founded = async {
-        while !world.is_whole() {
+        while !world.is_whole() || !moves::is_ready(world) {
             sleep(Duration::from_millis(50)).await;
         }
     };
@@ -136,8 +138,13 @@ async fn history(world: &Arc<World>) {
         .map(|number| tokio::spawn(Client::new(world.clone(), number).run()))
         .collect();
     let changing = tokio::spawn(membership::change(world.clone()));
+    let moving = tokio::spawn(moves::administer(world.clone()));
     faults::nemesis(world.clone()).await;
     world.closing.store(true, Ordering::Relaxed);
+    if timeout(RECOVERY, moving).await.is_err() {
+        world.tell();
+        return world.trace.violation("a move neither finishes nor is undone after the faults".to_owned());
+    }
     for (number, client) in clients.into_iter().enumerate() {
         if timeout(RECOVERY, client).await.is_err() {
             world.tell();
@@ -165,6 +172,7 @@ async fn history(world: &Arc<World>) {
         );
     }
     world.groups().for_each(|group| world.read_all(group));
+    moves::check_ended(world);
     if world.reached().rots > 0 && !start_again(world).await {
         return;
     }

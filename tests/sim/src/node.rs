@@ -22,6 +22,7 @@ use crate::calls::Repeating;
 use crate::compaction;
 use crate::corruption::{Care, Carer, Garbler, Wanted};
 use crate::machine::{SharedPump, Watched};
+use crate::moves;
 use crate::network::End;
 use crate::random::Random;
 use crate::world::{Reached, World};
@@ -151,7 +152,10 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
         done: Arc::clone(&care),
     };
     let caring = tokio::spawn(carer.run(down.clone()));
-    let tasks = Mutex::new(vec![pumping, serving, watching, tokio::spawn(compacting), keeping, caring]);
+    let random = Random::of(world.seed, 1_700 + id).of_life(disks.life);
+    let moving = tokio::spawn(moves::drive(world.clone(), random, consensus.clone(), store.clone()));
+    let tasks =
+        Mutex::new(vec![pumping, serving, watching, tokio::spawn(compacting), keeping, caring, moving]);
     Ok(Node { id, consensus, store, journal, down, compacted, care, pump, tasks })
 }
 

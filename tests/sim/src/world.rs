@@ -13,6 +13,7 @@ use crate::check::Checker;
 use crate::compaction::Rate;
 use crate::corruption;
 use crate::membership;
+use crate::moves::Moves;
 use crate::network::{Network, Weather};
 use crate::node::{self, Disks, Node};
 use crate::random::Random;
@@ -117,6 +118,7 @@ pub(crate) struct World {
     pub(crate) trace: Arc<Trace>,
     pub(crate) checker: Checker,
     pub(crate) network: Network,
+    pub(crate) moves: Moves,
     places: Mutex<BTreeMap<NodeId, Place>>,
     /// What the operator wants, and has written into the nodes' configuration.
     topology: Mutex<Topology>,
@@ -161,6 +163,16 @@ pub struct Reached {
     pub stream_lanes: u64,
     /// Lanes opened over gRPC.
     pub grpc_lanes: u64,
+    /// Moves of mailboxes that were finished.
+    pub finished_moves: u64,
+    /// Moves that were undone after they had begun.
+    pub undone_moves: u64,
+    /// Freezes that were given up, to be repeated.
+    pub abandoned_freezes: u64,
+    /// Drivers that were killed between a step of a move and its outcome.
+    pub killed_drivers: u64,
+    /// Commands and queries that a partition refused because their mailbox was moving or had moved.
+    pub rerouted: u64,
 }
 
 impl Reached {
@@ -180,6 +192,11 @@ impl Reached {
         self.journal_waits += other.journal_waits;
         self.stream_lanes += other.stream_lanes;
         self.grpc_lanes += other.grpc_lanes;
+        self.finished_moves += other.finished_moves;
+        self.undone_moves += other.undone_moves;
+        self.abandoned_freezes += other.abandoned_freezes;
+        self.killed_drivers += other.killed_drivers;
+        self.rerouted += other.rerouted;
     }
 }
 
@@ -201,6 +218,7 @@ impl World {
             checker,
             trace,
             network,
+            moves: Moves::new(seed),
             places,
             topology: Mutex::new(Topology::from((0..shape.nodes).map(membership::peer).collect::<Vec<_>>())),
             next_id: AtomicU64::new(shape.nodes),
@@ -256,6 +274,11 @@ impl World {
 
     pub(crate) fn note_journal_wait(&self) {
         self.reached.lock().journal_waits += 1;
+    }
+
+    /// Updates the coverage counters.
+    pub(crate) fn note(&self, count: impl FnOnce(&mut Reached)) {
+        count(&mut self.reached.lock());
     }
 
     pub(crate) fn note_change(&self) {

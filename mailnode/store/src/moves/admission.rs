@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
+use quorumail_journal::mutation::{self, Mutation};
 
 use super::{MAX_LOGGED_CHANGES, layout, residence, save};
 use crate::{
@@ -33,6 +34,7 @@ impl Admission {
         match &self.residence.as_ref()?.state {
             ResidenceState::Resident | ResidenceState::Leaving { is_frozen: false, .. } => None,
             ResidenceState::Leaving { .. } | ResidenceState::Arriving { .. } => Some(Refusal::Moving),
+            ResidenceState::Away { .. } if mutation::is(Mutation::AcceptAfterMove) => None,
             ResidenceState::Away { .. } => Some(Refusal::Moved),
         }
     }
@@ -55,7 +57,7 @@ impl Admission {
         let ResidenceState::Leaving { changes, .. } = &mut residence.state else {
             return expire_outcomes(txn, mailbox, index);
         };
-        if *changes > MAX_LOGGED_CHANGES {
+        if *changes > MAX_LOGGED_CHANGES || mutation::is(Mutation::ForgetChangesDuringMove) {
             return Ok(());
         }
         txn.put(layout::outcome_key(mailbox, id), outcome);

@@ -112,6 +112,11 @@ fn main() -> ExitCode {
         journal_waits,
         stream_lanes,
         grpc_lanes,
+        finished_moves,
+        undone_moves,
+        abandoned_freezes,
+        killed_drivers,
+        rerouted,
     } = reached.into_inner();
     println!(
         "{snapshots} snapshots installed, {unreadable} not sent because of rot; {compacted} segments compacted, {moved_bodies} bodies moved; {changes} changes of members"
@@ -123,6 +128,10 @@ fn main() -> ExitCode {
         "{deferred_commits} commits deferred, {paced_appends} appends paced, {journal_waits} journal waits"
     );
     println!("{stream_lanes} lanes opened on peer streams, {grpc_lanes} over gRPC");
+    println!(
+        "{finished_moves} mailbox moves finished, {undone_moves} undone; {abandoned_freezes} freezes given up, \
+         {killed_drivers} drivers killed, {rerouted} requests re-routed"
+    );
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
