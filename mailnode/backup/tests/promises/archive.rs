@@ -13,7 +13,13 @@ use quorumail_store::{ContentHash, Op, SharedBody, TAGGED_LEVEL, Timestamp, Uplo
 use crate::world::*;
 
 /// Ships what the node's log holds of a group after an index, in runs of so many entries.
-async fn ship(repository: &Repository, node: &Node, group: u32, after: u64, at_once: u64) -> Vec<RunInfo> {
+pub async fn ship(
+    repository: &Repository,
+    node: &Node,
+    group: u32,
+    after: u64,
+    at_once: u64,
+) -> Vec<RunInfo> {
     let (mut first, mut shipped) = (after + 1, Vec::new());
     while first <= node.index {
         let mut builder = RunBuilder::new(UID, group, first).unwrap();

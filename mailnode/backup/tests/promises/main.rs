@@ -5,6 +5,7 @@
 mod archive;
 mod backups;
 mod damage;
+mod moves;
 mod prune;
 mod repositories;
 mod restored;

@@ -213,7 +213,7 @@ pub fn domain(name: &str) -> Op {
     })
 }
 
-fn mailbox(text: &str) -> Op {
+pub fn mailbox(text: &str) -> Op {
     Op::PutMailbox {
         record: MailboxRecord {
             id: MailboxId(0),
