@@ -111,7 +111,7 @@ impl Repository {
                     Err(gap) => gaps.push(gap),
                 }
             }
-            let mut is_repeated = add_groups(&mut groups, &gaps, manifest, until.is_some());
+            let mut is_repeated = add_groups(&mut groups, &gaps, manifest);
             if !is_repeated
                 && backup.damage().is_empty()
                 && let Some(until) = until
@@ -211,10 +211,9 @@ async fn copies_of(
 }
 
 /// Adds the partitions that the gaps point to or, if there is no new one, all of the backup's. Returns whether any was added.
-fn add_groups(groups: &mut BTreeSet<u32>, gaps: &[Gap], manifest: &Manifest, has_archive: bool) -> bool {
+fn add_groups(groups: &mut BTreeSet<u32>, gaps: &[Gap], manifest: &Manifest) -> bool {
     let before = groups.len();
-    // The archive also has the partitions that were added after the backup.
-    let exists = |group: &u32| *group != 0 && (has_archive || manifest.group(*group).is_some());
+    let exists = |group: &u32| *group != 0 && manifest.group(*group).is_some();
     groups.extend(gaps.iter().map(|gap| gap.group).filter(exists));
     if groups.len() == before && !gaps.is_empty() {
         groups.extend(manifest.groups.iter().map(|group| group.group).filter(exists));
