@@ -1,8 +1,8 @@
 //! Decides which partition of a backup holds a mailbox that has moved. Pure.
 //!
-//! Each group is copied at its own moment, so the directory's copy may name a partition whose copy has none or only a part
-//! of the mailbox. Only the partitions' own [`Residence`] records are reliable: a copy that was taken while its partition
-//! served the mailbox has everything that was acknowledged until then.
+//! Each group is copied at its own moment, so the directory's copy may name a partition whose copy has none or only a
+//! part of the mailbox. Only the partitions' own [`Residence`] records are reliable: a copy that was taken while its
+//! partition served the mailbox has everything that was acknowledged until then.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -51,8 +51,8 @@ impl MailboxCopies {
         }
     }
 
-    /// The groups that must be copied again, or for the first time, before every mailbox is whole. The caller copies and
-    /// [reads](crate::Repository::read_moves) them, and repeats this call until it returns none.
+    /// The groups that must be copied again, or for the first time, before every mailbox is whole. The caller copies
+    /// and [reads](crate::Repository::read_moves) them, and repeats this call until it returns none.
     pub fn outdated_groups(&mut self) -> BTreeSet<u32> {
         let gaps = self.gaps();
         // A complete target may stem from a freeze that was given up, unless it was copied after the switch was seen.
@@ -112,7 +112,8 @@ impl MailboxCopies {
         self.residences.get(&mailbox)?.get(&partition)
     }
 
-    /// Of the residences in a wanted state, that of the latest move. Within a move, the opened target follows the source.
+    /// Of the residences in a wanted state, that of the latest move. Within a move, the opened target follows the
+    /// source.
     fn latest(
         &self,
         mailbox: MailboxId,

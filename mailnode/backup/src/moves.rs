@@ -71,7 +71,8 @@ impl Repository {
         Ok(())
     }
 
-    /// The mailboxes that no partition of a backup holds whole. Only a version that does not know moves writes such a backup.
+    /// The mailboxes that no partition of a backup holds whole. Only a version that does not know moves writes such a
+    /// backup.
     pub(crate) async fn missing_mailboxes(&self, manifest: &Manifest) -> Result<Vec<Gap>, RepositoryError> {
         let mut copies = MailboxCopies::default();
         for group in &manifest.groups {
@@ -137,9 +138,9 @@ impl Repository {
         }
     }
 
-    /// A replay ends at the first command that is stamped later than `until`. If a clock is ahead, that may be before the
-    /// target has all of a mailbox that the source has already released. Such a source then ends before its release, which
-    /// is still later than the target's end. Returns whether `earlier` has changed.
+    /// A replay ends at the first command that is stamped later than `until`. If a clock is ahead, that may be before
+    /// the target has all of a mailbox that the source has already released. Such a source then ends before its
+    /// release, which is still later than the target's end. Returns whether `earlier` has changed.
     async fn end_before_releases(
         &self,
         manifest: &Manifest,
@@ -210,7 +211,8 @@ async fn copies_of(
     .await
 }
 
-/// Adds the partitions that the gaps point to or, if there is no new one, all of the backup's. Returns whether any was added.
+/// Adds the partitions that the gaps point to or, if there is no new one, all of the backup's. Returns whether any was
+/// added.
 fn add_groups(groups: &mut BTreeSet<u32>, gaps: &[Gap], manifest: &Manifest) -> bool {
     let before = groups.len();
     let exists = |group: &u32| *group != 0 && manifest.group(*group).is_some();

@@ -1,5 +1,5 @@
-//! Mailboxes that move between partitions while their clients use them: an administrator who requests and cancels moves,
-//! and the production driver on every node, which is killed at random steps.
+//! Mailboxes that move between partitions while their clients use them: an administrator who requests and cancels
+//! moves, and the production driver on every node, which is killed at random steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -30,8 +30,8 @@ impl Placement {
         self.mailboxes.iter().map(|(mailbox, placed)| (*mailbox, placed.partition)).collect()
     }
 
-    /// To be called when the first replica has applied a command. The source is frozen before a switch is proposed, and the
-    /// target is opened after it was applied, so these calls are in the order of cause and effect across groups.
+    /// To be called when the first replica has applied a command. The source is frozen before a switch is proposed, and
+    /// the target is opened after it was applied, so these calls are in the order of cause and effect across groups.
     ///
     /// # Errors
     /// When the command has changed a mailbox outside its partition.

@@ -1,13 +1,13 @@
-//! Opens the partitions that hold what is to be restored. A mailbox that was moving may be whole in another partition than
-//! the one that the backup's directory names.
+//! Opens the partitions that hold what is to be restored. A mailbox that was moving may be whole in another partition
+//! than the one that the backup's directory names.
 
 use quorumail_backup::LoadedMailboxes;
 
 use super::{Opened, RestoreError, Tally, scope::Parts, scratch_directory};
 
 impl Opened {
-    /// Opens `groups` of the backup whose directory this is, and points each mailbox of `parts` to its whole copy. One that
-    /// has none is reported and left out.
+    /// Opens `groups` of the backup whose directory this is, and points each mailbox of `parts` to its whole copy. One
+    /// that has none is reported and left out.
     pub(super) async fn with_partitions(
         &self,
         groups: &[u32],
