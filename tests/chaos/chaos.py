@@ -21,6 +21,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e"))
 
 import checker  # noqa: E402
 import clients  # noqa: E402
+import growth  # noqa: E402, F401 (registers its fault)
 import history as histories  # noqa: E402
 import mail  # noqa: E402
 import moves  # noqa: E402

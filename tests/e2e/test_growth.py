@@ -103,7 +103,8 @@ def test_a_cluster_gains_partitions_and_its_backups_restore_them(tmp_path):
         assert (restored["backup"], restored["problems"]) == (before["id"], [])
         for address in EVERYBODY:
             held = Maildir(tmp_path / "maildir" / address, create=False)
-            assert Counter(message["X-Token"].strip() for message in held) == expected[address], address
+            tokens = Counter(message["X-Token"].strip() for message in held if "X-Token" in message)
+            assert tokens == expected[address], address
         archive(dev, "stop")
 
         after = place.backup(dev)

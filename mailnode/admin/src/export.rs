@@ -65,8 +65,10 @@ async fn elsewhere(
     let placed = consensus.placements().remove(&group);
     let mut nodes: Vec<u64> = consensus.leader(group).into_iter().collect();
     nodes.extend(placed.into_iter().flat_map(|placed| placed.voters));
-    nodes.retain(|node| *node != service.node);
     let topology = consensus.watch_topology().borrow().clone();
+    // Only the directory's leader knows where added or moved partitions are.
+    nodes.extend(topology.ids());
+    nodes.retain(|node| *node != service.node);
     let mut last = Status::unavailable("no known node holds the mailbox; try again");
     let mut tried = Vec::new();
     for node in nodes {

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorumail_proto::peer::HelloRequest;
+use quorumail_proto::peer::{HelloReply, HelloRequest};
+use tokio::time::{Instant, sleep_until};
 
 use crate::level_upgrade::LevelUpgrade;
 use crate::machine::NodeId;
@@ -14,6 +16,15 @@ use crate::topology::{self, Topology, TopologyError};
 
 /// How long another node may take to answer Hello.
 const HELLO_TIMEOUT: Duration = Duration::from_millis(1000);
+/// The least time between the starts of two rounds of Hello to all nodes.
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The replies of all nodes that responded to one round of Hello.
+struct Round {
+    number: u64,
+    started: Instant,
+    replies: Arc<[HelloReply]>,
+}
 
 /// Sends Hello to peers.
 pub(crate) struct Handshake {
@@ -21,16 +32,45 @@ pub(crate) struct Handshake {
     levels: Arc<LevelUpgrade>,
     /// Why the topology of each peer was last rejected. Bounded by the number of nodes in the current topology.
     refused: Mutex<BTreeMap<NodeId, TopologyError>>,
+    rounds_started: AtomicU64,
+    /// Locked while a round is in progress.
+    last_round: tokio::sync::Mutex<Option<Round>>,
 }
 
 impl Handshake {
     pub(crate) fn new(core: Arc<Core>, levels: Arc<LevelUpgrade>) -> Handshake {
-        Handshake { core, levels, refused: Mutex::default() }
+        Handshake {
+            core,
+            levels,
+            refused: Mutex::default(),
+            rounds_started: AtomicU64::new(0),
+            last_round: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Asks all other nodes, and returns replies that were given after the call began. Concurrent callers share a
+    /// round: otherwise the calls of a node with an empty disk would grow with its replicas times the nodes.
+    pub(crate) async fn hello_all(&self) -> Arc<[HelloReply]> {
+        let earlier = self.rounds_started.load(Ordering::SeqCst);
+        let mut last = self.last_round.lock().await;
+        if let Some(round) = last.as_ref() {
+            if round.number > earlier {
+                return round.replies.clone();
+            }
+            sleep_until(round.started + ROUND_INTERVAL).await;
+        }
+        let (number, started) = (self.rounds_started.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
+        let mut others = self.core.topology().ids();
+        others.retain(|other| *other != self.core.config.node);
+        let replies = futures::future::join_all(others.iter().map(|other| self.hello(*other))).await;
+        let replies: Arc<[HelloReply]> = replies.into_iter().flatten().collect();
+        *last = Some(Round { number, started, replies: replies.clone() });
+        replies
     }
 
     /// Asks a node for its identity and state; whichever side has the older topology adopts the newer one. Returns none
     /// if the node does not respond or belongs to another cluster.
-    pub(crate) async fn hello(&self, node: NodeId) -> Option<quorumail_proto::peer::HelloReply> {
+    pub(crate) async fn hello(&self, node: NodeId) -> Option<HelloReply> {
         let reply = self.send_hello(node, None).await?;
         let mine = self.core.topology();
         if let Some(newer) = reply.topology.clone() {
@@ -58,11 +98,7 @@ impl Handshake {
         }
     }
 
-    async fn send_hello(
-        &self,
-        node: NodeId,
-        topology_to_send: Option<&Topology>,
-    ) -> Option<quorumail_proto::peer::HelloReply> {
+    async fn send_hello(&self, node: NodeId, topology_to_send: Option<&Topology>) -> Option<HelloReply> {
         let link = self.core.links.get(node)?;
         let mut client = link.client().ok()?;
         let request = HelloRequest {

@@ -34,16 +34,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Asks until it is known which leaders the replica may follow.
 pub(crate) async fn learn_lowest_term(core: Arc<Core>, handshake: Arc<Handshake>, group: Arc<Group>) {
     while !group.log.is_proven() {
-        // Read again in every round, because the topology can change.
-        let mut others = core.topology().ids();
-        others.retain(|other| *other != core.config.node);
-        let replies = futures::future::join_all(others.iter().map(|other| handshake.hello(*other))).await;
+        let replies = handshake.hello_all().await;
         let reported: BTreeMap<NodeId, Standing> = replies
-            .into_iter()
-            .flatten()
+            .iter()
             .filter_map(|reply| {
-                let standing = reply.standings.into_iter().find(|standing| standing.group == group.id.0)?;
-                Some((reply.node, standing))
+                let standing = reply.standings.iter().find(|standing| standing.group == group.id.0)?;
+                Some((reply.node, standing.clone()))
             })
             .collect();
         if let Some(term) = lowest_term(core.config.node, &reported) {

@@ -143,7 +143,7 @@ enum Command {
     /// Manage mailnodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Show the size and load of partitions, and rebalance them.
+    /// Show the size and load of partitions, rebalance them, or add more.
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
     /// Work on the support desk's tickets.
@@ -321,6 +321,7 @@ mod tests {
             "quorumail mailbox move a@example.org --cancel",
             "quorumail mailbox moves -o yaml",
             "quorumail partition list",
+            "quorumail --admin a:9443 --tls-dir pki partition grow 32",
             "quorumail partition rebalance --by load --tolerance 5 --max-moves 10 --yes",
             "quorumail list status",
             "quorumail list members announce@example.org -o json",

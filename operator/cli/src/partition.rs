@@ -1,4 +1,4 @@
-//! `quorumail partition`: the size and load of partitions, and rebalancing.
+//! `quorumail partition`: the size and load of partitions, rebalancing, and growth without a MailCluster.
 
 use std::io::{self, IsTerminal as _};
 
@@ -21,6 +21,11 @@ pub(super) enum PartitionCommand {
     List,
     /// Plan mailbox moves that even out size and load, and carry them out once confirmed.
     Rebalance(RebalanceArgs),
+    /// Add partitions to mailnodes that run without a MailCluster; otherwise raise its spec.partitions.
+    Grow {
+        /// The total number of partitions.
+        partitions: u32,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -135,7 +140,20 @@ pub(super) async fn run(target: &Target, format: Format, command: &PartitionComm
     match command {
         PartitionCommand::List => list(target, format).await,
         PartitionCommand::Rebalance(args) => rebalance(target, format, args).await,
+        PartitionCommand::Grow { partitions } => grow(target, format, *partitions).await,
     }
+}
+
+async fn grow(target: &Target, format: Format, partitions: u32) -> Result<(), Failure> {
+    if target.admin.is_empty() {
+        // Otherwise the MailCluster would ask for fewer partitions than there are.
+        let advice = "raise spec.partitions of the MailCluster instead; this command is for --admin only";
+        return Err(Failure::Usage(advice.to_owned()));
+    }
+    target.connect().await?.grow_partitions(partitions).await.map_err(failure)?;
+    output::print(format, &serde_json::json!({ "target": partitions }), |_| {
+        format!("requested {partitions} partitions; `quorumail status` shows the progress\n")
+    })
 }
 
 async fn list(target: &Target, format: Format) -> Result<(), Failure> {

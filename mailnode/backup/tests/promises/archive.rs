@@ -426,3 +426,36 @@ async fn an_archive_leads_on_from_a_state_that_is_whole_whatever_became_of_the_b
         ruin(&bad);
     }
 }
+
+#[tokio::test]
+async fn a_partition_that_was_added_after_a_backup_is_restored_from_the_archive_alone() {
+    const ADDED: u32 = GROUP + 1;
+    let (place, mut node) = (Place::new(), node_of_today());
+    let repository = place.open().await;
+    let manifest = node.back_up(&repository, None).await;
+    let (held, added_at) = (node.index, Timestamp(node.clock));
+    assert_eq!(repository.archive_next(UID, ADDED, None).await.unwrap(), Some(1));
+    repository.announce_partition(UID, ADDED, added_at).await.unwrap();
+    node.run(ADDED, append("INBOX"), &message(1));
+    let end = Timestamp(node.clock);
+    // A later leader of the directory does not know when the partition was added.
+    repository.announce_partition(UID, ADDED, end).await.unwrap();
+    for group in [0, GROUP] {
+        ship(&repository, &node, group, manifest.group(group).unwrap().log_index, 1_000).await;
+    }
+    assert_eq!(repository.archived_until(&manifest).await.unwrap(), Some(added_at));
+
+    ship(&repository, &node, ADDED, 0, 1_000).await;
+    let keep_all = Retention { last: 10, ..Retention::default() };
+    repository.prune(|_| true, &keep_all, &TimeZone::UTC, NO_GRACE, false).await.unwrap();
+
+    assert_eq!(repository.archived_until(&manifest).await.unwrap(), Some(end));
+    for (until, log_index) in [(added_at, 0), (end, held + 1)] {
+        let dir = tempfile::tempdir().unwrap();
+        let extended = repository.with_added_partitions(manifest.clone(), until).await.unwrap();
+        let loaded = repository.load(&extended, &[], Some(until), dir.path()).await.unwrap();
+        assert_eq!(loaded.reached()[&ADDED].log_index, log_index);
+        let inbox = quorumail_store::Query::Folder { mailbox: MAILBOX, name: "INBOX".to_owned() };
+        assert_eq!(loaded.store().query(ADDED, &inbox) == node.store.query(ADDED, &inbox), until == end);
+    }
+}

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorumail_consensus::{
-    Config, GROWTH_LEVEL, GroupId, GrowError, Levels, LogRetention, MAX_GROWN_PARTITIONS, NodeId, ProposeError,
+    Config, GROWTH_LEVEL, GroupId, GrowError, Levels, LogRetention, MAX_GROWN_PARTITIONS, NodeId,
+    ProposeError,
 };
 
 use crate::kit::toy::next_command;

@@ -5,6 +5,7 @@
 mod cluster;
 mod committed;
 mod faults;
+mod growth;
 mod kit;
 mod leadership;
 mod levels;

@@ -35,7 +35,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 pub const CALM: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(4);
 
 /// No test has more nodes.
-const MAX_NODE: NodeId = 16;
+const MAX_NODE: NodeId = 32;
 
 /// One test at a time: they measure time and share two cores.
 pub static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
