@@ -128,6 +128,7 @@ impl Coordinator {
                 () = tokio::time::sleep(pause) => {}
                 // The sender lives as long as the node.
                 _ = changes.changed() => {}
+                () = self.core.growth_requested.notified() => {}
             }
             let leads = self.core.group(DIRECTORY).is_some_and(|group| group.leads(self.core.config.lease()));
             if !leads || !self.core.availability.accepts_leadership() {

@@ -141,7 +141,9 @@ impl Growth {
         match self.needs_growth(target) {
             Ok(true) => {
                 let initial = self.core.config.partitions;
-                append_mark(&self.core, GrowthMark::Request { initial, target }).await
+                append_mark(&self.core, GrowthMark::Request { initial, target }).await?;
+                self.core.growth_requested.notify_one();
+                Ok(())
             }
             // A concurrent request for more partitions includes this one.
             Ok(false) | Err(GrowError::Fewer { .. }) => Ok(()),

@@ -10,7 +10,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::RwLock;
 use quorumail_journal::Journal;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -47,6 +47,8 @@ pub(crate) struct Core {
     pub(crate) availability: Availability,
     /// The groups that this node leads, sorted.
     pub(crate) leads: watch::Sender<Vec<GroupId>>,
+    /// Wakes the coordinator when this node has recorded a request for more partitions.
+    pub(crate) growth_requested: Notify,
 }
 
 impl Core {
@@ -84,6 +86,7 @@ impl Core {
             tasks: TaskTracker::new(),
             availability: Availability::new(),
             leads: watch::Sender::new(Vec::new()),
+            growth_requested: Notify::new(),
         }
     }
 

@@ -45,6 +45,8 @@ pub(crate) struct Client {
     forgotten: Vec<u64>,
     mailbox_ids: BTreeMap<u64, MailboxId>,
     next: u64,
+    /// Steps that it takes even after the run has closed.
+    min_steps: u32,
 }
 
 fn address(text: &str) -> Address {
@@ -73,7 +75,13 @@ impl Client {
             forgotten: Vec::new(),
             mailbox_ids: BTreeMap::new(),
             next: 0,
+            min_steps: 0,
         }
+    }
+
+    /// A client of a partition that was added, possibly after the run has closed.
+    pub(crate) fn of_partition(world: Arc<World>, number: u64, group: GroupId) -> Client {
+        Client { group, partition: group, min_steps: 20, ..Client::new(world, number) }
     }
 
     /// Works until the run closes, then looks once more at everything.
@@ -90,7 +98,8 @@ impl Client {
             (self.mailbox, self.partition) = (mailbox, GroupId(partition.0));
             self.world.checker.place(mailbox, partition);
         }
-        while !self.world.closing.load(Ordering::Relaxed) {
+        while self.min_steps > 0 || !self.world.closing.load(Ordering::Relaxed) {
+            self.min_steps = self.min_steps.saturating_sub(1);
             sleep(Duration::from_millis(self.random.within(0..60))).await;
             self.step().await?;
             if self.world.trace.is_bad() {
@@ -220,7 +229,7 @@ impl Client {
                 self.world.answered.fetch_add(1, Ordering::Relaxed);
                 Some(answer)
             }
-            // The node may not know yet of the new partition that the mailbox has moved to.
+            // The node may not know yet of a partition that was added.
             Err(ProposeError::NoSuchGroup) if group.0 > self.world.shape.partitions => {
                 sleep(Duration::from_millis(50)).await;
                 None

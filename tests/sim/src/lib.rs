@@ -7,7 +7,8 @@
 //! Modules: `world` is the cluster and `node` one of its nodes; `network` and `calls` connect the nodes; `faults`
 //! injects failures; `membership` adds and removes nodes; `compaction` reclaims space; `corruption` corrupts disks and
 //! repairs them; `client` and `mailbox` generate load and track the expected contents; `moves` moves their mailboxes
-//! between partitions; `check` and `placement` hold the cluster-wide invariants; `trace` records the run.
+//! between partitions; `growth` adds partitions; `check` and `placement` hold the cluster-wide invariants; `trace`
+//! records the run.
 //!
 //! What is not simulated: threads (all blocking work is done in place), TLS, and the index's own files (the index in
 //! memory keeps fjall's promises, and has no bugs of fjall's).
@@ -18,6 +19,7 @@ mod client;
 mod compaction;
 mod corruption;
 mod faults;
+mod growth;
 mod machine;
 mod mailbox;
 mod membership;
@@ -124,7 +126,7 @@ async fn history(world: &Arc<World>) {
     }
     tokio::spawn(world.clone().watch());
     let founded = async {
-        while !world.is_whole() || !moves::is_ready(world) {
+        while !world.is_whole() || !moves::is_ready(world) || !growth::is_ready(world) {
             sleep(Duration::from_millis(50)).await;
         }
     };
@@ -139,6 +141,7 @@ async fn history(world: &Arc<World>) {
         .collect();
     let changing = tokio::spawn(membership::change(world.clone()));
     let moving = tokio::spawn(moves::administer(world.clone()));
+    let growing = tokio::spawn(growth::administer(world.clone()));
     faults::nemesis(world.clone()).await;
     world.closing.store(true, Ordering::Relaxed);
     if timeout(RECOVERY, moving).await.is_err() {
@@ -159,6 +162,10 @@ async fn history(world: &Arc<World>) {
         return world
             .trace
             .violation("a change of members does not end after the faults are over".to_owned());
+    }
+    if timeout(RECOVERY, growing).await.is_err() {
+        world.tell();
+        return world.trace.violation("new partitions are not served after the faults are over".to_owned());
     }
     let settled = async {
         while !world.is_whole() || world.has_rot() || !world.groups().all(|group| world.compare(group)) {

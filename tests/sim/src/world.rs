@@ -12,6 +12,7 @@ use quorumail_store::Timestamp;
 use crate::check::Checker;
 use crate::compaction::Rate;
 use crate::corruption;
+use crate::growth::Growth;
 use crate::membership;
 use crate::moves::Moves;
 use crate::network::{Network, Weather};
@@ -119,6 +120,7 @@ pub(crate) struct World {
     pub(crate) checker: Checker,
     pub(crate) network: Network,
     pub(crate) moves: Moves,
+    pub(crate) growth: Growth,
     places: Mutex<BTreeMap<NodeId, Place>>,
     /// What the operator wants, and has written into the nodes' configuration.
     topology: Mutex<Topology>,
@@ -173,6 +175,8 @@ pub struct Reached {
     pub killed_drivers: u64,
     /// Commands and queries that a partition refused because their mailbox was moving or had moved.
     pub rerouted: u64,
+    /// Partitions that were added and came into use.
+    pub added_partitions: u64,
 }
 
 impl Reached {
@@ -197,6 +201,7 @@ impl Reached {
         self.abandoned_freezes += other.abandoned_freezes;
         self.killed_drivers += other.killed_drivers;
         self.rerouted += other.rerouted;
+        self.added_partitions += other.added_partitions;
     }
 }
 
@@ -219,6 +224,7 @@ impl World {
             trace,
             network,
             moves: Moves::new(seed),
+            growth: Growth::new(seed),
             places,
             topology: Mutex::new(Topology::from((0..shape.nodes).map(membership::peer).collect::<Vec<_>>())),
             next_id: AtomicU64::new(shape.nodes),
@@ -232,7 +238,7 @@ impl World {
     }
 
     pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (0..=self.shape.partitions).map(GroupId)
+        (0..=self.shape.partitions + self.growth.added()).map(GroupId)
     }
 
     pub(crate) fn ids(&self) -> Vec<NodeId> {
@@ -436,7 +442,7 @@ impl World {
 
     /// Which groups a node votes in, by the word of any node that runs. One that lost its disk does not know it at first.
     fn voting(&self) -> BTreeSet<(NodeId, GroupId)> {
-        let statuses = self.running().into_iter().flat_map(|node| node.consensus.status());
+        let statuses = self.running().into_iter().flat_map(|node| node.consensus.status_of_all_replicas());
         statuses
             .flat_map(|status| status.voters.into_iter().map(move |voter| (voter, status.group)))
             .collect()
@@ -600,7 +606,7 @@ impl World {
     pub(crate) fn tell(&self) {
         for node in self.running() {
             let unproven = node.consensus.unproven();
-            for status in node.consensus.status() {
+            for status in node.consensus.status_of_all_replicas() {
                 let may_vote = if unproven.contains(&status.group) { ", may not vote" } else { "" };
                 self.trace.event(format!(
                     "node {}, group {}: term {}, leader {:?}, log to {:?}, applied to {:?}, voters {:?}{may_vote}",
@@ -623,7 +629,7 @@ impl World {
             tokio::time::sleep(LOOK_INTERVAL).await;
             self.note_refilled();
             for node in self.running() {
-                for status in node.consensus.status() {
+                for status in node.consensus.status_of_all_replicas() {
                     if let Some(leader) = status.leader {
                         self.checker.leads(status.group, status.term, leader);
                     }

@@ -32,6 +32,7 @@ fn nothing_is_wrong_with_the_code_as_it_is() {
     let batching = [reached.deferred_commits, reached.paced_appends, reached.journal_waits];
     assert!(!batching.contains(&0), "a stage never batched: {reached:?}");
     assert!(reached.stream_lanes > 0 && reached.grpc_lanes > 0, "a transport was never used: {reached:?}");
+    assert!(reached.added_partitions > 0, "no cluster grew: {reached:?}");
     assert!(reached.finished_moves > 0 && reached.rerouted > 0, "no mailbox moved while in use: {reached:?}");
 }
 

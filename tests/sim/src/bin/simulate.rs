@@ -117,6 +117,7 @@ fn main() -> ExitCode {
         abandoned_freezes,
         killed_drivers,
         rerouted,
+        added_partitions,
     } = reached.into_inner();
     println!(
         "{snapshots} snapshots installed, {unreadable} not sent because of rot; {compacted} segments compacted, {moved_bodies} bodies moved; {changes} changes of members"
@@ -132,6 +133,7 @@ fn main() -> ExitCode {
         "{finished_moves} mailbox moves finished, {undone_moves} undone; {abandoned_freezes} freezes given up, \
          {killed_drivers} drivers killed, {rerouted} requests re-routed"
     );
+    println!("{added_partitions} partitions added");
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
