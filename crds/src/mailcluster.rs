@@ -621,8 +621,9 @@ pub struct MailClusterStatus {
     pub observed_generation: Option<i64>,
 
     /// Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or
-    /// replaced; reason UpdatePaused shows what an update is waiting for. Degraded: redundancy is reduced, an update
-    /// failed (UpdateFailed), or a change cannot be applied, for example because a referenced Secret is missing.
+    /// replaced, or partitions added; reasons UpdatePaused and WaitingForFormatLevel show what a change is waiting for.
+    /// Degraded: redundancy is reduced, an update failed (UpdateFailed), or a change cannot be applied, for example
+    /// because a referenced Secret is missing.
     /// ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
     /// CertificateReady (only with tls.issuerRef): the certificate's status in cert-manager. Paused: reconciliation is
     /// paused by annotation.
