@@ -271,6 +271,13 @@ impl Node {
             Arc::clone(&disk),
             rest.clone(),
         ));
+        // Outlives the listeners: a mailbox may be frozen for as long as this node leads the directory.
+        tokio::spawn(quorumail_maintenance::mover::run(
+            Arc::clone(&groups),
+            Arc::clone(&disk),
+            metrics.moves.clone(),
+            rest.clone(),
+        ));
         tokio::spawn(repairs.run(rest.clone()));
         tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
         tokio::spawn(sizer.follow_volume(Arc::clone(&disk), groups.consensus.clone(), rest.clone()));
