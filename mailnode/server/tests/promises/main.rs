@@ -16,6 +16,7 @@ mod kit;
 mod logins;
 mod mail;
 mod memory;
+mod move_driver;
 mod move_requests;
 mod moves;
 mod passwords;
