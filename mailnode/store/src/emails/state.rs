@@ -1,7 +1,7 @@
 //! State strings (RFC 8620 1.6.2): a MODSEQ of the mailbox and the folders that the user could read at that time.
 //!
 //! They are built from replicated data only, so all replicas issue and accept the same. Each ends with a MAC over its
-//! content and its user. Otherwise a guest could claim to have seen a hidden folder, and be told the ids of its emails.
+//! content and its user. Otherwise a guest could claim to have seen a hidden folder, and learn the ids of its emails.
 
 use std::fmt::Write as _;
 
