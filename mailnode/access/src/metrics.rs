@@ -22,7 +22,7 @@ pub fn sample_disk(text: &mut Exposition, disk: &Disk) {
 
 /// Writes the metrics of proposals, queries and replication.
 pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
-    let metrics = groups.consensus.metrics();
+    let (metrics, traffic) = (groups.consensus.metrics(), groups.consensus.peer_traffic());
     let mut proposals = text.counter("proposals_total", "Commands proposed through this node, by outcome.");
     proposals
         .labelled("outcome", "ok", metrics.proposals)
@@ -57,9 +57,9 @@ pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
         (
             "peer_frames_sent_total",
             "Appends, heartbeats, forwarded requests and responses sent to peers.",
-            metrics.peer_frames_sent,
+            traffic.peer_frames_sent,
         ),
-        ("peer_batches_sent_total", "Batches of frames sent to peers.", metrics.peer_batches_sent),
+        ("peer_batches_sent_total", "Batches of frames sent to peers.", traffic.peer_batches_sent),
         ("peer_connects_total", "Streams opened to peers.", metrics.peer_connects),
         ("peer_failures_total", "Failed calls to peers.", metrics.peer_failures),
         (
@@ -86,8 +86,8 @@ pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
         text.counter(name, help).value(value);
     }
     for (name, help, lanes) in [
-        ("peer_lanes_opened_total", "Lanes opened to peers, by transport.", metrics.lanes_opened),
-        ("peer_lanes_accepted_total", "Lanes accepted from peers, by transport.", metrics.lanes_accepted),
+        ("peer_lanes_opened_total", "Lanes opened to peers, by transport.", traffic.lanes_opened),
+        ("peer_lanes_accepted_total", "Lanes accepted from peers, by transport.", traffic.lanes_accepted),
     ] {
         let mut family = text.counter(name, help);
         family.labelled("transport", "stream", lanes.stream).labelled("transport", "grpc", lanes.grpc);

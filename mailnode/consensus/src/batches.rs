@@ -146,7 +146,7 @@ mod tests {
         drop(sender);
         assert_eq!(batches.next().await, Some(vec![6]));
         assert_eq!(batches.next().await, None);
-        let metrics = counters.snapshot();
+        let metrics = counters.peer_traffic();
         assert_eq!((metrics.peer_frames_sent, metrics.peer_batches_sent), (6, 3));
     }
 

@@ -99,7 +99,7 @@ pub use level::{
     FIRST_LEVEL, FORWARDING_LEVEL, GROWTH_LEVEL, LEVELS, LevelError, Levels, RESTORING_LEVEL, RETIRING_LEVEL,
 };
 pub use machine::{Committed, GroupId, MachineError, NodeId, SnapshotReader, SnapshotWriter, StateMachine};
-pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, LaneCounts, Metrics};
+pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, LaneCounts, Metrics, PeerTraffic};
 pub use node::Consensus;
 pub use open::{OpenError, RecoveredLog, open_log, open_log_on};
 pub use peer_stream::{PEER_STREAM_PROTOCOL, PeerConnection};

@@ -10,6 +10,24 @@ use crate::machine::{GroupId, NodeId};
 pub const LATENCY_BUCKETS_US: [u64; 12] =
     [500, 1_000, 2_000, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000];
 
+/// How the traffic to peers was batched and carried, since the start of the process.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct PeerTraffic {
+    /// Empty appends that were held back because they only announced a commit in a busy group.
+    pub commits_deferred: u64,
+    /// Appends that waited for the next round to a busy peer.
+    pub appends_paced: u64,
+    /// Appends, heartbeats, forwarded requests and responses sent to peers.
+    pub peer_frames_sent: u64,
+    /// Batches in which they were passed to the transport.
+    pub peer_batches_sent: u64,
+    /// Lanes opened to peers.
+    pub lanes_opened: LaneCounts,
+    /// Lanes accepted from peers.
+    pub lanes_accepted: LaneCounts,
+}
+
 /// Numbers of lanes, by transport.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LaneCounts {
@@ -194,6 +212,18 @@ impl Counters {
         self.processes_lost.fetch_add(1, Relaxed);
     }
 
+    pub(crate) fn peer_traffic(&self) -> PeerTraffic {
+        let get = |counter: &AtomicU64| counter.load(Relaxed);
+        PeerTraffic {
+            commits_deferred: get(&self.commits_deferred),
+            appends_paced: get(&self.appends_paced),
+            peer_frames_sent: get(&self.peer_frames_sent),
+            peer_batches_sent: get(&self.peer_batches_sent),
+            lanes_opened: self.lanes_opened.snapshot(),
+            lanes_accepted: self.lanes_accepted.snapshot(),
+        }
+    }
+
     pub(crate) fn snapshot(&self) -> Metrics {
         let get = |counter: &AtomicU64| counter.load(Relaxed);
         Metrics {
@@ -214,16 +244,10 @@ impl Counters {
             leads_lost: get(&self.leads_lost),
             transfers: get(&self.transfers),
             append_frames_sent: get(&self.append_frames_sent),
-            commits_deferred: get(&self.commits_deferred),
             append_bytes_sent: get(&self.append_bytes_sent),
             append_bytes_received: get(&self.append_bytes_received),
-            appends_paced: get(&self.appends_paced),
-            peer_frames_sent: get(&self.peer_frames_sent),
-            peer_batches_sent: get(&self.peer_batches_sent),
             peer_connects: get(&self.peer_connects),
             peer_failures: get(&self.peer_failures),
-            lanes_opened: self.lanes_opened.snapshot(),
-            lanes_accepted: self.lanes_accepted.snapshot(),
             snapshots_sent: get(&self.snapshots_sent),
             snapshots_resumed: get(&self.snapshots_resumed),
             snapshots_installed: get(&self.snapshots_installed),
@@ -283,24 +307,12 @@ pub struct Metrics {
     pub append_frames_sent: u64,
     /// Bytes of commands in them.
     pub append_bytes_sent: u64,
-    /// Empty appends that were held back because they only announced a commit in a busy group.
-    pub commits_deferred: u64,
     /// Bytes of commands in append requests received.
     pub append_bytes_received: u64,
-    /// Appends that waited for the next round to a busy peer.
-    pub appends_paced: u64,
-    /// Appends, heartbeats, forwarded requests and responses sent to peers.
-    pub peer_frames_sent: u64,
-    /// Batches in which they were passed to the transport.
-    pub peer_batches_sent: u64,
     /// Streams to peers opened.
     pub peer_connects: u64,
     /// Calls to peers that failed in transport.
     pub peer_failures: u64,
-    /// Lanes opened to peers.
-    pub lanes_opened: LaneCounts,
-    /// Lanes accepted from peers.
-    pub lanes_accepted: LaneCounts,
     /// Snapshots sent in full.
     pub snapshots_sent: u64,
     /// Times that a snapshot went on after its connection had broken.

@@ -22,7 +22,7 @@ use crate::group::Group;
 use crate::lane::check_node;
 use crate::level::Levels;
 use crate::machine::{GroupId, NodeId, StateMachine};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, PeerTraffic};
 use crate::node_core::Core;
 use crate::open::RecoveredLog;
 use crate::peer_stream::PeerConnection;
@@ -333,6 +333,11 @@ impl Consensus {
     #[cfg(feature = "simulation")]
     pub fn unproven(&self) -> Vec<GroupId> {
         self.0.core.groups().iter().filter(|group| !group.log.is_proven()).map(|group| group.id).collect()
+    }
+
+    /// Counters of the traffic to peers.
+    pub fn peer_traffic(&self) -> PeerTraffic {
+        self.0.core.counters.peer_traffic()
     }
 
     /// Counters and the state of the groups.

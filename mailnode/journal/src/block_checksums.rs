@@ -48,11 +48,7 @@ pub(crate) fn covering(range: &Range<usize>, len: usize) -> Range<usize> {
 }
 
 /// The checksums of the records that were verified last.
-pub(crate) struct ChecksumCache {
-    cached: Mutex<Cached>,
-    /// Payload bytes whose checksums are cached.
-    capacity: u64,
-}
+pub(crate) struct ChecksumCache(Mutex<Cached>);
 
 #[derive(Default)]
 struct Cached {
@@ -60,24 +56,30 @@ struct Cached {
     /// Oldest first.
     order: VecDeque<Position>,
     payload: u64,
+    /// The limit of `payload`.
+    capacity: u64,
 }
 
 impl ChecksumCache {
     pub(crate) fn new(capacity: u64) -> Self {
-        Self { cached: Mutex::default(), capacity }
+        Self(Mutex::new(Cached { capacity, ..Cached::default() }))
+    }
+
+    pub(crate) fn set_capacity(&self, capacity: u64) {
+        self.0.lock().capacity = capacity;
     }
 
     pub(crate) fn get(&self, position: Position) -> Option<BlockChecksums> {
-        self.cached.lock().checksums.get(&position).cloned()
+        self.0.lock().checksums.get(&position).cloned()
     }
 
     pub(crate) fn insert(&self, position: Position, checksums: BlockChecksums) {
-        let mut cached = self.cached.lock();
+        let mut cached = self.0.lock();
         if cached.checksums.insert(position, checksums).is_none() {
             cached.order.push_back(position);
             cached.payload += u64::from(position.len);
         }
-        while cached.payload > self.capacity
+        while cached.payload > cached.capacity
             && let Some(oldest) = cached.order.pop_front()
         {
             cached.checksums.remove(&oldest);

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
-    Class, KeepError, OpenError, Position, ReadError, Record, RecordInfo, RecycleError, SegmentInfo,
-    StreamId,
+    Class, KeepError, OpenError, Position, ReadCaches, ReadError, Record, RecordInfo, RecycleError,
+    SegmentInfo, StreamId,
     catalog::Catalog,
     disk::{DirLock, Disk},
     failure::{self, Failure},
@@ -47,10 +47,6 @@ pub struct Options {
     /// Whether a journal whose disk failed is read back and opened when no damage is found; it is refused otherwise.
     /// Reading all of it back takes its time, which is told in the log.
     pub verify_after_failure: bool,
-    /// Segment files that are kept open for reading; the one used longest ago is closed first.
-    pub open_segments: usize,
-    /// Payload bytes whose block checksums are cached for range reads. Each GiB takes at most 3 MiB of memory.
-    pub checksummed_bytes: u64,
 }
 
 impl Options {
@@ -63,8 +59,6 @@ impl Options {
             max_pending_bytes: 256 << 20,
             salt_seed: None,
             verify_after_failure: false,
-            open_segments: 64,
-            checksummed_bytes: 1 << 30,
         }
     }
 }
@@ -206,7 +200,7 @@ impl Journal {
         let pump = Pump::new(Arc::clone(&queue), Arc::clone(&counters), recovered);
         let shared = Shared {
             queue,
-            reader: Reader::new(disk, options),
+            reader: Reader::new(disk),
             keeper: Keeper::new(Arc::clone(&catalog), options.segment_bytes),
             catalog,
             counters,
@@ -354,6 +348,11 @@ impl Journal {
             });
         }
         Ok(infos)
+    }
+
+    /// Resizes the caches of reads. A cache that is too large shrinks with its next entry.
+    pub fn set_read_caches(&self, caches: ReadCaches) {
+        self.shared.reader.set_caches(caches);
     }
 
     /// The number and length in bytes of each sealed segment, in the order of [`Journal::segments`]. No I/O.

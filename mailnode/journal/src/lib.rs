@@ -47,6 +47,7 @@ pub use journal::{Journal, Options, Stats};
 pub use kept::KeepError;
 pub use pump::Pump;
 pub use record::{Class, HEAD_BYTES, Position, Record, RecordInfo, SegmentInfo, StreamId};
+pub use segment::ReadCaches;
 #[cfg(feature = "simulation")]
 pub use sim_disk::{Faults, SimDisk, Timing};
 pub use verify::ScanReport;

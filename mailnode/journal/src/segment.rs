@@ -5,14 +5,17 @@ use std::{
     hash::{BuildHasher, Hasher, RandomState},
     io,
     ops::Range,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
-    Class, Options, Position, ReadError,
+    Class, Position, ReadError,
     block_checksums::{self, BlockChecksums, ChecksumCache},
     disk::{Disk, DiskFile},
     format::{Kind, RECORD_HEADER, RecordHeader, SEGMENT_HEADER, SegmentHeader},
@@ -101,23 +104,44 @@ struct OpenSegment {
     header: SegmentHeader,
 }
 
+/// The sizes of the caches that serve reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadCaches {
+    /// Segment files that are kept open; the one used longest ago is closed first.
+    pub open_segments: usize,
+    /// Payload bytes whose block checksums are cached for range reads. Each GiB takes at most 3 MiB of memory.
+    pub checksummed_bytes: u64,
+}
+
+impl Default for ReadCaches {
+    fn default() -> Self {
+        Self { open_segments: 64, checksummed_bytes: 1 << 30 }
+    }
+}
+
 /// Reads records from segments, with a bounded number of open files.
 pub(crate) struct Reader {
     disk: Arc<dyn Disk>,
     /// The one used longest ago first.
     open: Mutex<VecDeque<Arc<OpenSegment>>>,
-    max_open: usize,
+    max_open: AtomicUsize,
     checksums: ChecksumCache,
 }
 
 impl Reader {
-    pub(crate) fn new(disk: Arc<dyn Disk>, options: &Options) -> Reader {
+    pub(crate) fn new(disk: Arc<dyn Disk>) -> Reader {
+        let caches = ReadCaches::default();
         Reader {
             disk,
             open: Mutex::default(),
-            max_open: options.open_segments.max(1),
-            checksums: ChecksumCache::new(options.checksummed_bytes),
+            max_open: AtomicUsize::new(caches.open_segments),
+            checksums: ChecksumCache::new(caches.checksummed_bytes),
         }
+    }
+
+    pub(crate) fn set_caches(&self, caches: ReadCaches) {
+        self.max_open.store(caches.open_segments.max(1), Relaxed);
+        self.checksums.set_capacity(caches.checksummed_bytes);
     }
 
     /// The payload of a record that has been written.
@@ -181,7 +205,7 @@ impl Reader {
         drop(open);
         let segment = Arc::new(self.open(position)?);
         let mut open = self.open.lock();
-        while open.len() >= self.max_open {
+        while open.len() >= self.max_open.load(Relaxed) {
             open.pop_front();
         }
         open.push_back(Arc::clone(&segment));

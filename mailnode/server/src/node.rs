@@ -157,13 +157,12 @@ fn open_data(
     let index = data.index();
     std::fs::create_dir_all(&index).with_context(|| format!("failed to create {}", index.display()))?;
     // After a failure of the disk all of it is read back first, and the node is not ready before.
-    let options = Options {
-        verify_after_failure: true,
+    let options = Options { verify_after_failure: true, ..Options::new(data.journal()) };
+    let (journal, recovered) = open_log(options).context("failed to open the journal")?;
+    journal.set_read_caches(quorumail_journal::ReadCaches {
         open_segments: sizing.open_segments,
         checksummed_bytes: sizing.checksummed_bytes,
-        ..Options::new(data.journal())
-    };
-    let (journal, recovered) = open_log(options).context("failed to open the journal")?;
+    });
     let bodies = Arc::new(JournalBodies::new(journal.clone(), command_index));
     let store = Store::open_with_cache(&index, bodies, sizing.index_cache)
         .map_err(|error| damaged_index(&index, error))?;

@@ -186,7 +186,7 @@ impl Node {
     /// How often this life of it came to what is rare.
     pub(crate) fn reached(&self) -> Reached {
         let (metrics, compacted) = (self.consensus.metrics(), *self.compacted.lock());
-        let care = *self.care.lock();
+        let (care, traffic) = (*self.care.lock(), self.consensus.peer_traffic());
         Reached {
             snapshots: metrics.snapshots_installed,
             unreadable: metrics.snapshots_unreadable,
@@ -195,10 +195,10 @@ impl Node {
             repaired: care.repaired,
             not_repaired: care.not_repaired,
             retired: care.retired,
-            deferred_commits: metrics.commits_deferred,
-            paced_appends: metrics.appends_paced,
-            stream_lanes: metrics.lanes_opened.stream,
-            grpc_lanes: metrics.lanes_opened.grpc,
+            deferred_commits: traffic.commits_deferred,
+            paced_appends: traffic.appends_paced,
+            stream_lanes: traffic.lanes_opened.stream,
+            grpc_lanes: traffic.lanes_opened.grpc,
             ..Reached::default()
         }
     }

@@ -40,8 +40,7 @@ async fn followers_of_a_busy_group_receive_and_apply_entries_in_batches() {
     write_concurrently(cluster.node(leader)).await;
     cluster.settled().await;
 
-    let Metrics { appends_paced, .. } = cluster.node(leader).consensus.metrics();
-    assert!(appends_paced > 0);
+    assert!(cluster.node(leader).consensus.peer_traffic().appends_paced > 0);
     let Metrics { applied, apply_batches, .. } = cluster.node(follower).consensus.metrics();
     assert!(apply_batches < applied / 2, "{applied} in {apply_batches} batches");
     assert_eq!(cluster.node(follower).count(1).await, COMMANDS);

@@ -47,14 +47,14 @@ async fn nodes_with_and_without_peer_streams_replicate_to_each_other() {
     cluster.ready().await;
     write_everywhere(&cluster, 0..9).await;
     for node in cluster.nodes.values() {
-        let metrics = node.consensus.metrics();
-        assert_eq!((metrics.lanes_opened.grpc, metrics.lanes_accepted.grpc), (0, 0));
+        let traffic = node.consensus.peer_traffic();
+        assert_eq!((traffic.lanes_opened.grpc, traffic.lanes_accepted.grpc), (0, 0));
     }
 
     restart(&mut cluster, 0, true).await;
     write_everywhere(&cluster, 9..18).await;
     cluster.settled().await;
-    let (old, new) = (cluster.node(0).consensus.metrics(), cluster.node(1).consensus.metrics());
+    let (old, new) = (cluster.node(0).consensus.peer_traffic(), cluster.node(1).consensus.peer_traffic());
     assert_eq!(old.lanes_opened.stream, 0);
     for lanes in [new.lanes_opened, new.lanes_accepted] {
         assert!(lanes.stream > 0 && lanes.grpc > 0, "{lanes:?}");
@@ -63,7 +63,7 @@ async fn nodes_with_and_without_peer_streams_replicate_to_each_other() {
     restart(&mut cluster, 0, false).await;
     write_everywhere(&cluster, 18..27).await;
     cluster.settled().await;
-    let updated = cluster.node(0).consensus.metrics();
+    let updated = cluster.node(0).consensus.peer_traffic();
     assert!(updated.lanes_opened.stream > 0 && updated.lanes_accepted.stream > 0, "{updated:?}");
     for group in 1..=3 {
         assert_eq!(cluster.node(0).count(group).await, 27);
@@ -77,7 +77,7 @@ async fn a_stream_to_a_silent_peer_is_closed_and_replaced() {
     cluster.node(leader).propose(1, 0, b"before", PATIENCE).await.expect("acknowledged");
     cluster.settled().await;
     let silent = (leader + 1) % 3;
-    let opened = || cluster.node(leader).consensus.metrics().lanes_opened.stream;
+    let opened = || cluster.node(leader).consensus.peer_traffic().lanes_opened.stream;
     let in_flight = || cluster.node(leader).consensus.metrics().append_in_flight_bytes;
     let before = opened();
     cluster.cuts.cut(leader, silent);

@@ -393,8 +393,9 @@ fn totals_and_sealed_segments_agree_with_the_full_list_through_recycling_and_a_r
         assert!(walked.eq(sealed.iter().map(|(number, _)| *number)));
     };
     let dir = TempDir::new().unwrap();
-    let options = Options { open_segments: 1, ..small(&dir) };
+    let options = small(&dir);
     let journal = open(&options);
+    journal.set_read_caches(quorumail_journal::ReadCaches { open_segments: 1, ..Default::default() });
     // More segments than recovery prefetches at once. The last record makes its file longer than the others.
     let mut records: Vec<Record> = (0..130u8).map(|i| record(1, &[i; 3000])).collect();
     records.push(record(1, &[130; 9000]));

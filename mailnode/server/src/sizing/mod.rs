@@ -100,7 +100,7 @@ impl Sizing {
     /// Configured values win, except for an index cache that does not fit the memory budget.
     pub(crate) fn new(resources: Resources, limits: &Limits, rates: ConfiguredRates) -> Self {
         let Resources { memory, volume, .. } = resources;
-        let (journal, snapshots) = (quorumail_journal::Options::new(""), Snapshots::default());
+        let (journal, snapshots) = (quorumail_journal::ReadCaches::default(), Snapshots::default());
         let [smtp, imap, https] = connections(resources, limits);
         let refill_rate = rates.snapshots.unwrap_or(REFILL.rate(volume, snapshots.bytes_per_second));
         let at_once =
