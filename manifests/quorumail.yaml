@@ -2560,29 +2560,33 @@ spec:
               nodes:
                 default: 3
                 description: |-
-                  Number of mailnodes: 1, 3, 5, 7 or 9. Every message is stored on a majority of its partition's three replicas
-                  before it is acknowledged. Can be changed at any time: replicas move without downtime, and surplus nodes are
-                  removed once they are empty. Their volumes are kept or deleted according to storage.deletionPolicy.
+                  Number of mailnodes: 1, 3, 5, 7 or any number from 9 to 32. Every message is stored on a majority of its
+                  partition's three replicas before it is acknowledged. Can be changed at any time: replicas move without
+                  downtime, and surplus nodes are removed once they are empty. Their volumes are kept or deleted according to
+                  storage.deletionPolicy.
                 format: uint32
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'nodes must be 1, 3, 5, 7 or 9: an even number tolerates
-                    no more failures than the odd number below it'
-                  rule: self in [1, 3, 5, 7, 9]
+                - message: 'nodes must be 1, 3, 5, 7 or 9, or 10 to 32: in a small
+                    cluster, an even number tolerates no more failures than the odd
+                    number below it'
+                  rule: self in [1, 3, 5, 7] || (self >= 9 && self <= 32)
               partitions:
                 default: 16
-                description: Number of partitions that mailboxes and queues are spread
-                  over, 1 to 256. Cannot be changed yet.
+                description: |-
+                  Number of partitions that mailboxes and queues are spread over, 1 to 256. Can be increased at any time, without
+                  a restart, but not decreased. New partitions get the new mailboxes; existing ones stay until they are moved.
                 format: uint32
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
                 - message: partitions must be between 1 and 256
                   rule: self >= 1 && self <= 256
-                - message: 'partitions cannot be changed yet: create a new MailCluster
-                    with the other number'
-                  rule: self == oldSelf
+                - message: 'partitions cannot shrink, since they hold mailboxes and
+                    queues: create a new MailCluster with the smaller number and restore
+                    a backup into it'
+                  rule: self >= oldSelf
               reports:
                 description: Send daily DMARC and TLS reports to the domains that
                   ask for them. None are sent if unset.
@@ -3296,6 +3300,128 @@ spec:
                     - message: must be a size such as 500M or 10Gi
                       rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
                 type: object
+              tuning:
+                description: |-
+                  Cache size, connection limits and background rates of each mailnode. By default they follow its memory limit and
+                  the size of its volume. A change triggers a rolling restart.
+                nullable: true
+                properties:
+                  bytesPerSecond:
+                    description: Rate limits for the background work of each mailnode.
+                    nullable: true
+                    properties:
+                      compaction:
+                        description: |-
+                          Copying mail to reclaim the space of deleted mail; at least 1Mi. Defaults to one volume a day, within 16Mi to
+                          128Mi.
+                        maxLength: 32
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a size such as 500M or 10Gi
+                          rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
+                        - message: tuning.bytesPerSecond.compaction must be at least
+                            1Mi; omit it to follow the size of the volume
+                          rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi''))
+                            >= 0'
+                      refill:
+                        description: |-
+                          Sending replicas to a new or emptied mailnode; at least 1Mi. Defaults to one volume in 8 hours, within 64Mi to
+                          256Mi. The receiver may get this much from each of the other mailnodes.
+                        maxLength: 32
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a size such as 500M or 10Gi
+                          rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
+                        - message: tuning.bytesPerSecond.refill must be at least 1Mi;
+                            omit it to follow the size of the volume
+                          rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi''))
+                            >= 0'
+                      scrub:
+                        description: Reading stored mail to find corruption; "0" turns
+                          that off. Defaults to one volume a week, within 1Mi to 64Mi.
+                        maxLength: 32
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a size such as 500M or 10Gi
+                          rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
+                    type: object
+                  indexCacheSize:
+                    description: |-
+                      Memory for cached blocks of the index; at least 16Mi. Defaults to 32Mi plus a quarter of the memory limit beyond
+                      2Gi, up to 8Gi. A mailnode lowers a value that does not fit its memory limit.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a size such as 500M or 10Gi
+                      rule: self.matches('^([0-9]{1,18}|[0-9]{1,9}(Ki|Mi|Gi|k|M|G)|[0-9]{1,6}(Ti|T)|[0-9]{1,3}(Pi|P))$')
+                    - message: tuning.indexCacheSize must be at least 16Mi; omit it
+                        to follow the memory limit
+                      rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''16Mi''))
+                        >= 0'
+                  maxConnections:
+                    description: |-
+                      Simultaneous connections to each port of a mailnode. Defaults to 1,000 for SMTP and 10,000 for IMAP and HTTPS.
+                      The defaults grow in proportion to a memory limit between 2Gi and 16Gi.
+                    nullable: true
+                    properties:
+                      https:
+                        description: For JMAP, webmail and the account pages.
+                        format: uint32
+                        maximum: 1000000
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                      imap:
+                        description: For each port of IMAP, POP3 and ManageSieve.
+                        format: uint32
+                        maximum: 1000000
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                      smtp:
+                        description: For port 25 and for each submission port.
+                        format: uint32
+                        maximum: 1000000
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                    type: object
+                  maxConnectionsPerAddress:
+                    description: The same for one IPv4 address or IPv6 /64. Defaults
+                      to 200 for SMTP, 500 for IMAP and 2,000 for HTTPS.
+                    nullable: true
+                    properties:
+                      https:
+                        description: For JMAP, webmail and the account pages.
+                        format: uint32
+                        maximum: 1000000
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                      imap:
+                        description: For each port of IMAP, POP3 and ManageSieve.
+                        format: uint32
+                        maximum: 1000000
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                      smtp:
+                        description: For port 25 and for each submission port.
+                        format: uint32
+                        maximum: 1000000
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                    type: object
+                type: object
               update:
                 description: Rolling update settings, used when the image, resources
                   or configuration of the mailnodes change.
@@ -3335,8 +3461,9 @@ spec:
               conditions:
                 description: |-
                   Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or
-                  replaced; reason UpdatePaused shows what an update is waiting for. Degraded: redundancy is reduced, an update
-                  failed (UpdateFailed), or a change cannot be applied, for example because a referenced Secret is missing.
+                  replaced, or partitions added; reasons UpdatePaused and WaitingForFormatLevel show what a change is waiting for.
+                  Degraded: redundancy is reduced, an update failed (UpdateFailed), or a change cannot be applied, for example
+                  because a referenced Secret is missing.
                   ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
                   CertificateReady (only with tls.issuerRef): the certificate's status in cert-manager. Paused: reconciliation is
                   paused by annotation.
@@ -3478,7 +3605,8 @@ spec:
                     minimum: 0
                     type: integer
                   total:
-                    description: Total number of partitions.
+                    description: Partitions in use. Less than spec.partitions while
+                      the cluster grows.
                     format: uint32
                     minimum: 0
                     type: integer
