@@ -15,6 +15,8 @@ use crate::{
 
 /// First byte of the key of a record with tagged fields.
 pub const TAGGED_KEY: u8 = 27;
+/// First byte of the key of a slot in the ring of remembered commands.
+const SLOT_KEY: u8 = 2;
 /// First bytes of the keys of a domain, a mailbox, DKIM keys, a list, a forwarding and a retired list.
 const RECORD_KINDS: [u8; 6] = [11, 14, 18, 19, 24, 26];
 
@@ -215,18 +217,28 @@ fn check_raised_level(group: u32, log: &[(u64, Command)], raised: Index, followe
     assert_eq!(directory(&late.store), directory(&positional.store));
     assert_eq!(directory(&installed.store), directory(&positional.store));
     if group != 0 {
-        assert_equal_but_for_save_dates(&late.store, &positional.store, group, log);
+        assert_equal_but_for_suffixes(&late.store, &positional.store, group, log);
     }
 }
 
-/// The value of a message may end with the time of one of the commands; all else is the same byte for byte.
-fn assert_equal_but_for_save_dates(raised: &Store, positional: &Store, group: u32, log: &[(u64, Command)]) {
+/// The value of a message may end with the time of one of the commands, and the slot of a remembered command with that
+/// command's mailbox; all else is the same byte for byte.
+fn assert_equal_but_for_suffixes(raised: &Store, positional: &Store, group: u32, log: &[(u64, Command)]) {
     let dates: Vec<_> = log.iter().map(|(_, command)| legacy::encode(&command.at)).collect();
     let (mut raised, mut positional) = (raised.backup(group).unwrap(), positional.backup(group).unwrap());
     while let Some(expected) = positional.next_pair().unwrap() {
         let mut found = raised.next_pair().unwrap().unwrap();
         if found.kind == PairKind::Message && found.value.len() > expected.value.len() {
             assert!(dates.contains(&found.value.split_off(expected.value.len())));
+        }
+        if found.key[0] == SLOT_KEY && found.value.len() > expected.value.len() {
+            let suffix = found.value.split_off(expected.value.len());
+            let mut commands =
+                log.iter().filter(|(_, command)| found.value.ends_with(&command.id.0.to_be_bytes()));
+            assert!(
+                commands
+                    .any(|(_, command)| command.op.mailbox().is_some_and(|id| suffix == id.0.to_be_bytes()))
+            );
         }
         assert_eq!(found, expected);
     }
@@ -244,7 +256,7 @@ proptest! {
     }
 
     #[test]
-    fn raising_the_level_only_adds_save_dates_in_a_partition(
+    fn raising_the_level_only_adds_save_dates_and_command_mailboxes_in_a_partition(
         log in log(partition_op()), raised in any::<Index>(), followed in any::<Index>()
     ) {
         check_raised_level(GROUP, &log, raised, followed);
