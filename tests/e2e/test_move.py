@@ -141,6 +141,8 @@ def fill(dev):
         # Two recipients, and long enough for a shared body.
         mail.send(dev.node(0)["smtp"], mail.message(SENDER, ALICE, "invoice", size=20_000), recipients=[ALICE, DAVE])
         mail.wait_for(lambda: alice.count("Invoices") == 1, within=60, what="the filtered message")
+        # Clears \Recent, as the session that idles there later would.
+        alice.ok("SELECT Invoices")
     mail.send(dev.node(0)["smtp"], mail.message(SENDER, ALICE, "blocked", attachment=b"data"))
     mail.wait_for(lambda: ask(dev, "quarantine", "list", "--mailbox", ALICE), within=60, what="the quarantined message")
 

@@ -125,7 +125,7 @@ pub(super) async fn list(target: &Target, format: Format) -> Result<(), Failure>
 
 async fn choose_target(admin: &AdminClient, mailbox: &GetMoveResponse) -> Result<u32, Failure> {
     let (address, partition) = (&mailbox.address, mailbox.partition);
-    let layout = Layout::from(admin.partition_usage(true).await.map_err(failure)?);
+    let layout = Layout::from(admin.partition_usage().await.map_err(failure)?);
     let listed = layout.movable.iter().find(|one| one.address == *address).cloned();
     // One that is not listed is being moved or is unavailable, and the mailnodes refuse it with that reason.
     let mailbox = listed.unwrap_or_else(|| rebalance::Mailbox {

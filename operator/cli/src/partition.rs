@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal as _};
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorumail_client::probe_mailbox;
 use quorumail_core::rebalance::{self, Goal, Mailbox, Partition};
 use quorumail_proto::admin::{ListPartitionUsageResponse, PartitionUsage};
 use serde::Serialize;
@@ -101,7 +100,7 @@ struct Change {
 /// The partitions as they will be once the moves in progress have finished.
 pub(super) struct Layout {
     pub(super) partitions: Vec<Partition>,
-    /// Without the mailboxes that are being moved, and those of probes.
+    /// Without the mailboxes that are being moved.
     pub(super) movable: Vec<Mailbox>,
 }
 
@@ -119,7 +118,7 @@ impl From<ListPartitionUsageResponse> for Layout {
             let (partition, bytes, load) = (listed.partition, listed.bytes, listed.writes_per_minute);
             let mailbox = Mailbox { address: listed.address, partition, bytes, load };
             match listed.destination {
-                None if !mailbox.address.starts_with(probe_mailbox::LOCAL_PART) => movable.push(mailbox),
+                None => movable.push(mailbox),
                 Some(destination) if destination != partition => {
                     for one in &mut partitions {
                         if one.number == partition {
@@ -129,7 +128,7 @@ impl From<ListPartitionUsageResponse> for Layout {
                         }
                     }
                 }
-                _ => {}
+                Some(_) => {}
             }
         }
         Self { partitions, movable }
@@ -157,7 +156,7 @@ async fn grow(target: &Target, format: Format, partitions: u32) -> Result<(), Fa
 }
 
 async fn list(target: &Target, format: Format) -> Result<(), Failure> {
-    let usage = target.connect().await?.partition_usage(false).await.map_err(failure)?;
+    let usage = target.connect().await?.partition_usage().await.map_err(failure)?;
     warn_of_unreachable_nodes(&usage);
     let rows: Vec<Row> = usage.partitions.iter().map(Row::from).collect();
     output::print(format, &rows, |rows| list_table(rows))
@@ -165,7 +164,7 @@ async fn list(target: &Target, format: Format) -> Result<(), Failure> {
 
 async fn rebalance(target: &Target, format: Format, args: &RebalanceArgs) -> Result<(), Failure> {
     let admin = target.connect().await?;
-    let usage = admin.partition_usage(true).await.map_err(failure)?;
+    let usage = admin.partition_usage().await.map_err(failure)?;
     if let Some(unavailable) = usage.partitions.iter().find(|one| one.room_bytes.is_none()) {
         return Err(Failure::Failed(format!(
             "partition {} is unavailable, so its size is unknown; see `quorumail status --partitions`",
@@ -336,21 +335,20 @@ mod tests {
             address: address.to_owned(),
             partition: 1,
             bytes,
-            writes_per_minute: 0.0,
             destination,
+            ..Default::default()
         };
         let layout = Layout::from(ListPartitionUsageResponse {
-            partitions: vec![partition(1, 15), partition(2, 0)],
+            partitions: vec![partition(1, 13), partition(2, 0)],
             mailboxes: vec![
                 mailbox("stays@example.org", 1, None),
-                mailbox("quorumail-probe-00aa@example.org", 2, None),
                 mailbox("returns@example.org", 4, Some(1)),
                 mailbox("leaves@example.org", 8, Some(2)),
             ],
             unreachable_nodes: Vec::new(),
         });
         let partitions: Vec<_> = layout.partitions.iter().map(|one| (one.bytes, one.room)).collect();
-        assert_eq!(partitions, [(7, Some(100)), (8, Some(92))]);
+        assert_eq!(partitions, [(5, Some(100)), (8, Some(92))]);
         assert_eq!(
             layout.movable.iter().map(|one| one.address.as_str()).collect::<Vec<_>>(),
             ["stays@example.org"]

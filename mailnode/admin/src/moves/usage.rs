@@ -157,7 +157,14 @@ impl MoveService {
             let unfinished = directory.mailbox_move(record.id).filter(|latest| !latest.phase.is_finished());
             let destination = unfinished
                 .map(|latest| if latest.phase == MovePhase::Undoing { latest.from.0 } else { latest.to.0 });
-            mailboxes.push(MailboxLoad { address, partition, bytes, writes_per_minute, destination });
+            mailboxes.push(MailboxLoad {
+                address,
+                partition,
+                bytes,
+                writes_per_minute,
+                destination,
+                messages,
+            });
         }
         mailboxes.sort_unstable_by(|a, b| a.address.cmp(&b.address));
         (total, mailboxes)

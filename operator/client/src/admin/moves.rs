@@ -9,6 +9,7 @@ use quorumail_proto::admin::{
 use tonic::{Response, Status, transport::Channel};
 
 use super::{AdminClient, AdminError, READ_DEADLINE, WRITE_DEADLINE, timed};
+use crate::probe_mailbox;
 
 /// A list of as many mailboxes as a directory listing may have is below this.
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
@@ -46,15 +47,13 @@ impl AdminClient {
         Ok(listed.await?.moves)
     }
 
-    /// The size, load and room of every partition and, if asked for, of its mailboxes.
-    pub async fn partition_usage(
-        &self,
-        with_mailboxes: bool,
-    ) -> Result<ListPartitionUsageResponse, AdminError> {
-        self.mailbox_moves(WRITE_DEADLINE, |mut node, deadline| async move {
-            node.list_partition_usage(timed(ListPartitionUsageRequest { with_mailboxes }, deadline)).await
-        })
-        .await
+    /// The size, load and room of every partition and of its mailboxes. As in other listings, probes are left out.
+    pub async fn partition_usage(&self) -> Result<ListPartitionUsageResponse, AdminError> {
+        let usage = self.mailbox_moves(WRITE_DEADLINE, |mut node, deadline| async move {
+            node.list_partition_usage(timed(ListPartitionUsageRequest { with_mailboxes: true }, deadline))
+                .await
+        });
+        Ok(without_probes(usage.await?))
     }
 
     async fn mailbox_moves<T, F, C>(&self, deadline: Duration, call: C) -> Result<T, AdminError>
@@ -68,4 +67,16 @@ impl AdminClient {
         });
         Ok(answered.await?.1)
     }
+}
+
+fn without_probes(mut usage: ListPartitionUsageResponse) -> ListPartitionUsageResponse {
+    for probe in usage.mailboxes.extract_if(.., |one| one.address.starts_with(probe_mailbox::LOCAL_PART)) {
+        if let Some(total) = usage.partitions.iter_mut().find(|one| one.partition == probe.partition) {
+            total.mailboxes = total.mailboxes.saturating_sub(1);
+            total.messages = total.messages.saturating_sub(probe.messages);
+            total.bytes = total.bytes.saturating_sub(probe.bytes);
+            total.writes_per_minute = (total.writes_per_minute - probe.writes_per_minute).max(0.0);
+        }
+    }
+    usage
 }
