@@ -20,7 +20,7 @@ use crate::metrics::Counters;
 use crate::types::{AppendRequest, LogId, term_of};
 
 /// The time between two announcements in a busy session.
-const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Adapts the requests of one session. The stream is cancel-safe. A commit that is still deferred when the input ends
 /// reaches the follower with the next session or heartbeat.

@@ -28,11 +28,11 @@ use crate::{
 };
 
 /// The most records that a batch waits for.
-const MAX_TARGET: usize = 16;
+const MAX_TARGET: usize = 32;
 /// A batch waits for its target until this long after the start of the previous one, plus [`DELAY_PER_RECORD`] for each
-/// record of the target: 3 ms at most.
+/// record of the target: under 11 ms.
 const BASE_DELAY: Duration = Duration::from_millis(1);
-const DELAY_PER_RECORD: Duration = Duration::from_micros(125);
+const DELAY_PER_RECORD: Duration = Duration::from_micros(300);
 
 /// What the pump counts.
 #[derive(Debug, Clone, Copy, Default)]

@@ -55,7 +55,7 @@ fn the_wait_is_bounded_and_ends_with_the_load() {
     let dir = TempDir::new().unwrap();
     let (journal, mut pump) = after_batch_of(1000, &dir);
     journal.append(records(1), || {});
-    assert!((Duration::from_millis(1)..=Duration::from_millis(3)).contains(&pump.batch_delay()));
+    assert!((Duration::from_millis(1)..=Duration::from_millis(11)).contains(&pump.batch_delay()));
 
     pump.step().unwrap();
 
