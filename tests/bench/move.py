@@ -69,7 +69,11 @@ def measure(dev, name, messages, size, moves):
         assert quorumail(dev, "mailbox", "usage", address)[0]["partition"] == target, "the move was undone"
         return seconds
 
+    def frozen():
+        return sum(metric(dev.node(node), "quorumail_mailbox_move_pause_seconds_sum") for node in range(3))
+
     _, at_rest = during(lambda: time.sleep(3), writer, reader)
+    frozen_before = frozen()
     times, pauses = zip(*(during(move, writer, reader) for _ in range(moves)), strict=True)
     after = quorumail(dev, "mailbox", "usage", address)[0]
     assert (after["messages"], after["bytes"]) == (before["messages"], before["bytes"]), (before, after)
@@ -80,6 +84,7 @@ def measure(dev, name, messages, size, moves):
         "longest wait without a move, ms": at_rest * 1000,
         "pause, median, ms": statistics.median(pauses) * 1000,
         "pause, longest, ms": max(pauses) * 1000,
+        "frozen for writes, mean, ms": (frozen() - frozen_before) / moves * 1000,
         "request to switch, median, s": seconds,
         "copied, messages/s": before["messages"] / seconds,
         "copied, MiB/s": before["bytes"] / seconds / (1 << 20),
