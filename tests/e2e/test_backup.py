@@ -547,10 +547,12 @@ def test_a_prune_that_is_killed_removes_nothing_that_is_needed_and_the_next_one_
 
 
 def test_who_waits_for_a_backup_sees_how_fast_it_goes_and_the_time_left(three, place):
-    # The long message takes a mailnode four seconds and more: it gives half of the rate to each of two groups.
-    wanted = rb"groups, .* uploaded .*[1-9][\d.]* [KM]iB/s [1-9]\d*s left"
+    # The bar appears after two seconds, and has time left only until the long message's last chunk is read. At this
+    # rate that takes about 15 seconds: a mailnode gives half of the rate to each of two groups.
+    # On a busy machine the backup's threads yield to all others, and the units are bytes and minutes.
+    wanted = rb"groups, .* uploaded .*[1-9][\d.]* ([KM]i)?B/s [1-9]\d*[smh] left"
     with Terminal() as terminal:
-        process = place.start(["backup", "now"], three, ["--rate", "512Ki"], errors=terminal.theirs)
+        process = place.start(["backup", "now"], three, ["--rate", "128Ki"], errors=terminal.theirs)
         text = terminal.shown(wanted)
         process.kill()
         process.communicate()
