@@ -234,7 +234,7 @@ async fn spreads_partitions_and_survives_a_crash(nodes: u32) {
         (config.heartbeat, config.election_timeout) = (Duration::from_millis(500), CALM);
     })
     .await;
-    request(&cluster, u64::from(nodes) - 1, nodes).await.unwrap();
+    request(&cluster, u64::from(nodes) - 1, nodes).await.expect("the growth is accepted");
     grown(&cluster, nodes).await;
     write(&cluster, 0, 1..=nodes).await;
     replicated(&cluster, 1..=nodes, 3).await;

@@ -188,7 +188,8 @@ impl Run {
             }
             Action::Late(which) if !self.proposed.is_empty() => {
                 // Often one of the last, which may still fit.
-                let skipped = if number % 2 == 0 { self.proposed.len().saturating_sub(4) } else { 0 };
+                let skipped =
+                    if number.is_multiple_of(2) { self.proposed.len().saturating_sub(4) } else { 0 };
                 let (group, op, body) = which.get(&self.proposed[skipped..]).clone();
                 let outcome = self.moved.run(group, op, &body);
                 assert!(
