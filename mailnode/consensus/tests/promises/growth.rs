@@ -256,7 +256,7 @@ async fn twelve_nodes_spread_their_partitions_and_survive_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a release build, and thousands of file descriptors"]
+#[ignore = "needs an idle machine, and thousands of file descriptors"]
 async fn the_largest_cluster_spreads_its_partitions_and_survives_a_crash() {
     spreads_partitions_and_survives_a_crash(32).await;
 }
