@@ -298,7 +298,9 @@ def test_a_policy_for_a_missing_cluster_counts_as_overdue_and_says_what_helps(se
     service.kubectl("-n", NAMESPACE, "delete", "backuppolicy/astray", "--timeout=30s")
 
 
-def test_a_backup_without_an_s3_service_fails_with_a_reason_and_blocks_nothing(service, s3):
+def test_a_backup_without_an_s3_service_fails_with_a_reason_and_blocks_nothing(service, s3, request):
+    # The short deadline must not reach later tests if this one fails.
+    request.addfinalizer(lambda: service.apply(policy(s3)))
     before = s3.manifests()
     s3.stop()
     try:

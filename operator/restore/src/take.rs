@@ -172,11 +172,14 @@ pub async fn take(
 ) -> Result<Taken, TakeError> {
     let meter = Meter::new(progress);
     let mut lease = None;
-    // Who cannot reach the repository learns that, and not that time was up.
-    let mut repository = repository.clone();
-    repository.limits.retry_for = repository.limits.retry_for.min(options.deadline / 2);
-    let run = within(admin, &repository, options, &meter, &mut lease);
-    let outcome = timeout(options.deadline, run).await.unwrap_or_else(|_| {
+    let begun = Instant::now();
+    // Retries end before the deadline, so that the run reports the repository's own error.
+    let mut config = repository.clone();
+    config.limits.retry_for = config.limits.retry_for.min(options.deadline / 2);
+    let repository = open(&config, options.deadline).await?;
+    let run = within(admin, &config, &repository, options, begun, &meter, &mut lease);
+    let left = options.deadline.saturating_sub(begun.elapsed());
+    let outcome = timeout(left, run).await.unwrap_or_else(|_| {
         let TakeProgress { groups_done, groups, .. } = meter.now();
         Err(TakeError::Deadline { deadline: options.deadline, groups_done, groups })
     });
@@ -187,15 +190,26 @@ pub async fn take(
     outcome
 }
 
+/// A silent object store, or the backoff before a last retry, can use up the whole deadline. That is reported as an
+/// unreachable repository: a longer deadline would not help.
+async fn open(config: &RepositoryConfig, deadline: Duration) -> Result<Repository, RepositoryError> {
+    timeout(deadline, Repository::create_or_open(config.clone())).await.unwrap_or_else(|_| {
+        Err(RepositoryError::Unreachable {
+            location: config.location.to_string(),
+            reason: format!("no response within the deadline of {} s", deadline.as_secs()),
+        })
+    })
+}
+
 async fn within(
     admin: &AdminClient,
     config: &RepositoryConfig,
+    repository: &Repository,
     options: &TakeOptions,
+    begun: Instant,
     meter: &Meter<'_>,
     lease: &mut Option<Lease>,
 ) -> Result<Taken, TakeError> {
-    let begun = Instant::now();
-    let repository = Repository::create_or_open(config.clone()).await?;
     let status = admin.cluster_status().await?;
     if status.cluster.is_empty() {
         return Err(TakeError::NoCluster);
@@ -210,7 +224,7 @@ async fn within(
     let copier = Copier { admin, config, options, meter, cluster: &status.cluster };
     let groups = copier.copy(all, parent.as_ref().map_or(&[], |parent| parent.groups.as_slice())).await?;
     let groups = copier.add_new_partitions(groups).await?;
-    let groups = copier.follow_moves(&repository, groups).await?;
+    let groups = copier.follow_moves(repository, groups).await?;
     let mut taken = taken(started, &groups);
     let resources = match &options.resources {
         Some(resources) => {
@@ -500,5 +514,38 @@ impl<'p> Meter<'p> {
             sum.total_bytes += group.total_bytes.max(group.bytes);
         }
         sum
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use quorumail_backup::{BackupKey, Limits, S3};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_store_that_is_silent_until_the_deadline_is_reported_as_unreachable() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let s3 = S3 {
+            endpoint: format!("http://{address}"),
+            bucket: "mail".into(),
+            prefix: String::new(),
+            region: String::new(),
+            access_key: "access".into(),
+            secret_key: "secret".into(),
+            force_path_style: true,
+            ca_pem: None,
+        };
+        let key = BackupKey::parse(b"a passphrase that nobody guesses").unwrap();
+        let config = RepositoryConfig { location: Location::S3(s3), key, limits: Limits::default() };
+
+        let error = open(&config, Duration::from_secs(1)).await.map(drop).unwrap_err();
+
+        assert_eq!(error.reason(), "Unreachable");
+        let text = error.to_string();
+        assert!(text.contains(&address) && text.contains("deadline of 1 s"), "{text}");
     }
 }
