@@ -19,9 +19,9 @@ def named(*paths):
 
 def main():
     known = set(re.findall(r"^\| `(\w+)`", (ROOT / "docs/reference/metrics.md").read_text(), re.M))
-    sampled = named(*ROOT.glob("mailnode/*/src/**/metrics.rs"), *ROOT.glob("mailnode/*/src/**/metrics/*.rs"))
+    sampled = named(*ROOT.glob("mailnode/**/src/**/metrics.rs"), *ROOT.glob("mailnode/**/src/**/metrics/*.rs"))
     there = {name if name.startswith("process_") else f"quorumail_{name}" for name in sampled}
-    whole = named(*ROOT.glob("operator/**/src/**/*.rs"), *ROOT.glob("mailnode/*/src/**/*.rs"))
+    whole = named(*ROOT.glob("operator/**/src/**/*.rs"), *ROOT.glob("mailnode/**/src/**/*.rs"))
     there |= {name for name in whole if name.startswith("quorumail_")}
     for name in sorted(there - known):
         print(f"{name} is missing in docs/reference/metrics.md", file=sys.stderr)

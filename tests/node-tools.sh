@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Installs the npm packages that mailnode/webmail/package-lock.json pins, unless they are cached: the webmail's
+# Installs the npm packages that mailnode/api/webmail/package-lock.json pins, unless they are cached: the webmail's
 # libraries, its linters, and peers for the tests. Prints the directory that holds their node_modules.
 set -euo pipefail
 tests=$(cd "$(dirname "$0")" && pwd)
-source=$tests/../mailnode/webmail
+source=$tests/../mailnode/api/webmail
 target=$HOME/.cache/quorumail/tools/node
 
 mkdir -p "$target"

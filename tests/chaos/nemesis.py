@@ -9,7 +9,7 @@ import random
 import time
 
 # Free bytes of a disk of 2 GiB: between the marks below which no new mail is taken and nothing is written at all (256 and
-# 128 MiB, mailnode/access/src/disk.rs), and below both.
+# 128 MiB, mailnode/mail/access/src/disk.rs), and below both.
 NEARLY_FULL = [192 << 20, 96 << 20]
 # For the cluster to be whole again after a phase. Generous: the machine may be slow, and a disk may have to be refilled.
 WHOLE_WITHIN = 180

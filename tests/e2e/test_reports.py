@@ -25,7 +25,7 @@ from test_domain_auth import Dns, records, verify_all
 from test_remote import sink
 from test_tenants import PASSWORD, domain, mailbox, resource
 
-SAMPLES = Path(__file__).resolve().parents[2] / "mailnode/feedback/tests/samples"
+SAMPLES = Path(__file__).resolve().parents[2] / "mailnode/formats/feedback/tests/samples"
 DMARC, TLS, COMPLAINT = ((SAMPLES / name).read_text() for name in ["dmarc.xml", "tls.json", "complaint.eml"])
 RUA, REPORTER = "reports@example.org", "noreply@receiver.example"
 NAMES = {

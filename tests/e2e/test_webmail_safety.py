@@ -134,7 +134,7 @@ def assert_no_contact(page, spy):
 
 
 def hostile_cases(spy):
-    table = (ROOT / "mailnode" / "sanitize" / "tests" / "hostile.txt").read_text()
+    table = (ROOT / "mailnode/formats/sanitize/tests/hostile.txt").read_text()
     cases = dict(case.split("\n", 1) for case in table.split("\n== ")[1:])
     return {name: html.replace("SERVER", spy.url).replace("RUN", "top.ran=1") for name, html in cases.items()}
 

@@ -1,4 +1,4 @@
-"""Checks the dependency rules between the workspace's crates (docs/architecture.md), from `cargo metadata`."""
+"""Checks the dependency rules between the workspace's crates (CONTRIBUTING.md), from `cargo metadata`."""
 
 import json
 import re
@@ -10,19 +10,11 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PREFIX = "quorumail-"
 
-# A crate depends only on crates in earlier rows. Dependencies of tests are free.
-MAILNODE = [
-    ["proto", "journal", "listener", "volume", "logging", "events", "memory", "metrics", "message", "password"],
-    ["oidc", "sanitize", "webmail"],
-    ["model", "config", "smtp-client", "authentication", "consensus", "screening", "trace", "feedback", "text"],
-    ["smtp", "imap", "pop3", "managesieve", "sieve", "store", "delivery", "filter"],
-    ["replica", "backup", "mover"],
-    ["access", "net"],
-    ["lists", "quarantine", "session"],
-    ["pipeline", "maintenance"],
-    ["admin", "web", "jmap"],
-    ["server"],
-]
+# The folders of mailnode/. A crate depends only on crates in its own folder or in an earlier one. Dependencies of tests
+# are free.
+LAYERS = ["base", "formats", "storage", "protocols", "mail", "api", "server"]
+MAILNODE = [[path.parent.name for path in (ROOT / "mailnode" / layer).rglob("Cargo.toml")] for layer in LAYERS]
+# Each of these depends only on crates in earlier rows.
 OPERATOR = [
     ["crds"],
     ["client", "report"],
@@ -43,6 +35,9 @@ PROTOCOL_SERVERS = {"smtp", "imap", "pop3", "managesieve"}
 # Direct or indirect dependencies that a crate must not have.
 FORBIDDEN = {
     **{crate: {"consensus", "delivery", "server"} | PROTOCOL_SERVERS for crate in OPERATOR_CRATES},
+    **{crate: {"model", "consensus"} for crate in PROTOCOL_SERVERS | {"journal"}},
+    "consensus": {"model"},
+    "store": {"consensus"},
     "delivery": {"store"},
 }
 KUBERNETES_CLIENT = re.compile(r"\bkube::(?:\{[^;]*?\b)?(?:Api|Client|client|runtime)\b")
@@ -59,11 +54,12 @@ def violations(graph: Graph) -> Iterator[str]:
     """One message for each broken rule."""
     for crate, direct in sorted(graph.items()):
         if crate not in ROW:
-            yield f"{crate} has no row; add it to tests/lint/layout.py"
+            yield f"{crate} has no row; put it in a layer of mailnode/, or add it to tests/lint/layout.py"
             continue
         everything = reachable(graph, crate)
         for dependency in sorted(direct):
-            if ROW.get(dependency, -1) >= ROW[crate]:
+            row = ROW.get(dependency, -1)
+            if row > ROW[crate] or row == ROW[crate] >= len(LAYERS):
                 yield f"{crate} depends on {dependency}, which is not in an earlier row"
             if dependency in PROTOCOL_SERVERS and crate not in ("server", "fuzz"):
                 yield f"{crate} depends on {dependency}; only server may depend on a protocol server"

@@ -7,7 +7,8 @@ import layout
 
 @pytest.mark.parametrize(("crate", "dependency", "message"), [
     ("cli", "controller", "cli depends on controller, which is not in an earlier row"),
-    ("consensus", "model", "consensus depends on model, which is not in an earlier row"),
+    ("consensus", "model", "consensus must not depend on model"),
+    ("config", "text", "config depends on text, which is not in an earlier row"),
     ("pipeline", "smtp", "pipeline depends on smtp; only server may"),
     ("client", "replica", "client must not depend on consensus"),
     ("core", "backup", "core depends on store"),

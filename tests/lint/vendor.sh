@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that mailnode/webmail/vendor/ holds the library versions that package.json pins. --write updates it.
+# Checks that mailnode/api/webmail/vendor/ holds the library versions that package.json pins. --write updates it.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 modules=$(tests/node-tools.sh)/node_modules
@@ -21,9 +21,9 @@ for package in preact squire-rte dompurify; do
 done
 
 if [ "${1:-}" = --write ]; then
-  rm -f mailnode/webmail/vendor/*
-  cp "$expected"/* mailnode/webmail/vendor/
-elif ! diff -rq "$expected" mailnode/webmail/vendor; then
+  rm -f mailnode/api/webmail/vendor/*
+  cp "$expected"/* mailnode/api/webmail/vendor/
+elif ! diff -rq "$expected" mailnode/api/webmail/vendor; then
   echo "the vendored libraries differ from package.json; run tests/lint/vendor.sh --write" >&2
   exit 1
 fi

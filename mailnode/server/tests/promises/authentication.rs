@@ -106,7 +106,7 @@ async fn a_cluster_that_only_watches_takes_mail_that_its_domain_disowns() {
 
 /// Cargo runs tests in the folder of their crate.
 pub fn rsa() -> Vec<u8> {
-    std::fs::read("../authentication/tests/keys/rsa-2048.pk8").unwrap()
+    std::fs::read("../formats/authentication/tests/keys/rsa-2048.pk8").unwrap()
 }
 
 pub fn domain_with_keys(domain: &str, revision: &str, keys: Vec<DkimKey>) -> DirectoryChange {

@@ -1,1 +1,1 @@
-../../../../mailnode/feedback/tests/samples/dmarc.xml
+../../../../mailnode/formats/feedback/tests/samples/dmarc.xml

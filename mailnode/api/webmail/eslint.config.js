@@ -4,7 +4,7 @@ import js from "@eslint/js";
 import globals from "globals";
 
 export default [
-  { ignores: ["mailnode/webmail/vendor/"] },
+  { ignores: ["mailnode/api/webmail/vendor/"] },
   js.configs.recommended,
   {
     rules: {
@@ -21,7 +21,7 @@ export default [
     },
   },
   {
-    files: ["mailnode/webmail/app/**"],
+    files: ["mailnode/api/webmail/app/**"],
     languageOptions: { globals: globals.browser },
     rules: {
       "no-restricted-syntax": [
@@ -30,5 +30,5 @@ export default [
       ],
     },
   },
-  { files: ["tests/**", "mailnode/webmail/tests/**"], languageOptions: { globals: globals.node } },
+  { files: ["tests/**", "mailnode/api/webmail/tests/**"], languageOptions: { globals: globals.node } },
 ];
