@@ -698,7 +698,7 @@ async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
     }
     if let (Some(keep), Some(newest)) = (&args.keep_archive, backups.first()) {
         let since = jiff::Timestamp::now().checked_sub(keep.duration()).unwrap_or(jiff::Timestamp::MIN);
-        let since = quorumail_model::Timestamp(since.as_millisecond());
+        let since = quorumail_types::Timestamp(since.as_millisecond());
         let uid = &newest.cluster.uid;
         retention.archive = Some(ArchiveKept::new(uid, since, &repository.window(uid).await?));
     }
@@ -773,7 +773,7 @@ mod tests {
         };
         let draft = ManifestDraft {
             cluster: Cluster { name: String::new(), namespace: String::new(), uid: "c".to_owned() },
-            started: quorumail_model::Timestamp(1_700_000_000_000),
+            started: quorumail_types::Timestamp(1_700_000_000_000),
             parent: None,
             trigger: Trigger::Policy("nightly".to_owned()),
             groups: Vec::new(),

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::{civil::DateTime, tz::TimeZone};
 use quorumail_backup::BackupId;
-use quorumail_model::Timestamp;
 use quorumail_restore::restore::{
     self, Chosen, RestoreError, RestoreProgress, RestoreRequest, Restored, Scope, Until, Which,
     files::{Files, restore_to_files},
 };
+use quorumail_types::Timestamp;
 
 use crate::{
     Failure,

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use quorumail_model::Revision;
+use quorumail_types::Revision;
 
 use crate::admin::Listing;
 

@@ -341,7 +341,7 @@ fn ten_thousand_mailboxes_and_their_secrets_have_room() {
             Arc::new(mailbox)
         })
         .collect();
-    let mut list = List::new(quorumail_backup::MAX_RESOURCES);
+    let mut list = List::new(quorumail_types::MAX_BACKUP_RESOURCES_BYTES);
     members.objects().for_each(|object| list.add(&object).unwrap());
     for (name, wanted) in members.secrets() {
         let mut secret = Secret::default();
@@ -350,5 +350,5 @@ fn ten_thousand_mailboxes_and_their_secrets_have_room() {
         list.add(&part_of(&secret, &wanted).0).unwrap();
     }
     let bytes = list.finish().len();
-    assert!(bytes < quorumail_backup::MAX_RESOURCES / 2, "{bytes} bytes");
+    assert!(bytes < quorumail_types::MAX_BACKUP_RESOURCES_BYTES / 2, "{bytes} bytes");
 }

@@ -238,11 +238,11 @@ pub struct DkimKey {
     pub private: Vec<u8>,
 }
 
-impl From<&quorumail_model::DkimKey> for DkimKey {
-    fn from(key: &quorumail_model::DkimKey) -> Self {
+impl From<&quorumail_types::DkimKey> for DkimKey {
+    fn from(key: &quorumail_types::DkimKey) -> Self {
         let algorithm = match key.algorithm {
-            quorumail_model::DkimAlgorithm::Rsa => authentication::Algorithm::Rsa,
-            quorumail_model::DkimAlgorithm::Ed25519 => authentication::Algorithm::Ed25519,
+            quorumail_types::DkimAlgorithm::Rsa => authentication::Algorithm::Rsa,
+            quorumail_types::DkimAlgorithm::Ed25519 => authentication::Algorithm::Ed25519,
         };
         Self { selector: key.selector.clone(), algorithm, private: key.private.to_vec() }
     }
@@ -319,7 +319,7 @@ pub struct DesiredMailbox {
     pub quota_bytes: u64,
     /// Zero: no limit.
     pub quota_messages: u64,
-    /// Its own sending limit, as in [`MailboxRecord::recipients_per_hour`](quorumail_model::MailboxRecord).
+    /// Its own sending limit, as in `MailboxRecord::recipients_per_hour`.
     pub recipients_per_hour: u32,
     /// When its old mail is deleted or archived.
     pub retention: Option<admin::Retention>,
@@ -367,7 +367,7 @@ impl DesiredMailbox {
             quota_bytes: quota.and_then(|q| q.storage.as_ref()).map_or(0, |s| s.bytes()),
             quota_messages: quota.and_then(|q| q.messages).map_or(0, u64::from),
             recipients_per_hour: spec.sending_limits.map_or(0, |limits| {
-                limits.recipients_per_hour.unwrap_or(quorumail_model::MailboxRecord::UNLIMITED)
+                limits.recipients_per_hour.unwrap_or(quorumail_types::UNLIMITED_RECIPIENTS)
             }),
             retention: crate::retention::to_proto(spec.retention.as_ref()),
             suspended: spec.suspended,
@@ -530,7 +530,7 @@ impl FingerprintKey {
         if mailbox.recipients_per_hour != 0 {
             hash.text("sendingLimits");
             hash.number(mailbox.recipients_per_hour.into());
-            limit = quorumail_model::Revision::SENDING_LIMIT_MARK;
+            limit = quorumail_types::Revision::SENDING_LIMIT_MARK;
         }
         // Those that forward nothing keep the revision that they have.
         if !mailbox.forward_to.is_empty() {
@@ -548,7 +548,7 @@ impl FingerprintKey {
         }
         hash.text("sendAs");
         hash.list(&mailbox.send_as);
-        mailbox.owner.mark(&(hash.finish() + &marks + filters + quorumail_model::Revision::SEND_AS_SUFFIX))
+        mailbox.owner.mark(&(hash.finish() + &marks + filters + quorumail_types::Revision::SEND_AS_SUFFIX))
     }
 
     /// The revision of a mailing list.
@@ -625,7 +625,7 @@ impl Fields {
                 self.text(&time.map(|millis| millis.to_string()).unwrap_or_default());
             }
         }
-        quorumail_model::Revision::SIEVE_MARK
+        quorumail_types::Revision::SIEVE_MARK
     }
 
     /// Adds a mailbox's retention, if it has one, and returns the mark for its revision.
@@ -635,7 +635,7 @@ impl Fields {
         };
         self.text("retention");
         [trash_seconds, junk_seconds, archive_seconds].into_iter().for_each(|seconds| self.number(seconds));
-        quorumail_model::Revision::RETENTION_MARK
+        quorumail_types::Revision::RETENTION_MARK
     }
 
     /// Adds whether the user may forward mail, if that is set, and returns the mark for the revision.
@@ -643,7 +643,7 @@ impl Fields {
         let Some(is_allowed) = is_allowed else { return "" };
         self.text("allowUserForwarding");
         self.number(u64::from(is_allowed));
-        quorumail_model::Revision::USER_FORWARDING_MARK
+        quorumail_types::Revision::USER_FORWARDING_MARK
     }
 
     /// Adds the settings, if there are any, and returns the mark that announces them in the fingerprint.
@@ -653,7 +653,7 @@ impl Fields {
         [junk, quarantine, reject].into_iter().for_each(|threshold| self.number(u64::from(*threshold)));
         self.list(allow);
         self.list(deny);
-        quorumail_model::Revision::FILTERS_MARK
+        quorumail_types::Revision::FILTERS_MARK
     }
 
     /// Returns the mark of the fingerprint. Mailboxes without shares keep their revision.
@@ -667,7 +667,7 @@ impl Fields {
             [&grant.grantee, &grant.folder, &grant.rights].into_iter().for_each(|text| self.text(text));
             [grant.send_as, grant.selected].into_iter().for_each(|flag| self.number(flag.into()));
         }
-        quorumail_model::Revision::SHARES_MARK
+        quorumail_types::Revision::SHARES_MARK
     }
 
     fn finish(self) -> String {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorumail_model::support::{DESK_REGISTRY, DeskRegistration, registration_prefix};
+use quorumail_types::support::{DESK_REGISTRY, DeskRegistration, registration_prefix};
 
 use crate::{
     Desk, DeskError, Scope,

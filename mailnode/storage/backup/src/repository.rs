@@ -31,7 +31,7 @@ pub(crate) const READS_AT_ONCE: usize = 8;
 /// Bytes of manifests that are read at once; a longer one is read alone.
 const MANIFEST_BYTES_AT_ONCE: u64 = 16 << 20;
 /// Longest JSON of resources, in bytes.
-pub const MAX_RESOURCES: usize = 64 << 20;
+pub const MAX_RESOURCES: usize = quorumail_types::MAX_BACKUP_RESOURCES_BYTES;
 
 /// The object `repository.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! The mail data model: identifiers, records, commands, queries, their encodings, and the format levels.
+//! The mail data model: records, commands, queries, their encodings, and the format levels.
 //!
 //! This crate does no I/O. `quorumail-store` applies the commands and answers the queries; a crate that only builds or
 //! reads them depends on this one instead. `docs/reference/formats.md` describes the encodings and how to change them.
@@ -14,7 +14,6 @@ mod flag_table;
 mod folder_marks;
 mod greylist;
 mod held;
-mod ids;
 pub mod legacy;
 mod levels;
 mod limits;
@@ -30,16 +29,19 @@ mod query;
 mod records;
 mod reports;
 mod retention;
-mod revision;
 mod security;
 mod shared_body;
 mod sharing;
-pub mod support;
 pub mod tagged;
 pub mod uids;
 
 use quorumail_message::Address;
 pub use quorumail_message::MailParameters;
+pub use quorumail_types::{
+    BodyId, CommandId, DkimAlgorithm, DkimKey, Flag, Flags, FolderId, Founding, ListId, ListPart, MAX_SHARES,
+    MailboxId, ModSeq, MoveId, PartitionId, QueueId, Revision, Rights, Timestamp, Uid, UidValidity,
+    UnknownRight, UploadId, support,
+};
 
 pub use auto_reply::AutoReply;
 pub use command::{Command, CommandError, TAGGED_COMMAND_FORMAT};
@@ -55,10 +57,6 @@ pub use flag_table::{FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges, UidRange}
 pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
-pub use ids::{
-    BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, MoveId, PartitionId, QueueId,
-    Timestamp, Uid, UidValidity, UploadId,
-};
 pub use legacy::COMMAND_FORMAT;
 pub use levels::{
     FORWARDING_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL, RETIRING_LEVEL, TAGGED_LEVEL,
@@ -68,7 +66,7 @@ pub use limits::{
     MAX_HELD_POSTS, MAX_LIST_BYTES, MAX_LIST_MEMBERS, MAX_RESTORED, MAX_SUBSCRIBERS, MAX_UNDELETED,
     SUSPENDING_BOUNCES,
 };
-pub use lists::{ListPart, ListPost, PostState, Subscriber, SubscriberChange};
+pub use lists::{ListPost, PostState, Subscriber, SubscriberChange};
 pub use mail_settings::{MAX_USER_FORWARDED_TO, MAX_USER_SENDERS, MailSettings};
 pub use moves::{
     MAX_MOVE_REASON_BYTES, MAX_UNFINISHED_MOVES, MoveChange, MovePhase, MoveRecord, MoveStep, MovedRecord,
@@ -84,21 +82,17 @@ pub use query::{
     FolderChanges, FoundMessage, MessageError, Octets, QUERY_FORMAT, Query, REPLY_FORMAT, Reply, Selection,
 };
 pub use records::{
-    DeletedMessage, DkimAlgorithm, DkimKey, DomainRecord, Flag, Flags, FolderInfo, Forwarding, ListMember,
-    ListRecord, ListRole, ListSecret, MailboxRecord, MessageMeta, Permissions, Posting, QueueClass,
-    QueueEntry, QueueRecipient, Quota, SpecialUse, StoreFlags, StsMode, Subscription, Usage,
+    DeletedMessage, DomainRecord, FolderInfo, Forwarding, ListMember, ListRecord, ListRole, ListSecret,
+    MailboxRecord, MessageMeta, Permissions, Posting, QueueClass, QueueEntry, QueueRecipient, Quota,
+    SpecialUse, StoreFlags, StsMode, Subscription, Usage,
 };
 pub use reports::{MAX_DAILY_REPORT_BYTES, MAX_DAILY_REPORTS, REPORT_RETENTION_DAYS, StoredReport};
 pub use retention::Retention;
-pub use revision::Revision;
 pub use security::{
     AccountSecurity, AppPassword, BrowserSession, FREE_CODE_ATTEMPTS, MAX_APP_PASSWORDS,
     MAX_BROWSER_SESSIONS, MAX_RECOVERY_CODES, MAX_SECURITY_LABEL_BYTES, SecretHash, SecurityChange,
     StoredSessions, Totp,
 };
 pub use shared_body::{ContentHash, SharedBody};
-pub use sharing::{
-    AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, MAX_SHARES, Rights, Share, StoredAcl,
-    UnknownRight,
-};
+pub use sharing::{AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, Share, StoredAcl};
 pub use uids::FolderUids;

@@ -5,44 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, BOUNCE_MEMORY_MILLIS, ListId, QueueId, SUSPENDING_BOUNCES, Timestamp};
 
-/// What an address of a mailing list is for. The local part is the list's own with a word behind it, and some have a
-/// token after `+`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ListPart {
-    /// `list@`: a message for its members.
-    Post,
-    /// `list-bounces@`: what comes back from members.
-    Bounces(String),
-    /// `list-join@`: the sender wants to become a member.
-    Join,
-    /// `list-leave@`: the sender wants to be one no more.
-    Leave,
-    /// `list-confirm+token@`: yes, it was I who asked.
-    Confirm(String),
-    /// `list-moderate+token@`: what a moderator says.
-    Moderate(String),
-    /// `list-owner@`: a message for its owners.
-    Owner,
-}
-
-impl ListPart {
-    /// Splits a local part in lower case into that of a list and what the rest means.
-    pub fn split(local: &str) -> Option<(&str, Self)> {
-        let (stem, token) = local.split_once('+').unwrap_or((local, ""));
-        let (list, word) = stem.rsplit_once('-')?;
-        let part = match word {
-            "bounces" => Self::Bounces(token.to_owned()),
-            "join" => Self::Join,
-            "leave" => Self::Leave,
-            "confirm" => Self::Confirm(token.to_owned()),
-            "moderate" => Self::Moderate(token.to_owned()),
-            "owner" => Self::Owner,
-            _ => return None,
-        };
-        Some((list, part))
-    }
-}
-
 /// A message to a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListPost {

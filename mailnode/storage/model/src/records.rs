@@ -1,13 +1,12 @@
 //! Records of the replicated state: domains, mailboxes, mailing lists, folders, messages and queue entries.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use quorumail_message::{Address, Domain};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    FilterPolicy, FolderId, ListId, MailboxId, ModSeq, PartitionId, QueueId, Timestamp, Uid, UidValidity,
+    FilterPolicy, Flags, FolderId, ListId, MailboxId, ModSeq, PartitionId, QueueId, Timestamp, Uid,
+    UidValidity,
 };
 
 /// A domain that this cluster receives mail for.
@@ -26,26 +25,6 @@ pub struct DomainRecord {
     pub filters: FilterPolicy,
 }
 
-/// A key that mail of a domain is signed with. RFC 6376 3.1, RFC 8463.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DkimKey {
-    /// Names it under the domain: the first labels before `_domainkey`.
-    pub selector: String,
-    /// How it signs.
-    pub algorithm: DkimAlgorithm,
-    /// PKCS #8, DER. Secret: never printed.
-    pub private: Bytes,
-}
-
-impl std::fmt::Debug for DkimKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DkimKey")
-            .field("selector", &self.selector)
-            .field("algorithm", &self.algorithm)
-            .finish_non_exhaustive()
-    }
-}
-
 /// What others do with mail for a domain whose connection is not as its MTA-STS policy says. RFC 8461 3.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StsMode {
@@ -53,15 +32,6 @@ pub enum StsMode {
     Testing,
     /// They do not send it.
     Enforce,
-}
-
-/// How a DKIM key signs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum DkimAlgorithm {
-    /// `rsa-sha256`, RFC 6376 3.3.1.
-    Rsa,
-    /// `ed25519-sha256`, RFC 8463.
-    Ed25519,
 }
 
 /// An account: an address, its credentials and limits. Lives in the directory; its mail lives in `partition`.
@@ -119,7 +89,7 @@ pub struct MailboxRecord {
 
 impl MailboxRecord {
     /// The `recipients_per_hour` of a mailbox that is exempt from the cluster's sending limit.
-    pub const UNLIMITED: u32 = u32::MAX;
+    pub const UNLIMITED: u32 = quorumail_types::UNLIMITED_RECIPIENTS;
 
     /// Whether the administrator has forbidden the user's forwarding and Sieve `redirect`.
     pub fn forbids_user_forwarding(&self) -> bool {
@@ -272,14 +242,6 @@ pub enum SpecialUse {
     Sent,
     Trash,
 }
-
-/// A system flag or keyword in its normal form: `\Seen`, `\Answered`, `\Flagged`, `\Deleted`, `\Draft` as written
-/// here, keywords as the first client wrote them but compared without case.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Flag(pub String);
-
-/// The flags of a message, in a fixed order.
-pub type Flags = BTreeSet<Flag>;
 
 /// RFC 9051 6.4.6: how STORE changes flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,8 +16,8 @@ use quorumail_crds::{
     sharing::{Share, ShareRole},
 };
 use quorumail_message::Address;
-use quorumail_model::{MAX_SHARES, Rights};
 use quorumail_proto::admin;
+use quorumail_types::{MAX_SHARES, Rights};
 use serde::{Deserialize, Serialize};
 
 use super::plan::{Plan, Verdict, is_leaving, uid};

@@ -11,7 +11,7 @@ use quorumail_crds::{
     condition::{Observed, kind, reason},
     mailinglist::{ListRole, Posting, Subscription},
 };
-use quorumail_model::ListPart;
+use quorumail_types::ListPart;
 
 use super::plan::{Plan, Verdict, uid};
 use crate::directory::{DesiredDomain, DesiredList, Listing};

@@ -82,7 +82,7 @@ pub fn record(batch: &mut Batch, entry: Entry) {
         .iter()
         .any(|name| entry.action.starts_with(name));
     if let Some(prefix) =
-        quorumail_model::support::account_audit_prefix(&entry.target).filter(|_| !is_routine)
+        quorumail_types::support::account_audit_prefix(&entry.target).filter(|_| !is_routine)
     {
         batch.put(format!("{prefix}{}", entry.id), &entry);
     }

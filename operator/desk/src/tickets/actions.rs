@@ -283,7 +283,7 @@ fn close(edit: &mut Edit<'_>, closing: Closing, event: Event) {
     edit.ticket.dismissed = closing == Closing::Dismissed;
     let detail = match closing {
         Closing::Dismissed => "Dismissed as spam or a duplicate. No mail was sent.",
-        _ if is_mailed => quorumail_model::support::CLOSED_WITH_MAIL,
+        _ if is_mailed => quorumail_types::support::CLOSED_WITH_MAIL,
         _ => "No mail was sent.",
     };
     edit.audit(&event.actor, "close", detail);

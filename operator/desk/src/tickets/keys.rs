@@ -1,7 +1,7 @@
 //! The keys of all ticket records. Numbers are padded so that keys sort as the numbers do.
 
 use jiff::Timestamp;
-use quorumail_model::support;
+use quorumail_types::support;
 
 /// `ticket/NUMBER`: a [`Ticket`](super::Ticket).
 pub(super) const TICKETS: &str = "ticket/";

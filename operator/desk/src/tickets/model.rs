@@ -7,11 +7,11 @@ use super::text;
 use crate::{DeskError, mailbox::MessageRef};
 
 /// Characters in a subject.
-pub const MAX_SUBJECT_CHARS: usize = quorumail_model::support::MAX_SUBJECT_CHARS;
+pub const MAX_SUBJECT_CHARS: usize = quorumail_types::support::MAX_SUBJECT_CHARS;
 /// Characters in the name of a requester or a file.
 pub const MAX_NAME_CHARS: usize = 100;
 /// Characters in a message or a note.
-pub const MAX_TEXT_CHARS: usize = quorumail_model::support::MAX_TEXT_CHARS;
+pub const MAX_TEXT_CHARS: usize = quorumail_types::support::MAX_TEXT_CHARS;
 /// Staff are warned when a quarter of the promised time is left, but no earlier than this before the deadline.
 const MAX_WARNING_LEAD: SignedDuration = SignedDuration::from_hours(4);
 

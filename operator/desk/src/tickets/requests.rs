@@ -3,7 +3,7 @@
 //! The mailnodes leave each request among the desk's records. It is deleted in the batch that holds its effects.
 
 use jiff::Timestamp;
-use quorumail_model::support::{TICKET_REQUESTS, TicketRequest};
+use quorumail_types::support::{TICKET_REQUESTS, TicketRequest};
 
 use super::{
     Channel, Event, EventKind, MAX_NAME_CHARS, MAX_SUBJECT_CHARS, MAX_TEXT_CHARS, Ticket,

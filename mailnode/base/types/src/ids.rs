@@ -49,7 +49,7 @@ number! {
 }
 number! {
     /// Names a body within its group: the index in the Raft log of the command that brought it, with the highest bit
-    /// set for the body that an [`Op::WithSharedBody`](crate::Op::WithSharedBody) assembles. The same on all replicas, and
+    /// set for the body that an `Op::WithSharedBody` assembles. The same on all replicas, and
     /// never used again.
     BodyId(u64)
 }
