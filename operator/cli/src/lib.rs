@@ -178,7 +178,7 @@ struct DevArgs {
     /// Do not restart a mailnode that exits (by default it is restarted after 2 s).
     #[arg(long)]
     no_restart: bool,
-    /// Path of the mailnode binary [default: next to this program].
+    /// Path of the mailnode binary [default: next to this program, or in PATH].
     #[arg(long, value_name = "PATH")]
     mailnode: Option<PathBuf>,
     /// Write the mailnodes' logs to standard error instead of files.
@@ -193,6 +193,26 @@ struct DevArgs {
     /// Send a welcome message to the first mailbox, and print its password and how to read the message.
     #[arg(long)]
     welcome: bool,
+    /// Run the built-in sample, with --welcome [default in an empty directory, without --filename and --data].
+    #[arg(long)]
+    sample: bool,
+}
+
+impl DevArgs {
+    async fn run(self) -> Result<(), quorumail_dev::DevError> {
+        let has_no_input = self.files.is_empty() && self.data.is_none();
+        let in_empty_directory = || std::fs::read_dir(".").is_ok_and(|mut entries| entries.next().is_none());
+        if self.sample || (has_no_input && in_empty_directory()) {
+            return quorumail_dev::run_sample(self.into()).await;
+        }
+        if has_no_input {
+            eprintln!("starting without mailboxes; use --sample for the built-in sample, or -f FILE");
+        }
+        match self.welcome {
+            true => quorumail_dev::run_with_welcome(self.into()).await,
+            false => quorumail_dev::run(self.into()).await,
+        }
+    }
 }
 
 /// For locks in a backup repository to be given back at the end.
@@ -256,8 +276,7 @@ impl Cli {
             Command::Ticket(command) => ticket::run(target, format, command).await,
             Command::Volume(command) => volume::run(command).await,
             Command::Check(args) => check::run(target, format, &args).await,
-            Command::Dev(args) if args.welcome => Ok(quorumail_dev::run_with_welcome(args.into()).await?),
-            Command::Dev(args) => Ok(quorumail_dev::run(args.into()).await?),
+            Command::Dev(args) => Ok(Box::pin(args.run()).await?),
         }
     }
 }

@@ -23,6 +23,7 @@ pub mod overlay;
 mod relays;
 mod removals;
 pub mod resources;
+mod sample;
 pub mod scale;
 mod sso;
 pub mod state;
@@ -94,7 +95,7 @@ pub struct Options {
     pub base_port: u16,
     /// Whether nodes that end are started again.
     pub restart: bool,
-    /// The mailnode program; `None`: the one beside this program.
+    /// The mailnode program; `None`: the one beside this program, or else in `PATH`.
     pub mailnode: Option<PathBuf>,
     /// Whether the nodes' logs go to standard error instead of files.
     pub logs: bool,
@@ -129,15 +130,25 @@ pub enum DevError {
 
 /// Runs until SIGTERM or SIGINT.
 pub async fn run(options: Options) -> Result<(), DevError> {
-    start(options, false).await
+    start(options, None, false).await
 }
 
 /// As [`run`]; once the nodes are ready, also sends a welcome message and prints how to log in and read it.
 pub async fn run_with_welcome(options: Options) -> Result<(), DevError> {
-    start(options, true).await
+    start(options, None, true).await
 }
 
-async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
+/// As [`run_with_welcome`], with the built-in sample added to the files.
+pub async fn run_sample(mut options: Options) -> Result<(), DevError> {
+    let state = State::open(options.data.as_deref())?;
+    let file = sample::install(state.path())?;
+    eprintln!("running the sample in {}; changes to it are applied automatically", file.display());
+    options.files.push(file);
+    start(options, Some(state), true).await
+}
+
+/// `state` is the state directory, if it is open already.
+async fn start(options: Options, state: Option<State>, welcome: bool) -> Result<(), DevError> {
     let stop = stop_on_signals().map_err(DevError::Signals)?;
     let program = find_mailnode(options.mailnode.as_deref())?;
     for file in &options.files {
@@ -147,7 +158,7 @@ async fn start(options: Options, welcome: bool) -> Result<(), DevError> {
     }
     let resources = Resources::load(&options.files);
     let spec = the_cluster(&resources)?;
-    let state = State::open(options.data.as_deref())?;
+    let state = state.map_or_else(|| State::open(options.data.as_deref()), Ok)?;
     let nodes = options.nodes.or(spec.map(|c| u64::from(c.spec.nodes)));
     nodes.map_or(Ok(()), scale::check_nodes)?;
     let mut cluster = state.shape(nodes, spec.map(|c| c.spec.partitions))?;
@@ -394,9 +405,20 @@ fn stop_on_signals() -> io::Result<watch::Receiver<bool>> {
 
 fn find_mailnode(given: Option<&Path>) -> Result<PathBuf, DevError> {
     let beside = || Some(std::env::current_exe().ok()?.canonicalize().ok()?.parent()?.join("mailnode"));
-    let program = given.map(Path::to_owned).or_else(beside).unwrap_or_else(|| PathBuf::from("mailnode"));
+    let installed = || {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        // A relative or empty entry would run a program from the working directory.
+        let in_path =
+            std::env::split_paths(&path).filter(|dir| dir.is_absolute()).map(|dir| dir.join("mailnode"));
+        beside().into_iter().chain(in_path).find(|program| program.is_file())
+    };
+    let program = given
+        .map(Path::to_owned)
+        .or_else(installed)
+        .or_else(beside)
+        .unwrap_or_else(|| PathBuf::from("mailnode"));
     program.canonicalize().map_err(|error| {
-        let hint = "build it (cargo build -p quorumail-server) or use --mailnode PATH";
+        let hint = "build or install the package quorumail-server, or use --mailnode PATH";
         DevError::Usage(format!("no mailnode binary at {}: {error}; {hint}", program.display()))
     })
 }
