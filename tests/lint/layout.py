@@ -17,7 +17,7 @@ MAILNODE = [[path.parent.name for path in (ROOT / "mailnode" / layer).rglob("Car
 # Each of these depends only on crates in earlier rows.
 OPERATOR = [
     ["crds"],
-    ["client", "report"],
+    ["client", "probe", "report"],
     ["core"],
     ["restore"],
     ["transfer"],

@@ -18,7 +18,7 @@ use quorumail_crds::{
     MailCluster, MailDomain, MailRestore, Mailbox, MailingList, SecretKeyRef, SupportDesk,
     condition::{find, kind},
 };
-use quorumail_transfer::probe::{Way, trusted};
+use quorumail_probe::{Way, trusted};
 use serde_json::Value;
 
 use crate::{
@@ -248,7 +248,7 @@ pub fn components(message: &str) -> Vec<Component> {
 
 #[cfg(test)]
 mod tests {
-    use quorumail_transfer::probe::{Failed, ProbeError};
+    use quorumail_probe::{Failed, ProbeError};
 
     use super::*;
 

@@ -9,10 +9,10 @@ use quorumail_crds::{
     SecretKeyRef, SupportDesk,
     condition::{find, kind, reason},
 };
-use quorumail_transfer::probe::{Failed, Passed, ProbeError, Way};
+use quorumail_probe::{Failed, Passed, ProbeError, Way};
 use serde::{Deserialize, Serialize};
 
-pub use quorumail_transfer::probe::Service;
+pub use quorumail_probe::Service;
 
 use crate::{DeskError, Scope};
 

@@ -22,11 +22,11 @@ use quorumail_crds::{
     BackupPolicy, MailCluster,
     condition::{find, kind, reason},
 };
+use quorumail_probe::{self as probe, Probe, Service};
 use quorumail_proto::admin::{
     DirectoryChange, Domain, Mailbox, directory_change::Change, directory_result::Code,
 };
 use quorumail_restore::{RestoreProgress, RestoreRequest, Which, restore};
-use quorumail_transfer::probe::{self, Probe, Service};
 use tokio::time::Instant;
 
 use super::{

@@ -28,7 +28,7 @@ use quorumail_crds::{
     mailcluster::PublicPort,
 };
 use quorumail_desk::{kubernetes::components, platform::ProbeResult};
-use quorumail_transfer::probe::{self, ImapError, Probe, ProbeError, Service, trusted};
+use quorumail_probe::{self as probe, ImapError, Probe, ProbeError, Service, trusted};
 use rustls::RootCertStore;
 use tokio::{
     task::JoinSet,

@@ -2,7 +2,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 use quorumail_core::maildomain;
 use quorumail_crds::condition::{Observed, merge};
-use quorumail_transfer::probe::{Failed, Passed, Way};
+use quorumail_probe::{Failed, Passed, Way};
 
 use super::*;
 use crate::runtime::{

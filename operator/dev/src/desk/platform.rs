@@ -151,7 +151,7 @@ pub(super) fn endpoints(dir: &Path) -> Result<Endpoints, DeskError> {
     let [smtp, submission, imaps, https] = [port::SMTP, port::SUBMISSION, port::IMAPS, port::HTTPS]
         .map(|wanted| admin.iter().filter_map(|admin| service(admin, wanted)).collect::<Vec<_>>());
     let certificate = state::read_text(&state::pki_dir(dir, "public").join(CERT_KEY))?;
-    let roots = quorumail_transfer::probe::roots(certificate.as_bytes())
+    let roots = quorumail_probe::roots(certificate.as_bytes())
         .map_err(|error| DeskError::Failed(error.to_string()))?;
     let public_url = https.first().map(|first| format!("https://{}:{}", first.host, first.port));
     Ok(Endpoints { smtp, submission, imaps, https, roots, public_url: public_url.unwrap_or_default() })

@@ -17,7 +17,7 @@ use quorumail_desk::{
     DeskError,
     platform::{Component, Endpoints, ProbeResult},
 };
-use quorumail_transfer::probe::{self, Probe};
+use quorumail_probe::{self as probe, Probe};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{

@@ -9,19 +9,17 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use mail_parser::MessageParser;
 use quorumail_client::admin::source_of;
+use quorumail_imap_client::{
+    ImapError, Outgoing,
+    account::{Account, Session},
+    folders::Folders,
+    quoted,
+    syntax::{self, Fetched},
+};
 use quorumail_proto::admin::{MailFolder, MailMessage};
 
 use super::{Destination, ExportError};
-use crate::{
-    imap::{
-        ImapError, Outgoing,
-        account::{Account, Session},
-        folders::Folders,
-        quoted,
-        syntax::{self, Fetched},
-    },
-    migration::{ATTEMPTS, Moved, PAUSE},
-};
+use crate::migration::{ATTEMPTS, Moved, PAUSE};
 
 /// Messages that are sent together.
 const BATCH: usize = 100;

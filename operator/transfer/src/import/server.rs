@@ -5,21 +5,19 @@ use std::collections::HashMap;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_client::admin::source_of;
+use quorumail_imap_client::{
+    ImapError,
+    account::Session,
+    folders::Folders,
+    quoted,
+    syntax::{self, Fetched, Listed},
+};
 use tokio::sync::mpsc;
 
 use super::{Candidate, ImportError, PAGE, Read, Source, SourceFolder, too_large};
-use crate::{
-    imap::{
-        ImapError,
-        account::Session,
-        folders::Folders,
-        quoted,
-        syntax::{self, Fetched, Listed},
-    },
-    migration::{ATTEMPTS, MAX_MESSAGE, PAUSE},
-};
+use crate::migration::{ATTEMPTS, MAX_MESSAGE, PAUSE};
 
-pub use crate::imap::account::{Account, Login, Security};
+pub use quorumail_imap_client::account::{Account, Login, Security};
 
 /// Messages that are fetched with one command.
 const BATCH: usize = 100;

@@ -1,7 +1,7 @@
 //! What Prometheus is told of probes.
 
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
-use quorumail_transfer::probe::Way;
+use quorumail_probe::Way;
 
 use crate::runtime::observations::probes::Outcome;
 

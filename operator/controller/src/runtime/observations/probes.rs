@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use parking_lot::Mutex;
 use quorumail_crds::condition::{Observed, find, kind, reason};
-use quorumail_transfer::probe::{Failed, Passed, ProbeError, Way};
+use quorumail_probe::{Failed, Passed, ProbeError, Way};
 
 /// Failures in a row from which a domain's condition tells of them: one may be a node that was just lost.
 const TOLD_FROM: u32 = 3;

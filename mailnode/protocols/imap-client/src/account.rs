@@ -18,12 +18,13 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{Imap, ImapError, Secret};
-use crate::migration::PAUSE;
 
 /// For a TCP connection and its TLS.
 const CONNECT: Duration = Duration::from_secs(20);
 /// For each answer, or piece of a long one.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Between two attempts to connect.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How the connection is protected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,21 +72,23 @@ pub struct Account {
     pub login: Login,
 }
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+/// A connection, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
-pub(crate) type Session = Imap<Box<dyn Stream>>;
+/// A session of an [`Account`].
+pub type Session = Imap<Box<dyn Stream>>;
 
 impl Account {
     /// Logs in. A connection that breaks is tried `attempts` times; what is refused is not tried again.
-    pub(crate) async fn session(&self, attempts: usize) -> Result<Session, ImapError> {
+    pub async fn session(&self, attempts: usize) -> Result<Session, ImapError> {
         let mut failures = 0;
         loop {
             match self.connect().await {
                 Err(error) if error.is_broken() && failures + 1 < attempts => {
                     tracing::warn!(host = self.host, %error, "retrying the remote IMAP server");
                     failures += 1;
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 done => return done,
             }

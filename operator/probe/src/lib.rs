@@ -8,6 +8,7 @@
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
+use quorumail_imap_client::Imap;
 use quorumail_message::{Address, rfc5322_date};
 use quorumail_smtp_client::{
     Credentials, Delivery, Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver,
@@ -22,9 +23,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use crate::imap::Imap;
-
-pub use crate::imap::ImapError;
+pub use quorumail_imap_client::ImapError;
 
 /// Header that names the message of a probe.
 const HEADER: &str = "X-Quorumail-Probe";

@@ -28,20 +28,21 @@ impl Listed {
     }
 
     /// `Sent`, `Drafts`, `Trash`, `Junk` or `Archive`, where the server says that it is used for that.
-    pub(crate) fn special_use(&self) -> Option<&'static str> {
+    pub fn special_use(&self) -> Option<&'static str> {
         SPECIAL.iter().find(|(attribute, _)| self.has(attribute)).map(|(_, name)| *name)
     }
 
     /// Whether it shows mail of other folders.
-    pub(crate) fn is_view(&self) -> bool {
+    pub fn is_view(&self) -> bool {
         VIEWS.iter().any(|attribute| self.has(attribute))
     }
 }
 
 /// Folders of one's own that can be opened.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Folders {
-    pub(crate) listed: Vec<Listed>,
+pub struct Folders {
+    /// In the order that the server listed them.
+    pub listed: Vec<Listed>,
     /// What the names of all but INBOX begin with.
     prefix: String,
     /// Stands between levels; none: there are no levels.
@@ -50,7 +51,7 @@ pub(crate) struct Folders {
 
 impl Folders {
     /// `capabilities`: of the session, after it has logged in.
-    pub(crate) async fn list(session: &mut Session, capabilities: &[String]) -> Result<Self, ImapError> {
+    pub async fn list(session: &mut Session, capabilities: &[String]) -> Result<Self, ImapError> {
         let spaces = match capabilities.iter().any(|known| known == "NAMESPACE") {
             true => session
                 .command("NAMESPACE", &[])
@@ -84,7 +85,7 @@ impl Folders {
     }
 
     /// The name that a folder gets here: without the prefix of the namespace, with `/` between levels.
-    pub(crate) fn name_here(&self, folder: &Listed) -> String {
+    pub fn name_here(&self, folder: &Listed) -> String {
         if folder.name.eq_ignore_ascii_case("INBOX") {
             return "INBOX".to_owned();
         }
@@ -102,7 +103,7 @@ impl Folders {
     }
 
     /// The name that a folder of here gets there, as the server writes it.
-    pub(crate) fn name_there(&self, name: &str) -> String {
+    pub fn name_there(&self, name: &str) -> String {
         if name == "INBOX" {
             return name.to_owned();
         }
@@ -117,7 +118,7 @@ impl Folders {
     }
 
     /// The folder that the server uses for `Sent`, `Drafts`, `Trash`, `Junk` or `Archive`.
-    pub(crate) fn used_for(&self, special_use: &str) -> Option<&Listed> {
+    pub fn used_for(&self, special_use: &str) -> Option<&Listed> {
         self.listed.iter().find(|folder| folder.special_use() == Some(special_use))
     }
 }

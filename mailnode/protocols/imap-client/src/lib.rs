@@ -1,9 +1,12 @@
-//! As much of an IMAP client as is needed here: probes find one message, read it and remove it; imports read a mailbox of another
-//! server, and exports write one. RFC 3501 as RFC 9051 keeps it. Bounded in time and memory, whatever a server answers.
+//! The IMAP client of probes, imports and exports (RFC 3501, RFC 9051).
+//!
+//! Time and memory are bounded whatever a server sends, and responses that it cannot parse are skipped. async-imap 0.12
+//! does neither: its only limit is a fixed 512 MiB per response, and one unknown response, such as NAMESPACE, ends its
+//! session.
 
-pub(crate) mod account;
-pub(crate) mod folders;
-pub(crate) mod syntax;
+pub mod account;
+pub mod folders;
+pub mod syntax;
 
 use std::{io, time::Duration};
 
@@ -53,7 +56,7 @@ pub enum ImapError {
 
 impl ImapError {
     /// Whether the connection is of no use any more.
-    pub(crate) fn is_broken(&self) -> bool {
+    pub fn is_broken(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() != io::ErrorKind::InvalidData,
             Self::Silent | Self::Malformed(_) => true,
@@ -62,35 +65,38 @@ impl ImapError {
     }
 }
 
-/// A response: its text, in which each literal is [`LITERAL`], and the literals.
+/// One response of a server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Response {
-    pub(crate) text: String,
-    pub(crate) literals: Vec<Vec<u8>>,
+pub struct Response {
+    /// The text, with NUL in place of each literal.
+    pub text: String,
+    /// The literals, in order.
+    pub literals: Vec<Vec<u8>>,
 }
 
 /// Stands for a literal: no response has the character itself (RFC 9051 9, CHAR).
-pub(crate) const LITERAL: char = '\0';
+const LITERAL: char = '\0';
 
 /// A message for another server.
-pub(crate) struct Outgoing<'m> {
+pub struct Outgoing<'m> {
     /// Its flags and its date, as [`syntax::flags_out`] and [`syntax::date_out`] write them.
-    pub(crate) about: String,
-    pub(crate) octets: &'m [u8],
+    pub about: String,
+    /// The message.
+    pub octets: &'m [u8],
 }
 
 /// What became of a message: nothing yet, taken, or refused in the server's words.
 type Ended = Option<Result<(), String>>;
 
 /// How to log in.
-pub(crate) enum Secret<'s> {
+enum Secret<'s> {
     Password(&'s str),
     /// An OAuth 2.0 access token.
     Token(&'s str),
 }
 
 /// A session.
-pub(crate) struct Imap<S> {
+pub struct Imap<S> {
     stream: BufReader<S>,
     commands: u32,
     patience: Duration,
@@ -99,7 +105,7 @@ pub(crate) struct Imap<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     /// Waits for the greeting. `patience`: for each answer.
-    pub(crate) async fn new(stream: S, patience: Duration) -> Result<Self, ImapError> {
+    pub async fn new(stream: S, patience: Duration) -> Result<Self, ImapError> {
         let mut imap = Self::resumed(stream, patience);
         let greeting = imap.response().await?;
         match greeting.text.strip_prefix("* ") {
@@ -110,18 +116,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     }
 
     /// A session whose greeting was said before: after STARTTLS there is none (RFC 9051 6.2.1).
-    pub(crate) fn resumed(stream: S, patience: Duration) -> Self {
+    fn resumed(stream: S, patience: Duration) -> Self {
         Self { stream: BufReader::new(stream), commands: 0, patience, max_literal: MAX_LITERAL }
     }
 
     /// Takes literals of up to so many bytes.
-    pub(crate) fn allow_literals(&mut self, bytes: usize) {
+    pub fn allow_literals(&mut self, bytes: usize) {
         self.max_literal = bytes;
     }
 
     /// RFC 9051 6.2.1. Answers the connection, on which TLS begins. What came behind the answer was not protected and is not
     /// taken as if it had been.
-    pub(crate) async fn start_tls(mut self) -> Result<S, ImapError> {
+    async fn start_tls(mut self) -> Result<S, ImapError> {
         self.command("STARTTLS", &[]).await?;
         match self.stream.buffer() {
             [] => Ok(self.stream.into_inner()),
@@ -130,20 +136,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     }
 
     /// What the server can do, in upper case.
-    pub(crate) async fn capabilities(&mut self) -> Result<Vec<String>, ImapError> {
+    pub async fn capabilities(&mut self) -> Result<Vec<String>, ImapError> {
         let responses = self.command("CAPABILITY", &[]).await?;
         let told = responses.iter().filter_map(|response| response.text.strip_prefix("* CAPABILITY "));
         Ok(told.flat_map(str::split_ascii_whitespace).map(str::to_ascii_uppercase).collect())
     }
 
     /// SASL PLAIN (RFC 4616): any password can be sent so.
-    pub(crate) async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
+    pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
         let secret = STANDARD.encode(format!("\0{user}\0{password}"));
         self.command("AUTHENTICATE PLAIN", &[&secret]).await.map(drop)
     }
 
     /// Logs in by what the server offers: SASL PLAIN or LOGIN with a password, OAUTHBEARER (RFC 7628) or XOAUTH2 with a token.
-    pub(crate) async fn log_in_by(
+    async fn log_in_by(
         &mut self,
         capabilities: &[String],
         user: &str,
@@ -180,18 +186,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
         }
     }
 
-    pub(crate) async fn select(&mut self, folder: &str) -> Result<(), ImapError> {
+    /// Opens a folder for reading and writing. The caller quotes its name.
+    pub async fn select(&mut self, folder: &str) -> Result<(), ImapError> {
         self.command(&format!("SELECT {folder}"), &[]).await.map(drop)
     }
 
     /// UID of a message with this header. `value` needs no quoting.
-    pub(crate) async fn find(&mut self, header: &str, value: &str) -> Result<Option<u32>, ImapError> {
+    pub async fn find(&mut self, header: &str, value: &str) -> Result<Option<u32>, ImapError> {
         let responses = self.command(&format!("UID SEARCH HEADER {header} {value}"), &[]).await?;
         Ok(responses.iter().find_map(|response| found(&response.text)))
     }
 
     /// A message as it is.
-    pub(crate) async fn fetch(&mut self, uid: u32) -> Result<Vec<u8>, ImapError> {
+    pub async fn fetch(&mut self, uid: u32) -> Result<Vec<u8>, ImapError> {
         let responses = self.command(&format!("UID FETCH {uid} (BODY.PEEK[])"), &[]).await?;
         let bodies = responses.into_iter().filter(|response| response.text.contains("BODY[]"));
         let body = bodies.flat_map(|response| response.literals).next();
@@ -199,7 +206,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     }
 
     /// RFC 4315 (UIDPLUS): this one alone.
-    pub(crate) async fn remove(&mut self, uid: u32) -> Result<(), ImapError> {
+    pub async fn remove(&mut self, uid: u32) -> Result<(), ImapError> {
         self.command(&format!("UID STORE {uid} +FLAGS.SILENT (\\Deleted)"), &[]).await?;
         self.command(&format!("UID EXPUNGE {uid}"), &[]).await.map(drop)
     }
@@ -208,7 +215,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     ///
     /// One of up to `unasked` bytes is sent without waiting for answers (RFC 7888); a longer one is announced, and may be refused
     /// before it is sent. `messages`: so few that the answers to all of them fit into the buffers of the connection.
-    pub(crate) async fn append(
+    pub async fn append(
         &mut self,
         folder: &str,
         messages: &[Outgoing<'_>],
@@ -260,16 +267,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     }
 
     /// What the server answers makes no difference any more.
-    pub(crate) async fn log_out(mut self) {
+    pub async fn log_out(mut self) {
         let _ = self.command("LOGOUT", &[]).await;
     }
 
     /// Untagged responses to a command that succeeded. `continued`: what is sent when the server asks for more, in this order.
-    pub(crate) async fn command(
-        &mut self,
-        command: &str,
-        continued: &[&str],
-    ) -> Result<Vec<Response>, ImapError> {
+    pub async fn command(&mut self, command: &str, continued: &[&str]) -> Result<Vec<Response>, ImapError> {
         self.converse_as(command, command, continued).await
     }
 
@@ -297,7 +300,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     }
 
     /// Hands each untagged response to `take` as it comes. Each has to come in time, and the whole may take long.
-    pub(crate) async fn each(
+    pub async fn each(
         &mut self,
         command: &str,
         take: &mut (dyn FnMut(Response) -> Result<(), ImapError> + Send),
@@ -377,7 +380,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
 }
 
 /// A quoted string (RFC 9051 9); none for what cannot be in one.
-pub(crate) fn quoted(text: &str) -> Option<String> {
+pub fn quoted(text: &str) -> Option<String> {
     let is_quotable = |c: char| matches!(c, ' '..='~');
     text.chars().all(is_quotable).then(|| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")))
 }

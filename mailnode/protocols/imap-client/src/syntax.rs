@@ -151,13 +151,13 @@ fn after<'r>(response: &'r Response, word: &str) -> Option<&'r str> {
 }
 
 /// The number in `* 12 EXISTS` and the like.
-pub(crate) fn number_of(response: &Response, word: &str) -> Option<u32> {
+pub fn number_of(response: &Response, word: &str) -> Option<u32> {
     let (number, name) = response.text.strip_prefix("* ")?.split_once(' ')?;
     if name.split(' ').next()?.eq_ignore_ascii_case(word) { number.parse().ok() } else { None }
 }
 
 /// The number of a response code, as in `* OK [UIDVALIDITY 12] ...`.
-pub(crate) fn code_of(response: &Response, code: &str) -> Option<u32> {
+pub fn code_of(response: &Response, code: &str) -> Option<u32> {
     let (_, rest) = response.text.split_once('[')?;
     let (name, number) = rest.split_once(']')?.0.split_once(' ')?;
     if name.eq_ignore_ascii_case(code) { number.parse().ok() } else { None }
@@ -165,20 +165,23 @@ pub(crate) fn code_of(response: &Response, code: &str) -> Option<u32> {
 
 /// A message as FETCH tells of it (RFC 9051 7.5.2): what it told.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Fetched {
-    pub(crate) uid: Option<u32>,
-    pub(crate) flags: Option<Vec<String>>,
+pub struct Fetched {
+    /// `UID`.
+    pub uid: Option<u32>,
+    /// `FLAGS`.
+    pub flags: Option<Vec<String>>,
     /// Unix milliseconds.
-    pub(crate) internal_date: Option<i64>,
-    pub(crate) size: Option<u64>,
+    pub internal_date: Option<i64>,
+    /// `RFC822.SIZE`.
+    pub size: Option<u64>,
     /// `BODY[]`.
-    pub(crate) body: Option<Vec<u8>>,
+    pub body: Option<Vec<u8>>,
     /// `BODY[HEADER.FIELDS (...)]`.
-    pub(crate) header: Option<String>,
+    pub header: Option<String>,
 }
 
 /// Reads a FETCH response; none for another one.
-pub(crate) fn fetched(response: &mut Response) -> Option<Fetched> {
+pub fn fetched(response: &mut Response) -> Option<Fetched> {
     number_of(response, "FETCH")?;
     let (_, list) = response.text.split_once('(')?;
     let mut tokens = Tokens::new(list);
@@ -221,20 +224,20 @@ fn date(text: &str) -> Option<i64> {
 }
 
 /// Unix milliseconds as APPEND takes them; none for what no calendar has.
-pub(crate) fn date_out(millis: i64) -> Option<String> {
+pub fn date_out(millis: i64) -> Option<String> {
     let date = Timestamp::from_millisecond(millis).ok()?.to_zoned(TimeZone::UTC);
     Some(format!("\"{}\"", date.strftime(DATE)))
 }
 
 /// Flags that messages keep for good, as in `* OK [PERMANENTFLAGS (\Seen \*)] ...` (RFC 9051 7.1); none for another response.
-pub(crate) fn permanent_flags(response: &Response) -> Option<Vec<String>> {
+pub fn permanent_flags(response: &Response) -> Option<Vec<String>> {
     let (name, list) = response.text.split_once('[')?.1.split_once(' ')?;
     if name.eq_ignore_ascii_case("PERMANENTFLAGS") { Tokens::new(list).atoms() } else { None }
 }
 
 /// A list of flags as APPEND takes it: of those given the ones that can be written, and that are kept. `\*` keeps all keywords;
 /// without `kept` the server has not said what it keeps, and keeps everything (RFC 9051 6.3.2).
-pub(crate) fn flags_out(flags: &[String], kept: Option<&[String]>) -> String {
+pub fn flags_out(flags: &[String], kept: Option<&[String]>) -> String {
     let is_kept = |flag: &str| {
         let has =
             |wanted: &str| kept.is_none_or(|kept| kept.iter().any(|one| one.eq_ignore_ascii_case(wanted)));
@@ -251,18 +254,19 @@ pub(crate) fn flags_out(flags: &[String], kept: Option<&[String]>) -> String {
 
 /// A folder as LIST tells of it (RFC 9051 7.3.1).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub struct Listed {
     /// In lower case.
-    pub(crate) attributes: Vec<String>,
-    pub(crate) delimiter: Option<char>,
+    pub attributes: Vec<String>,
+    /// The hierarchy delimiter; `None` for a flat name.
+    pub delimiter: Option<char>,
     /// As the server writes it.
-    pub(crate) wire: String,
+    pub wire: String,
     /// As people read it.
-    pub(crate) name: String,
+    pub name: String,
 }
 
 /// Reads a LIST response; none for another one.
-pub(crate) fn listed(response: &Response) -> Option<Listed> {
+pub fn listed(response: &Response) -> Option<Listed> {
     let mut tokens = Tokens::new(after(response, "LIST")?);
     let attributes = tokens.atoms()?.iter().map(|attribute| attribute.to_ascii_lowercase()).collect();
     let delimiter = match tokens.next()? {
@@ -316,7 +320,7 @@ pub(crate) fn namespaces(response: &Response) -> Option<Namespaces> {
 }
 
 /// The numbers of a STATUS response (RFC 9051 7.3.4): messages, and their size where the server tells it (RFC 8438).
-pub(crate) fn status(response: &Response) -> Option<(u64, Option<u64>)> {
+pub fn status(response: &Response) -> Option<(u64, Option<u64>)> {
     let mut tokens = Tokens::new(after(response, "STATUS")?);
     tokens.string(response)?;
     let list = tokens.atoms()?;
