@@ -340,9 +340,13 @@ exec {mailnode} "$@"
 
 def rot(dev, words):
     """Changes the first byte of these words wherever mailnodes have them on their disks. Answers what mends that."""
-    places = [(path, found.start()) for path in (dev.directory / "data").glob("node-*/data/journal/*")
-              for found in re.finditer(re.escape(words), path.read_bytes())]
-    assert places, "nothing was written"
+    def copies(node):
+        return [(path, found.start()) for path in (dev.directory / "data").glob(f"node-{node}/data/journal/*")
+                for found in re.finditer(re.escape(words), path.read_bytes())]
+
+    # Only a majority has the message when it is acknowledged. A copy written later would repair the others.
+    mail.wait_for(lambda: all(map(copies, dev.nodes)), what="a copy on every node")
+    places = [place for node in dev.nodes for place in copies(node)]
 
     def write(byte):
         for path, at in places:
