@@ -3,13 +3,21 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
+# The tests of all checkouts share one build, so that CI, in a new clone, reuses the developer's.
+ifneq ($(filter test test-all check check-programs api-check lint unit% e2e% sim% chaos% manifests,$(MAKECMDGOALS)),)
+CARGO_TARGET_DIR ?= $(HOME)/.cache/quorumail/target
+$(shell CARGO_TARGET_DIR='$(CARGO_TARGET_DIR)' tests/claim-build.sh >&2)
+endif
+export CARGO_TARGET_DIR ?= $(CURDIR)/target
+
 # dev: quickest to build. test: the mail path is optimised. Both have assertions on. release: shipped and measured.
 PROFILE ?= test
 TARGET  := $(if $(filter dev test,$(PROFILE)),debug,$(PROFILE))
-BIN     := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)/$(TARGET)
+BIN     := $(CARGO_TARGET_DIR)/$(TARGET)
 OUT     := $(CURDIR)/out
 TOOLS   := $(HOME)/.cache/quorumail/tools
 DENY    := $(TOOLS)/bin/cargo-deny
+NEXTEST := $(TOOLS)/bin/cargo-nextest
 RUFF    := $(TOOLS)/bin/ruff
 PYTHON  := /usr/bin/python3
 IMAGE   ?= quorumail/quorumail:dev
@@ -46,42 +54,49 @@ down: ## Stops the local Kubernetes and everything it started
 # Both suites use fixed seeds, so that a failure points at a change; `make chaos` and `make check` draw new ones.
 test test-all: export PROPTEST_RNG_SEED ?= $(or $(SEED),101)
 test test-all: export BUILD = $(WHOLE)
-suite = @mkdir -p $(OUT); rm -f $(OUT)/stages; trap 'tests/stage.sh --summary $$SECONDS' EXIT; \
+suite = @mkdir -p $(OUT); rm -rf $(OUT)/stages $(OUT)/reports; \
+	trap 'tests/ages.py keep || true; tests/stage.sh --summary $$SECONDS' EXIT; \
+	key=$$(tests/stage.sh --key $(foreach option,$(SUITE_OPTIONS),"$${$(option):-}")); \
 	$(MAKE) --no-print-directory $(addprefix stage-,packages tools build image-archive) $(2); \
-	$(MAKE) --no-print-directory --jobs --output-sync=target $(1) $(2) SEED=$(or $(SEED),101) PREPARED=1
+	STAGE_KEY=$$key $(MAKE) --no-print-directory --jobs --output-sync=target $(1) $(2) SEED=$(or $(SEED),101) PREPARED=1
+# A stage that passed with other values of these is not skipped.
+SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
 
 .PHONY: test
 test: ## What CI runs: lint, crate and end-to-end tests, short simulation and chaos, the core promises on Kubernetes
-	$(call suite,lane-crates lane-e2e lane-compute,EXTRAS=versitygw SEEDS=300 MINUTES=1)
+	$(call suite,lane-crates lane-e2e lane-compute,EXTRAS=versitygw)
 
 .PHONY: test-all
-test-all: released-programs ## Every test: adds the other Kubernetes tests, long simulation and chaos, and the upgrade from 0.1.0
-	$(call suite,lane-all lane-compute,)
+test-all: export RESUME ?= 1
+test-all: released-programs ## Every test: adds long variants, all Kubernetes tests and upgrades. Skips stages that passed on this tree (RESUME=0: none)
+	$(call suite,lane-all lane-all-compute,)
 
 # A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
 # only compute have a low priority, so that they use the time that the others spend waiting.
 stage-%:
-	@$(if $(filter lint sim,$*),nice -n 10) tests/stage.sh $* $(STAGE_MAKE) $* $(if $(filter sim,$*),SEED=)
+	@$(if $(filter lint sim% check-programs,$*),nice -n 10) tests/stage.sh $* $(STAGE_MAKE) $* $(if $(filter sim%,$*),SEED=)
 # Not named $(MAKE) in the recipe, so that --output-sync prints the output of a stage in one piece.
 STAGE_MAKE = $(MAKE) --jobs=1 --output-sync=none --no-print-directory $(if $(PREPARED),-o packages -o cluster -o build)
 lane = status=0; for stage in $(1); do $(MAKE) --no-print-directory stage-$$stage || status=1; done; exit $$status
 
 # More lanes would not be faster on two cores, and would starve the tests that measure time.
-.PHONY: lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local
+.PHONY: lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local lane-all-compute
 lane-crates:
-	+@$(call lane,unit chaos)
+	+@$(call lane,unit-short e2e-kubernetes-core)
 lane-e2e:
-	+@$(call lane,e2e-kubernetes-core e2e-dev-built)
+	+@$(call lane,e2e-dev-short chaos-short)
 lane-compute:
-	+@$(call lane,sim lint)
+	+@$(call lane,lint sim-short)
 # Crate tests run whole clusters with short timeouts. Beside two Kubernetes clusters they get too little CPU time.
 lane-all:
-	+@status=0; $(MAKE) --no-print-directory stage-unit || status=1; \
-	$(MAKE) --no-print-directory --keep-going lane-kubernetes lane-all-local && exit $$status
+	+@status=0; for stages in 'stage-unit-short stage-e2e-dev-short' stage-unit-long 'lane-kubernetes lane-all-local'; do \
+	  $(MAKE) --no-print-directory --keep-going $$stages || status=1; done; exit $$status
 lane-kubernetes:
 	+@$(if $(QUORUMAIL_E2E_CONTEXT),$(call lane,e2e-kubernetes-1 e2e-kubernetes-2),$(MAKE) --no-print-directory stage-e2e-kubernetes-1 stage-e2e-kubernetes-2)
 lane-all-local:
-	+@$(call lane,e2e-dev-built e2e-upgrade chaos)
+	+@$(call lane,e2e-dev-long e2e-upgrade chaos)
+lane-all-compute:
+	+@$(call lane,lint sim check-programs)
 
 .PHONY: sim-beside
 sim-beside:
@@ -120,7 +135,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	QUORUMAIL_E2E=kubernetes $(BENCH) $(PYTHON) -m pytest -q -s -p no:cacheprovider tests/e2e/test_kubernetes.py -k to_another_image || status=$$?; \
 	$(OUT)/cluster down; exit $$status
 
-BENCH := QUORUMAIL_BIN=$(or $(CARGO_TARGET_DIR),$(CURDIR)/target)/release
+BENCH := QUORUMAIL_BIN=$(CARGO_TARGET_DIR)/release
 ON_CLUSTER = status=0; export QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin);
 
 .PHONY: bench-all
@@ -146,7 +161,7 @@ SIM   := RUSTFLAGS="--cfg tokio_unstable" cargo
 .PHONY: sim-check
 sim-check: ## The simulation's own tests: it repeats, a sample of histories passes, deliberate faults are found
 	$(call say,Simulation: its own tests)
-	$(SIM) test --profile sim -p quorumail-sim -- --nocapture
+	$(SIM) test --profile sim -p quorumail-sim --tests -- --nocapture
 
 .PHONY: sim
 sim: $(if $(SEED),,sim-check) ## Simulated clusters under faults: SEEDS=n histories and the deliberate faults, or SEED=k one history again
@@ -156,6 +171,12 @@ ifeq ($(SEED),)
 else
 	$(SIM) run -q --profile sim -p quorumail-sim --bin simulate -- --seed $(SEED)
 endif
+
+.PHONY: sim-short
+sim-short:
+	$(call say,Simulation: a sample)
+	$(SIM) test --profile sim -p quorumail-sim --test '*' -- --skip every_deliberate_fault
+	$(SIM) run -q --profile sim -p quorumail-sim --bin simulate -- --seeds 100
 
 # Coverage instrumentation for libFuzzer, on stable Rust. Naming the target keeps it out of build scripts.
 FUZZ_FLAGS   := --cfg fuzzing -Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
@@ -170,7 +191,7 @@ fuzz: ## Fuzzes the SMTP, IMAP, MIME, address, milter, report and Sieve parsers,
 	RUSTFLAGS='$(FUZZ_FLAGS)' cargo build $(FUZZ_CONFIG) --profile test --target $(FUZZ_HOST) -p quorumail-fuzz --features libfuzzer
 	for target in $(FUZZ_TARGETS); do \
 	  mkdir -p $(OUT)/fuzz/$$target; \
-	  FUZZ_TARGET=$$target $(or $(CARGO_TARGET_DIR),target)/$(FUZZ_HOST)/debug/fuzz -max_total_time=$$((60 * $(MINUTES))) \
+	  FUZZ_TARGET=$$target $(CARGO_TARGET_DIR)/$(FUZZ_HOST)/debug/fuzz -max_total_time=$$((60 * $(MINUTES))) \
 	    -timeout=10 -verbosity=0 -print_final_stats=1 -artifact_prefix=$(OUT)/fuzz/$$target- \
 	    $(OUT)/fuzz/$$target tests/fuzz/seeds/$$target; \
 	done
@@ -178,7 +199,7 @@ fuzz: ## Fuzzes the SMTP, IMAP, MIME, address, milter, report and Sieve parsers,
 # ---- parts -----------------------------------------------------------------------------------------------------
 
 # What is built for the tests of crates serves the other tests as well: with other features of libraries, as the programs
-# have them alone, everything would be built a second time. That they compile alone is part of lint.
+# have them alone, everything would be built a second time. That they compile alone is `check-programs`.
 WHOLE    := --workspace --exclude quorumail-sim --bins --tests --examples
 PROGRAMS := -p quorumail-server -p quorumail-operator -p quorumail-bench
 BUILD    ?= $(PROGRAMS)
@@ -187,12 +208,18 @@ build: ## The programs
 	$(call say,Building the programs ($(PROFILE)))
 	cargo build --profile $(PROFILE) $(BUILD)
 
-.PHONY: unit
-unit: EXTRAS = versitygw
-unit: cluster ## cargo test
+.PHONY: check-programs
+check-programs:
+	cargo check $(PROGRAMS)
+
+.PHONY: unit unit-short unit-long
+unit: ## The crate tests; UNIT='NAME' selects some
+unit unit-short unit-long: EXTRAS = versitygw
+unit unit-short unit-long: cluster $(NEXTEST)
 	$(call say,Unit and crate tests)
 	cd tests/cluster && CGO_ENABLED=0 go test .
-	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) cargo test --workspace --exclude quorumail-sim --profile $(PROFILE) --no-fail-fast
+	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) $(NEXTEST) nextest run --workspace --exclude quorumail-sim --cargo-profile $(PROFILE) \
+	  $(patsubst unit-%,--profile %,$(filter unit-%,$@)) $(UNIT)
 
 .PHONY: lint
 lint: EXTRAS = versitygw
@@ -206,7 +233,6 @@ lint: packages $(DENY) $(RUFF) cluster ## Formatting, clippy, crate dependencies
 	tests/lint/javascript.sh
 	$(PYTHON) -m pytest -q -p no:cacheprovider tests/lint
 	cargo clippy --workspace --all-targets -- -D warnings
-	cargo check $(PROGRAMS)
 	$(DENY) --offline check --hide-inclusion-graph licenses bans sources
 	for module in tests/cluster tests/e2e/kstatus; do (cd $$module && test -z "$$(gofmt -l . | tee /dev/stderr)" && go vet ./...) || exit 1; done
 	HELM=$$($(OUT)/cluster bin)/helm tests/lint-chart.sh
@@ -218,8 +244,8 @@ lint: packages $(DENY) $(RUFF) cluster ## Formatting, clippy, crate dependencies
 SECOND := $(foreach part,upgrade backup certificates certmanager recovery tenants namespaced console,tests/e2e/test_kubernetes_$(part).py)
 UPGRADE := tests/e2e/test_rolling_upgrade.py
 E2E_JOBS := $(if $(QUORUMAIL_E2E_CONTEXT),1,3)
-E2E_WORKERS ?= 2
-pytest = $(PYTHON) -m pytest -q -ra --durations=8 -p no:cacheprovider $(1) $(PYTEST) || $(if $(PYTEST),[ $$? = 5 ],exit $$?)
+E2E_WORKERS ?= 4
+pytest = $(PYTHON) -m pytest -q -ra --junit-xml=$(OUT)/reports/$@.xml -p no:cacheprovider $(1) $(PYTEST) || $(if $(PYTEST),[ $$? = 5 ],exit $$?)
 on_kubernetes = export QUORUMAIL_E2E=kubernetes QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) $(1); \
 	trap '$(OUT)/cluster down' EXIT; $(call pytest,$(2))
 
@@ -231,11 +257,14 @@ e2e: packages build cluster image-archive ## End-to-end tests: real processes, r
 .PHONY: e2e-dev
 e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 
-.PHONY: e2e-dev-built
-e2e-dev-built: axe-core node-tools
+.PHONY: e2e-dev-built e2e-dev-short e2e-dev-long
+e2e-dev-short: MARKED = -m 'not long'
+e2e-dev-long: MARKED = -m long
+e2e-dev-long: E2E_WORKERS = 2
+e2e-dev-built e2e-dev-short e2e-dev-long: axe-core node-tools
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
-	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile)
+	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile $(MARKED))
 
 # Built once and cached; before the suite, because the build would starve the tests beside it.
 .PHONY: released-programs
@@ -271,6 +300,10 @@ CHAOS_RUN = $(PYTHON) tests/chaos/chaos.py --minutes $(MINUTES) $(if $(SEED),--s
 chaos: packages chaos-check build ## Real processes under faults, every answer accounted for (MINUTES=5 SEED=n)
 	$(call say,Chaos: $(MINUTES) minutes of faults)
 	$(CHAOS_RUN)
+
+.PHONY: chaos-short
+chaos-short: override MINUTES = 1
+chaos-short: chaos
 
 .PHONY: chaos-long
 chaos-long: ## An hour of chaos, or as long as MINUTES says
@@ -324,7 +357,7 @@ bench-packages: packages
 	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl
 
 .PHONY: tools
-tools: cluster axe-core node-tools $(DENY) $(RUFF)
+tools: cluster axe-core node-tools $(DENY) $(NEXTEST) $(RUFF)
 
 .PHONY: axe-core
 axe-core:
@@ -334,13 +367,21 @@ axe-core:
 node-tools:
 	@tests/node-tools.sh >/dev/null
 
-# Compiling cargo-deny takes minutes, so conda-forge's build is used where micromamba is installed.
+# Compiling a Cargo tool takes minutes, so conda-forge's build is used where micromamba is installed.
+# Arguments: its version on conda-forge, and on crates.io.
+define install_cargo_tool
+$(call say,Installing $(@F) (once))
+mkdir -p $(@D)
+{ command -v micromamba >/dev/null && \
+  micromamba create --yes --quiet --override-channels --channel conda-forge --prefix $(TOOLS)/$(@F) $(@F)=$(1) && \
+  ln -sf ../$(@F)/bin/$(@F) $@; } || env -u CARGO_TARGET_DIR cargo install $(@F) --version $(2) --locked --root $(TOOLS)
+endef
+
 $(DENY):
-	$(call say,Installing cargo-deny (once))
-	mkdir -p $(@D)
-	{ command -v micromamba >/dev/null && \
-	  micromamba create --yes --quiet --override-channels --channel conda-forge --prefix $(TOOLS)/cargo-deny cargo-deny=0.19.0 && \
-	  ln -sf ../cargo-deny/bin/cargo-deny $@; } || cargo install cargo-deny --version 0.20.2 --locked --root $(TOOLS)
+	$(call install_cargo_tool,0.19.0,0.20.2)
+
+$(NEXTEST):
+	$(call install_cargo_tool,0.9.132,0.9.132)
 
 $(RUFF): | packages
 	$(call say,Installing ruff (once))

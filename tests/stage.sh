@@ -1,23 +1,45 @@
 #!/usr/bin/env bash
-# Times the stages of a test suite.
+# Runs and times the stages of a test suite.
 #   tests/stage.sh NAME COMMAND...     runs a stage; records its time in out/stages and its output in out/logs/NAME.log
-#   tests/stage.sh --summary SECONDS   prints all recorded stages and the suite's total time
+#   tests/stage.sh --key OPTION...     prints a hash of the working tree and the options; nothing outside Git
+#   tests/stage.sh --summary SECONDS   prints all recorded stages, the suite's total time and its ten slowest tests
+# A stage that passes is recorded under STAGE_KEY, if that is set. With RESUME=1, a recorded stage is skipped.
 set -euo pipefail
-out=$(dirname "$0")/../out
+root=$(dirname "$0")/..
+out=$root/out
+mkdir -p "$out"/{logs,passed}
 
 row() { printf '%-22s %3d:%02d  %s\n' "$1" $(($2 / 60)) $(($2 % 60)) "$3"; }
 
-if [ "$1" = --summary ]; then
-  printf '\n%-22s %6s\n' stage min:s
-  [ ! -e "$out/stages" ] || cat "$out/stages"
-  row total "$2" '(lanes overlap)'
-  exit
-fi
-
 name=$1
 shift
-mkdir -p "$out/logs"
+case $name in
+--key)
+  cd "$root"
+  git rev-parse --verify --quiet HEAD >/dev/null 2>&1 || exit 0
+  scratch=$(mktemp -d)
+  trap 'rm -r "$scratch"' EXIT
+  export GIT_INDEX_FILE=$scratch/index
+  git add --all
+  { git write-tree && printf '%s\n' "$@"; } | git hash-object --stdin
+  exit
+  ;;
+--summary)
+  printf '\n%-22s %6s\n' stage min:s
+  [ ! -e "$out/stages" ] || cat "$out/stages"
+  row total "$1" '(lanes overlap)'
+  exec python3 "$root/tests/slowest.py" "$out/reports"
+  ;;
+esac
+
+record=$out/passed/$name
+if [ "${RESUME:-}" = 1 ] && [ -n "${STAGE_KEY:-}" ] && grep -qsxF "$STAGE_KEY" "$record"; then
+  row "$name" 0 'skipped: passed on this tree' | tee -a "$out/stages"
+  exit
+fi
+rm -f "$record"
 status=0
 "$@" 2>&1 | tee "$out/logs/$name.log" || status=$?
+[ $status != 0 ] || echo "${STAGE_KEY:-}" >"$record"
 row "$name" "$SECONDS" "$([ $status = 0 ] && echo ok || echo FAILED)" | tee -a "$out/stages"
 exit $status

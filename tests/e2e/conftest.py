@@ -63,3 +63,4 @@ def watch(cluster, tmp_path_factory):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "core: a Kubernetes test that `make test` runs; the others run in `make test-all`")
+    config.addinivalue_line("markers", "long: a long variant of a test without Kubernetes; only `make test-all` runs it")

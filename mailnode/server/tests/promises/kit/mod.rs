@@ -344,18 +344,21 @@ fn host(node: usize) -> IpAddr {
 }
 
 /// An offset at which all ports of all nodes are free, above those of tests/e2e/dev.py and below the ephemeral ports.
-/// None of them is another cluster's of this process.
+/// Abstract sockets reserve them against other clusters, also those of other processes, until this process ends.
 fn free_offset(nodes: usize) -> u16 {
-    static TAKEN: Mutex<Vec<u16>> = Mutex::new(Vec::new());
-    let mut taken = TAKEN.lock().unwrap();
-    let ports_at = |offset: u16| ALL_PORTS.iter().map(move |port| *port as u16 + offset);
+    use std::os::{linux::net::SocketAddrExt, unix::net};
+    let reserve = |port: u16| {
+        net::UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(format!(
+            "quorumail-test-port-{port}"
+        ))?)
+    };
     for _ in 0..200 {
         let offset = rand::random_range(20_000..23_000);
-        let meets = |other: &u16| ports_at(*other).any(|port| ports_at(offset).any(|own| own == port));
-        let is_free = |node| ports_at(offset).all(|port| TcpListener::bind((host(node), port)).is_ok());
-        // Not even tried where another is about to listen.
-        if !taken.iter().any(meets) && (0..nodes).all(is_free) {
-            taken.push(offset);
+        let ports = ALL_PORTS.map(|port| port as u16 + offset);
+        // Reserved first, because probing a port could keep its owner from binding it.
+        let Ok(reserved) = ports.into_iter().map(reserve).collect::<Result<Vec<_>, _>>() else { continue };
+        if (0..nodes).all(|node| ports.iter().all(|port| TcpListener::bind((host(node), *port)).is_ok())) {
+            std::mem::forget(reserved);
             return offset;
         }
     }

@@ -1,0 +1,58 @@
+"""A resumed suite skips only the stages that passed on the same tree with the same options."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+
+@pytest.fixture
+def tree(tmp_path):
+    (tmp_path / "tests").mkdir()
+    for name in ["stage.sh", "slowest.py"]:
+        shutil.copy(Path(__file__).parents[1] / name, tmp_path / "tests")
+    (tmp_path / ".gitignore").write_text("/out\n")
+    commit = "git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -qm first"
+    subprocess.run(commit, shell=True, cwd=tmp_path, check=True)
+    return tmp_path
+
+
+def stage(tree, *arguments, **variables):
+    command = [tree / "tests/stage.sh", *arguments]
+    return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
+
+
+def runs(tree, status=0, options="", resume="1"):
+    key = stage(tree, "--key", options).stdout.strip()
+    done = stage(tree, "unit", "sh", "-c", f"echo started; exit {status}", STAGE_KEY=key, RESUME=resume)
+    assert done.returncode == status
+    return "started" in done.stdout
+
+
+def test_a_stage_is_skipped_until_a_file_or_an_option_changes(tree):
+    assert runs(tree) and not runs(tree)
+    (tree / "untracked.rs").write_text("new")
+    assert runs(tree) and not runs(tree)
+    assert runs(tree, options="SEED=7")
+
+
+def test_a_failure_cancels_an_earlier_pass(tree):
+    assert runs(tree)
+    assert runs(tree, status=3, resume="")
+    assert runs(tree)
+
+
+def test_nothing_is_skipped_outside_git(tree):
+    shutil.rmtree(tree / ".git")
+    assert runs(tree) and runs(tree)
+
+
+def test_the_summary_ends_with_the_ten_slowest_tests_of_all_reports(tree):
+    (tree / "out/reports").mkdir(parents=True)
+    for first in (0, 1):
+        cases = "".join(f'<testcase classname="c" name="t{n}" time="{n}"/>' for n in range(first, 14, 2))
+        (tree / f"out/reports/{first}.xml").write_text(f"<testsuite>{cases}</testsuite>")
+    lines = stage(tree, "--summary", "1").stdout.splitlines()
+    assert [line.split()[-1] for line in lines[-10:]] == [f"t{n}" for n in range(13, 3, -1)]
