@@ -1,4 +1,4 @@
-//! The derived values, as docs/how-to/large-nodes.md lists them.
+//! The derived values, as docs/how-to/sizing.md lists them.
 
 use super::*;
 
