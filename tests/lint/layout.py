@@ -23,13 +23,16 @@ OPERATOR = [
     ["transfer"],
     ["desk"],
     ["console"],
-    ["dev"],
+    ["dev", "mail-controller"],
+    ["backup-controller"],
     ["controller", "cli"],
     ["operator"],
 ]
 TOOLS = [["bench", "fuzz", "sim"]]
 ROW = {crate: number for number, row in enumerate(MAILNODE + OPERATOR + TOOLS) for crate in row}
 OPERATOR_CRATES = {crate for row in OPERATOR for crate in row}
+# The operator's other crates use `types`, so that a change to `model` does not rebuild them.
+MODEL_USERS = {"restore", "transfer", "backup-controller", "controller", "cli", "operator"}
 
 PROTOCOL_SERVERS = {"smtp", "imap", "pop3", "managesieve"}
 # Direct or indirect dependencies that a crate must not have.
@@ -65,6 +68,8 @@ def violations(graph: Graph) -> Iterator[str]:
                 yield f"{crate} depends on {dependency}; only server may depend on a protocol server"
         for dependency in sorted(everything & FORBIDDEN.get(crate, set())):
             yield f"{crate} must not depend on {dependency}, even indirectly"
+        if crate in OPERATOR_CRATES - MODEL_USERS and "model" in everything:
+            yield f"{crate} must not depend on model, even indirectly; move what it needs to types"
         if crate in OPERATOR_CRATES and "store" in everything and "restore" not in everything | {crate}:
             yield f"{crate} depends on store; of the operator's crates only restore and its users may"
 

@@ -18,7 +18,8 @@ pub use crate::errors::{LoggedError, logged_errors};
 /// Levels that are counted.
 const COUNTED: [(Level, &str); 2] = [(Level::WARN, "warn"), (Level::ERROR, "error")];
 
-/// Crates that were split after 0.1.0, and the crates that now hold their code. A log target is a crate name.
+/// Crates that were split after 0.1.0, and the crates that now hold their code. A log target is a crate name. A part
+/// that was split again has its row further down.
 const SPLIT_CRATES: &[(&str, &[&str])] = &[
     (
         "quorumail_operator",
@@ -45,6 +46,9 @@ const SPLIT_CRATES: &[(&str, &[&str])] = &[
             "quorumail_web",
         ],
     ),
+    ("quorumail_controller", &["quorumail_backup_controller", "quorumail_mail_controller"]),
+    ("quorumail_transfer::imap", &["quorumail_imap_client"]),
+    ("quorumail_transfer", &["quorumail_imap_client"]),
 ];
 
 /// Of this process, whoever asks.
@@ -73,15 +77,13 @@ pub fn start(otherwise: &str) {
 /// Repeats each directive that names one of [`SPLIT_CRATES`] for the parts of that crate. The copies come first, so an
 /// explicit directive for a part overrides them.
 fn expand_split_crates(directives: &str) -> String {
-    let mut copies = String::new();
-    for directive in directives.split(',') {
-        for (whole, parts) in SPLIT_CRATES {
-            if let Some(rest) = directive.trim().strip_prefix(whole) {
-                copies.extend(parts.iter().map(|part| format!("{part}{rest},")));
-            }
+    SPLIT_CRATES.iter().fold(directives.to_owned(), |directives, (whole, parts)| {
+        let mut copies = String::new();
+        for rest in directives.split(',').filter_map(|directive| directive.trim().strip_prefix(whole)) {
+            copies.extend(parts.iter().map(|part| format!("{part}{rest},")));
         }
-    }
-    copies + directives
+        copies + &directives
+    })
 }
 
 /// Shows how many warnings and errors there were since the start. What RUST_LOG leaves out is not counted.
@@ -119,6 +121,18 @@ mod tests {
             assert!(!tracing::enabled!(target: "kube_client", Level::DEBUG));
         });
         assert_eq!(expand_split_crates("warn,kube=debug"), "warn,kube=debug");
+    }
+
+    #[test]
+    fn the_narrowest_directive_wins_for_a_crate_that_was_split_twice() {
+        let given = "quorumail_controller=warn,quorumail_operator=debug,quorumail_operator::runs=trace";
+        let log = Spans::default().with(EnvFilter::new(expand_split_crates(given)));
+        tracing::subscriber::with_default(log, || {
+            assert!(tracing::enabled!(target: "quorumail_backup_controller::runs", Level::TRACE));
+            assert!(tracing::enabled!(target: "quorumail_mail_controller::accounts", Level::WARN));
+            assert!(!tracing::enabled!(target: "quorumail_mail_controller::accounts", Level::INFO));
+            assert!(tracing::enabled!(target: "quorumail_imap_client::account", Level::DEBUG));
+        });
     }
 
     #[test]

@@ -1,0 +1,285 @@
+//! What a rehearsal does: makes a MailCluster, restores the newest backup into it, compares every message, and sends and reads
+//! one there. It takes nothing away again: whatever of it is left when it is not under way any more goes by its label.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, ResourceExt as _, api::PostParams, runtime::reflector::ObjectRef};
+use quorumail_backup::{BackupInfo, Limits, Repository, RepositoryConfig, Trigger};
+use quorumail_core::{
+    directory::{Credential, with_hasher},
+    mailnode_config::port,
+    names::{FIELD_MANAGER, Names, addresses, hostname},
+    secret_keys::{CERT_KEY, text},
+};
+use quorumail_crds::{
+    BackupPolicy, MailCluster,
+    condition::{find, kind, reason},
+};
+use quorumail_mail_controller::runtime::{
+    clients::{Clients, Connection},
+    run_state::{Failure, problems},
+    stores::Stores,
+};
+use quorumail_probe::{self as probe, Probe, Service};
+use quorumail_proto::admin::{
+    DirectoryChange, Domain, Mailbox, directory_change::Change, directory_result::Code,
+};
+use quorumail_restore::{RestoreProgress, RestoreRequest, Which, restore};
+use tokio::time::Instant;
+
+use super::{
+    rehearsal::{Figures, throw_away},
+    target::{self, Wanted},
+};
+use crate::job::{Progress, connect, in_repository, not_restored, told_uid};
+
+/// Until the mailnode serves: a volume, an image and a first start.
+const READY_TIMEOUT: Duration = Duration::from_secs(900);
+/// How often it is looked at.
+const LOOK: Duration = Duration::from_millis(500);
+/// How long the message of the probe may take.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Times that the probe's mailbox is put when no majority takes it, and the pause between.
+const ATTEMPTS: u32 = 10;
+const PAUSE: Duration = Duration::from_secs(1);
+/// Revision of the probe's domain and mailbox: no resource tells of them.
+const REVISION: &str = "rehearsal";
+
+/// A rehearsal to be made.
+pub(crate) struct Rehearsal {
+    /// For the API server.
+    pub(crate) client: kube::Client,
+    /// For the mailnodes.
+    pub(crate) clients: Clients,
+    /// What is watched.
+    pub(crate) stores: Arc<Stores>,
+    /// Whose backups are proven.
+    pub(crate) policy: Arc<BackupPolicy>,
+    /// What is backed up.
+    pub(crate) like: Arc<MailCluster>,
+    /// Name of the MailCluster that is made.
+    pub(crate) name: String,
+    /// Whether mail is sent to it by port 25 as well.
+    pub(crate) incoming: bool,
+}
+
+impl Rehearsal {
+    /// Does it all.
+    pub(crate) async fn run(&self, progress: &Progress<Figures>) -> Result<(), Failure> {
+        let begun = Instant::now();
+        let namespace = self.policy.namespace().unwrap_or_default();
+        let spec = &self.policy.spec;
+        let s3 = target::bucket_of(&self.policy)?;
+        let wanted = Wanted { s3: &s3, key: &spec.encryption_key_secret_ref };
+        let config = target::open(&self.client, &namespace, wanted, Limits::default()).await?;
+        let backup = self.newest(&config).await?;
+        progress.lock().backup = backup.id.to_string();
+        self.make(&namespace, &backup).await?;
+        let cluster = self.ready(&namespace).await?;
+        let connection = connect(&self.clients, &cluster).await?;
+        self.restore(&connection, &config, &backup, progress).await?;
+        let delivery = self.probe(&connection, &cluster).await?;
+        let mut progress = progress.lock();
+        progress.delivery = Some(delivery);
+        progress.took = begun.elapsed();
+        Ok(())
+    }
+
+    /// The newest backup of the policy and its MailCluster.
+    async fn newest(&self, config: &RepositoryConfig) -> Result<BackupInfo, Failure> {
+        let repository = Repository::open(config.clone()).await.map_err(|error| in_repository(&error))?;
+        let listing = repository.list().await.map_err(|error| in_repository(&error))?;
+        let cluster = told_uid(&self.clients, &self.like).await;
+        let policy = Trigger::Policy(self.policy.name_any());
+        let ours = listing.backups.into_iter().filter(|info| {
+            info.trigger == policy && cluster.as_ref().is_none_or(|cluster| info.cluster.uid == *cluster)
+        });
+        ours.max_by_key(|info| info.started).ok_or_else(|| {
+            let text = format!(
+                "the bucket no longer has any backup of BackupPolicy {}; create one, and find out what deleted them",
+                self.policy.name_any()
+            );
+            Failure::new(reason::BACKUP_NOT_FOUND, text)
+        })
+    }
+
+    async fn make(&self, namespace: &str, backup: &BackupInfo) -> Result<(), Failure> {
+        // The directory is none.
+        let partitions = u32::try_from(backup.groups.saturating_sub(1)).unwrap_or(u32::MAX);
+        let cluster = throw_away(&self.policy, &self.like, &self.name, partitions, backup.counts.body_bytes);
+        let api: Api<MailCluster> = Api::namespaced(self.client.clone(), namespace);
+        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+        api.create(&params, &cluster).await.map(drop).map_err(|error| {
+            let text = format!("failed to create the rehearsal MailCluster: {error}");
+            Failure::new(reason::APPLY_FAILED, text)
+        })
+    }
+
+    /// Waits until it serves.
+    async fn ready(&self, namespace: &str) -> Result<Arc<MailCluster>, Failure> {
+        let reference = ObjectRef::new(&self.name).within(namespace);
+        let until = Instant::now() + READY_TIMEOUT;
+        let mut last = "not reconciled yet".to_owned();
+        let mut seen = false;
+        while Instant::now() < until {
+            match self.stores.clusters.get(&reference) {
+                Some(cluster) => {
+                    seen = true;
+                    let status = cluster.status.as_ref();
+                    match status.and_then(|status| find(&status.conditions, kind::READY)) {
+                        Some(ready) if ready.status == "True" => return Ok(cluster),
+                        Some(ready) => last.clone_from(&ready.message),
+                        None => {}
+                    }
+                }
+                None if seen => {
+                    let text = format!("MailCluster {} was deleted during the rehearsal", self.name);
+                    return Err(Failure::new(reason::CLUSTER_NOT_FOUND, text));
+                }
+                None => {}
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        let text = format!(
+            "the rehearsal MailCluster was not Ready within {} s ({last}); check that Kubernetes has capacity for one \
+             more mailnode and its volume",
+            READY_TIMEOUT.as_secs()
+        );
+        Err(Failure::new(reason::CLUSTER_NOT_READY, text))
+    }
+
+    async fn restore(
+        &self,
+        connection: &Connection,
+        config: &RepositoryConfig,
+        backup: &BackupInfo,
+        progress: &Progress<Figures>,
+    ) -> Result<(), Failure> {
+        let request = RestoreRequest {
+            which: Which::Backup(backup.id.to_string()),
+            locked: true,
+            verify: true,
+            ..RestoreRequest::everything()
+        };
+        let expected = AtomicU64::new(0);
+        let tell = |told: RestoreProgress| {
+            expected.store(told.total_messages, Relaxed);
+            let mut progress = progress.lock();
+            progress.mailboxes = told.mailboxes_done;
+            progress.messages = told.messages;
+            progress.bytes = told.bytes;
+        };
+        let done = restore(&connection.admin, config, &request, &tell).await;
+        let done = done.map_err(|error| not_restored(&error))?;
+        let compared = done.verified.unwrap_or_default();
+        {
+            let mut progress = progress.lock();
+            progress.mailboxes = done.mailboxes;
+            progress.messages = done.messages + done.already_there;
+            progress.compared = compared;
+            progress.queued = done.queued + done.posts;
+        }
+        let advice = "find the damage with `quorumail backup verify`, and create a new backup";
+        if done.problem_count > 0 {
+            let what = problems(&done.problems, done.problem_count);
+            return Err(Failure::new(
+                reason::INCOMPLETE,
+                format!("the restore is incomplete: {what}; {advice}"),
+            ));
+        }
+        let expected = expected.load(Relaxed);
+        if compared != expected {
+            let text =
+                format!("{compared} messages were restored, but the backup lists {expected}; {advice}");
+            return Err(Failure::new(reason::INCOMPLETE, text));
+        }
+        Ok(())
+    }
+
+    /// Sends messages there, and reads them: how long that took.
+    async fn probe(&self, connection: &Connection, cluster: &MailCluster) -> Result<Duration, Failure> {
+        let failed = |text: String| {
+            let text = format!(
+                "the restored cluster does not serve mail: {text}; check its mailnode's log during the next rehearsal"
+            );
+            Failure::new(reason::PROBE_FAILED, text)
+        };
+        let secrets: Api<Secret> =
+            Api::namespaced(self.client.clone(), &cluster.namespace().unwrap_or_default());
+        let secret = Names::new(&cluster.name_any()).public_tls;
+        let found = secrets.get(&secret).await.map_err(|error| failed(error.to_string()))?;
+        let certificate = text(&found, CERT_KEY)
+            .ok_or_else(|| failed(format!("Secret {secret} has no key `{CERT_KEY}`")))?;
+        let (domain, password) = (unused_domain(), format!("{:032x}", rand::random::<u128>()));
+        let address = format!("probe@{domain}");
+        put_mailbox(connection, &domain, &address, &password).await.map_err(failed)?;
+        let service = |port: u16| {
+            let host = addresses(cluster, 1, port).into_iter().next().unwrap_or_default();
+            let host = host.rsplit_once(':').map_or(host.as_str(), |(host, _)| host).to_owned();
+            Service { name: hostname(cluster), host, port }
+        };
+        let wanted = Probe {
+            submission: service(port::SUBMISSION),
+            smtp: self.incoming.then(|| service(port::SMTP)),
+            imaps: service(port::IMAPS),
+            roots: probe::roots(certificate.as_bytes()).map_err(|error| failed(error.to_string()))?,
+            address: address.parse().map_err(|_| failed(format!("{address} is not a valid address")))?,
+            password,
+            within: PROBE_TIMEOUT,
+        };
+        let passed = probe::probe(&wanted).await.map_err(|error| failed(error.to_string()))?;
+        tracing::info!(?passed, cluster = self.name, "the rehearsal's probe messages were sent and read");
+        Ok(passed.sent + passed.read)
+    }
+}
+
+/// RFC 2606 2: nobody's; and not one that a backup brought along.
+fn unused_domain() -> String {
+    format!("rehearsal-{:016x}.invalid", rand::random::<u64>())
+}
+
+async fn put_mailbox(
+    connection: &Connection,
+    domain: &str,
+    address: &str,
+    password: &str,
+) -> Result<(), String> {
+    let credential = Credential::Password(password.to_owned().into());
+    let hashed = tokio::task::spawn_blocking(move || {
+        with_hasher(|hasher| credential.hashed(hasher)).map_err(|error| error.to_string())
+    });
+    let password_hash = hashed.await.map_err(|error| error.to_string())??;
+    let domain = Domain { domain: domain.to_owned(), revision: REVISION.to_owned(), ..Domain::default() };
+    let mailbox = Mailbox {
+        address: address.to_owned(),
+        password_hash,
+        may_send: true,
+        may_receive: true,
+        may_login: true,
+        revision: REVISION.to_owned(),
+        ..Mailbox::default()
+    };
+    let change = |change| DirectoryChange { change: Some(change) };
+    let changes = vec![change(Change::PutDomain(domain)), change(Change::PutMailbox(mailbox))];
+    let mut last = String::new();
+    for _ in 0..ATTEMPTS {
+        let results = connection.admin.apply_directory(changes.clone()).await;
+        let results = results.map_err(|error| error.to_string())?;
+        let Some(refused) = results.into_iter().find(|result| result.code() != Code::Ok) else {
+            return Ok(());
+        };
+        last = format!("the probe mailbox was rejected: {}", refused.message);
+        if refused.code() != Code::Unavailable {
+            break;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Err(last)
+}

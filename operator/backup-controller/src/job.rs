@@ -1,0 +1,37 @@
+//! What backup, restore and rehearsal jobs share: progress reporting, the admin connection and error conversion.
+
+use std::sync::Arc;
+
+use kube::ResourceExt as _;
+use parking_lot::Mutex;
+use quorumail_backup::RepositoryError;
+use quorumail_crds::{MailCluster, condition::reason};
+use quorumail_mail_controller::runtime::{
+    clients::{Clients, Connection},
+    run_state::Failure,
+};
+use quorumail_restore::RestoreError;
+
+/// What a run tells while it is under way.
+pub type Progress<P> = Arc<Mutex<P>>;
+
+/// What a cluster is called in repositories, as its mailnodes tell it; one that is gone tells nothing.
+pub(crate) async fn told_uid(clients: &Clients, cluster: &MailCluster) -> Option<String> {
+    let connection = clients.get(cluster).await.ok()?;
+    let status = connection.admin.cluster_status().await.ok()?;
+    Some(status.cluster).filter(|name| !name.is_empty())
+}
+
+pub(crate) async fn connect(clients: &Clients, cluster: &MailCluster) -> Result<Arc<Connection>, Failure> {
+    clients.get(cluster).await.map_err(|error| {
+        Failure::new(reason::NOT_REACHABLE, format!("MailCluster {}: {error}", cluster.name_any()))
+    })
+}
+
+pub(crate) fn in_repository(error: &RepositoryError) -> Failure {
+    Failure::new(error.reason(), error.to_string())
+}
+
+pub(crate) fn not_restored(error: &RestoreError) -> Failure {
+    Failure::new(error.reason(), error.to_string())
+}

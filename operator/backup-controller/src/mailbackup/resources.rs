@@ -1,0 +1,378 @@
+//! Gathers the resources of a MailCluster for its backup. What cannot be had is told and is never the end of the backup: the
+//! mail is worth more.
+
+use std::{collections::BTreeMap, future::Future, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, Client, ResourceExt as _};
+use quorumail_backup::MAX_RESOURCES;
+use quorumail_core::{
+    backup_resources::{Accounts, List, Members, Wanted, part_of},
+    names::Key,
+};
+use quorumail_crds::mailbackup::KeptResources;
+use quorumail_mail_controller::{
+    accounts::{CONCURRENCY, secrets::is_ours},
+    runtime::run_state::{MAX_PROBLEMS, problems},
+};
+use tokio::time::{Instant, timeout_at};
+
+/// For reading all Secrets; ten thousand take some seconds.
+const READ_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// What was gathered.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Gathered {
+    /// None when there is too much of it.
+    pub(crate) json: Option<Vec<u8>>,
+    /// What is told of it.
+    pub(crate) kept: KeptResources,
+}
+
+/// Bounds of what is gathered.
+#[derive(Debug, Clone, Copy)]
+struct Bounds {
+    bytes: usize,
+    time: Duration,
+}
+
+/// Gathers them; of `deadline`, which the backup has, Secrets get a part.
+pub(crate) async fn gather(
+    client: &Client,
+    members: &Members,
+    include_secrets: bool,
+    deadline: Duration,
+) -> Gathered {
+    let read = |(namespace, name): Key| {
+        let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
+        async move { api.get_opt(&name).await.map_err(|error| in_words(&error)) }
+    };
+    let bounds = Bounds { bytes: MAX_RESOURCES, time: READ_TIMEOUT.min(deadline / 4) };
+    gather_from(members, include_secrets, bounds, read).await
+}
+
+/// Of an answer that is not understood nothing is shown: it may hold what the Secret does.
+fn in_words(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => format!("the API server refused the request: {}", status.message),
+        _ => "the API server request failed".to_owned(),
+    }
+}
+
+/// What is not in the list: the first ones in words, the others counted.
+#[derive(Default)]
+struct LeftOut {
+    told: Vec<String>,
+    count: u64,
+}
+
+impl LeftOut {
+    fn add(&mut self, what: String) {
+        self.count += 1;
+        if self.told.len() < MAX_PROBLEMS {
+            self.told.push(what);
+        }
+    }
+
+    fn in_words(&self) -> Option<String> {
+        (self.count > 0).then(|| problems(&self.told, self.count))
+    }
+}
+
+async fn gather_from<R, F>(members: &Members, include_secrets: bool, bounds: Bounds, read: R) -> Gathered
+where
+    R: Fn(Key) -> F,
+    F: Future<Output = Result<Option<Secret>, String>>,
+{
+    let mut list = List::new(bounds.bytes);
+    let mut kept = KeptResources::default();
+    for object in members.objects() {
+        if let Err(error) = list.add(&object) {
+            let text = format!("all resources: {error}. Keep a copy of their manifests elsewhere");
+            let kept = KeptResources { left_out: Some(text), ..KeptResources::default() };
+            return Gathered { json: None, kept };
+        }
+        kept.objects += 1;
+    }
+    let mut left_out = LeftOut::default();
+    let begun = Instant::now();
+    // Before what other namespaces have, so that nobody takes their room.
+    if include_secrets {
+        let home = members.cluster.namespace().unwrap_or_default();
+        let own = members.secrets().into_iter().map(|(name, wanted)| ((home.clone(), name), wanted));
+        let whose = "of the MailCluster's own namespace";
+        kept.secrets +=
+            add_secrets(&mut list, own.collect(), whose, (begun, bounds), &read, &mut left_out).await;
+    }
+    members.left_out.iter().for_each(|what| left_out.add(what.clone()));
+    let tenants = add_tenants(&mut list, &members.tenants, bounds, &mut kept, &mut left_out);
+    if include_secrets {
+        let made = tenants.into_iter().flat_map(|(namespace, accounts)| accounts.made_secrets(namespace));
+        let whose = "of other namespaces";
+        kept.secrets +=
+            add_secrets(&mut list, made.collect(), whose, (begun, bounds), &read, &mut left_out).await;
+    }
+    kept.left_out = left_out.in_words();
+    Gathered { json: Some(list.finish()), kept }
+}
+
+/// Adds what other namespaces have, and answers which of them are in. The one with least comes first, and together they get half of the
+/// room: whoever makes too much is left out before anybody else is.
+fn add_tenants<'m>(
+    list: &mut List,
+    tenants: &'m BTreeMap<String, Accounts>,
+    bounds: Bounds,
+    kept: &mut KeptResources,
+    left_out: &mut LeftOut,
+) -> Vec<(&'m String, &'m Accounts)> {
+    let size = |accounts: &Accounts| accounts.objects().map(|object| object.to_string().len()).sum::<usize>();
+    let mut tenants: Vec<_> = tenants.iter().collect();
+    tenants.sort_by_cached_key(|(_, accounts)| size(accounts));
+    let begin = list.mark();
+    tenants.retain(|(namespace, accounts)| {
+        let (mark, mut count) = (list.mark(), 0);
+        let fits = accounts.objects().all(|object| {
+            count += 1;
+            list.add(&object).is_ok() && list.mark() - begin <= bounds.bytes / 2
+        });
+        if fits {
+            kept.objects += count;
+        } else {
+            list.shorten(mark);
+            left_out.add(format!("all resources of namespace {namespace}: they exceed the remaining space"));
+        }
+        fits
+    });
+    tenants
+}
+
+/// How many were added. `whose` they are is told of those that are not; reading began at this instant, for those before them as well.
+async fn add_secrets<R, F>(
+    list: &mut List,
+    wanted: Vec<(Key, Wanted)>,
+    whose: &str,
+    (begun, bounds): (Instant, Bounds),
+    read: &R,
+    left_out: &mut LeftOut,
+) -> u32
+where
+    R: Fn(Key) -> F,
+    F: Future<Output = Result<Option<Secret>, String>>,
+{
+    let (mark, until) = (list.mark(), begun + bounds.time);
+    let reads = stream::iter(wanted).map(|(key, wanted)| {
+        let answer = read(key.clone());
+        async move { (key, wanted, answer.await) }
+    });
+    let mut reads = std::pin::pin!(reads.buffered(CONCURRENCY));
+    let mut added = 0;
+    loop {
+        let ((_, name), wanted, answer) = match timeout_at(until, reads.next()).await {
+            Ok(Some(answered)) => answered,
+            Ok(None) => break,
+            Err(_) => {
+                let seconds = bounds.time.as_secs();
+                left_out.add(format!("the Secrets {whose} that were not read within {seconds} s"));
+                break;
+            }
+        };
+        let secret = format!("Secret {name}, referenced by {}", wanted.by);
+        match answer {
+            // It is somebody's own.
+            Ok(Some(found)) if wanted.only_made && !is_ours(&found) => {}
+            Ok(Some(found)) => {
+                let (part, missing) = part_of(&found, &wanted);
+                for key in &missing {
+                    left_out.add(format!("key `{key}` of {secret}: it does not exist"));
+                }
+                if missing.len() == wanted.keys.len() {
+                    continue;
+                }
+                if let Err(error) = list.add(&part) {
+                    if wanted.only_made {
+                        left_out.add(format!("the remaining Secrets {whose}: with them, {error}"));
+                        break;
+                    }
+                    list.shorten(mark);
+                    left_out.add(format!("all Secrets {whose}: with them, {error}"));
+                    return 0;
+                }
+                added += 1;
+            }
+            Ok(None) => left_out.add(format!("{secret}: it does not exist")),
+            Err(error) => left_out.add(format!("{secret}: {error}")),
+        }
+    }
+    added
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use k8s_openapi::ByteString;
+    use quorumail_core::{
+        backup_resources::read as read_list,
+        mailbox::{PASSWORD_KEY, credentials},
+    };
+    use quorumail_crds::{MailCluster, Mailbox};
+
+    use super::*;
+
+    const BOUNDS: Bounds = Bounds { bytes: 1 << 20, time: Duration::from_secs(5) };
+
+    fn members(mailboxes: usize) -> Members {
+        let cluster: MailCluster = serde_yaml::from_str(
+            "{apiVersion: quorumail.io/v1alpha1, kind: MailCluster, metadata: {name: main, namespace: mail}, spec: {nodes: 1}}",
+        )
+        .unwrap();
+        let own = (0..mailboxes).map(|n| {
+            let secret = format!(", passwordSecretRef: {{name: people-{n}, key: password}}");
+            mailbox("mail", &format!("m{n}"), &secret)
+        });
+        Members {
+            cluster: Arc::new(cluster),
+            own: Accounts { mailboxes: own.collect(), ..Accounts::default() },
+            tenants: BTreeMap::new(),
+            policies: Vec::new(),
+            left_out: Vec::new(),
+        }
+    }
+
+    fn mailbox(namespace: &str, name: &str, more: &str) -> Arc<Mailbox> {
+        let text = format!(
+            "{{apiVersion: quorumail.io/v1alpha1, kind: Mailbox, metadata: {{name: {name}, namespace: {namespace}}}, \
+             spec: {{address: {name}@example.org{more}}}}}"
+        );
+        Arc::new(serde_yaml::from_str(&text).unwrap())
+    }
+
+    /// Has a namespace have so many mailboxes without Secrets of their own.
+    fn add_tenant(members: &mut Members, namespace: &str, mailboxes: usize) {
+        let mailboxes = (0..mailboxes).map(|n| mailbox(namespace, &format!("m{n}"), "")).collect();
+        members.tenants.insert(namespace.to_owned(), Accounts { mailboxes, ..Accounts::default() });
+    }
+
+    fn secret(name: &str, keys: &[&str], bytes: usize) -> Secret {
+        let mut secret = Secret::default();
+        secret.metadata.name = Some(name.to_owned());
+        secret.data = Some(keys.iter().map(|key| ((*key).to_owned(), ByteString(vec![7; bytes]))).collect());
+        secret
+    }
+
+    #[tokio::test]
+    async fn secrets_are_read_only_when_they_are_asked_for() {
+        let mut members = members(2);
+        let gathered = gather_from(&members, false, BOUNDS, async |_| panic!("nobody asked")).await;
+        assert_eq!(gathered.kept, KeptResources { objects: 3, secrets: 0, left_out: None });
+        assert_eq!(read_list(&gathered.json.unwrap()).unwrap().objects.len(), 3);
+        members.left_out = vec!["Mailbox carol: it cannot be read".to_owned()];
+        add_tenant(&mut members, "team", 2);
+        let kept = gather_from(&members, false, BOUNDS, async |_| panic!("nobody asked")).await.kept;
+        assert_eq!((kept.objects, kept.left_out.as_deref()), (5, Some("Mailbox carol: it cannot be read")));
+    }
+
+    #[tokio::test]
+    async fn of_another_namespace_nothing_is_kept_that_people_keep_secret_there() {
+        let mut members = members(0);
+        add_tenant(&mut members, "team", 3);
+        let answer = async |(namespace, name): Key| {
+            let number = name.strip_prefix('m').and_then(|name| name.strip_suffix("-credentials"));
+            let mut secret = match number {
+                Some(number) => credentials(&mailbox(&namespace, &format!("m{number}"), "")),
+                None => secret(&name, &["tls.crt", "tls.key"], 10),
+            };
+            let entries = secret.string_data.take().unwrap_or_default().into_iter();
+            let data = secret.data.get_or_insert_default();
+            data.extend(entries.map(|(key, value)| (key, ByteString(value.into_bytes()))));
+            match number {
+                Some("1") => drop(data.insert(PASSWORD_KEY.to_owned(), ByteString(b"chosen".to_vec()))),
+                Some("2") => secret.metadata.labels = None,
+                _ => {}
+            }
+            Ok(Some(secret))
+        };
+        let gathered = gather_from(&members, true, BOUNDS, answer).await;
+        assert_eq!(gathered.kept, KeptResources { objects: 4, secrets: 3, left_out: None });
+        let found = read_list(&gathered.json.unwrap()).unwrap();
+        let keys = |name: &str| -> Option<Vec<&String>> {
+            let secret = found.objects.iter().find(|object| object["metadata"]["name"] == name)?;
+            assert_eq!(secret["metadata"]["namespace"], "team");
+            secret["data"].as_object().map(|data| data.keys().collect())
+        };
+        assert_eq!(keys("m0-credentials").unwrap(), ["address", "password"]);
+        assert_eq!(keys("m1-credentials").unwrap(), ["address"], "who chose it may have it elsewhere too");
+        assert_eq!(keys("m2-credentials"), None, "the operator did not make it");
+    }
+
+    #[tokio::test]
+    async fn a_namespace_with_too_much_takes_the_room_of_no_other() {
+        let mut members = members(2);
+        add_tenant(&mut members, "a-hog", 100);
+        add_tenant(&mut members, "team", 2);
+        let bounds = Bounds { bytes: 10_000, ..BOUNDS };
+        let gathered = gather_from(&members, false, bounds, async |_| panic!("nobody asked")).await;
+        assert_eq!(gathered.kept.objects, 5);
+        assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace a-hog: "));
+        let found = read_list(&gathered.json.unwrap()).unwrap();
+        assert_eq!(found.namespaces(), [("mail", 3), ("team", 2)].into());
+    }
+
+    #[tokio::test]
+    async fn the_secrets_of_its_own_namespace_have_room_before_what_others_have() {
+        let mut members = members(2);
+        add_tenant(&mut members, "team", 17);
+        let answer =
+            async |(_, name): Key| Ok(Some(secret(&name, &["tls.crt", "tls.key", "password"], 1_000)));
+        // Each of the two fits with the objects of the MailCluster, and both together do not.
+        let gathered = gather_from(&members, true, Bounds { bytes: 10_000, ..BOUNDS }, answer).await;
+        assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 3));
+        assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace team: "));
+    }
+
+    #[tokio::test]
+    async fn what_is_missing_is_told_and_the_rest_is_kept() {
+        let answer = async |(_, name): Key| match name.as_str() {
+            "main-tls" => Ok(Some(secret(&name, &["tls.crt", "tls.key"], 10))),
+            "people-0" => Ok(None),
+            "people-1" => Ok(Some(secret(&name, &["other"], 10))),
+            "people-2" => Err("the API server refused the request: no".to_owned()),
+            _ => Ok(Some(secret(&name, &["password", "other"], 10))),
+        };
+        let gathered = gather_from(&members(4), true, BOUNDS, answer).await;
+        let expected = "Secret people-0, referenced by Mailbox m0: it does not exist; \
+             key `password` of Secret people-1, referenced by Mailbox m1: it does not exist; \
+             Secret people-2, referenced by Mailbox m2: the API server refused the request: no";
+        assert_eq!((gathered.kept.objects, gathered.kept.secrets), (5, 2));
+        assert_eq!(gathered.kept.left_out.as_deref(), Some(expected));
+        let found = read_list(&gathered.json.unwrap()).unwrap();
+        assert_eq!(found.secrets(), 2);
+        let people = found.objects.iter().find(|object| object["metadata"]["name"] == "people-3").unwrap();
+        assert_eq!(people["data"].as_object().unwrap().keys().collect::<Vec<_>>(), ["password"]);
+    }
+
+    #[tokio::test]
+    async fn what_is_too_large_is_left_out_and_told() {
+        let answer = async |(_, name): Key| Ok(Some(secret(&name, &["tls.crt", "tls.key", "password"], 400)));
+        let bounds = Bounds { bytes: 2_000, ..BOUNDS };
+        let gathered = gather_from(&members(2), true, bounds, answer).await;
+        assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 0));
+        assert!(
+            gathered.kept.left_out.unwrap().starts_with("all Secrets of the MailCluster's own namespace: ")
+        );
+        assert_eq!(read_list(&gathered.json.unwrap()).unwrap().secrets(), 0);
+        let gathered = gather_from(&members(20), true, bounds, answer).await;
+        assert_eq!((gathered.kept.objects, gathered.json), (0, None));
+        assert!(gathered.kept.left_out.unwrap().starts_with("all resources: "));
+    }
+
+    #[tokio::test]
+    async fn an_api_server_that_does_not_answer_holds_nothing_up_for_long() {
+        let bounds = Bounds { time: Duration::from_secs(1), ..BOUNDS };
+        let gathered = gather_from(&members(1), true, bounds, async |_| std::future::pending().await).await;
+        let expected = "the Secrets of the MailCluster's own namespace that were not read within 1 s";
+        assert_eq!(gathered.kept.left_out.as_deref(), Some(expected));
+        assert!(gathered.json.is_some());
+    }
+}

@@ -1,0 +1,299 @@
+//! The task that carries out one MailRestore.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{
+    Api, ResourceExt as _,
+    api::{Patch, PatchParams},
+};
+use quorumail_backup::Limits;
+use quorumail_client::admin::{AdminClient, Listing};
+use quorumail_core::{
+    accounts::Members,
+    directory,
+    mailbox::credentials_name,
+    names::{FIELD_MANAGER, dkim_secret_name},
+};
+use quorumail_crds::{MailCluster, MailRestore, Mailbox, PointInTime, mailrestore::Restored};
+use quorumail_mail_controller::{
+    accounts::{self, secrets::Secrets},
+    runtime::{
+        context::{Context, members},
+        run_state::Failure,
+    },
+};
+use quorumail_message::Domain;
+use quorumail_model::{DkimKey, MailboxRecord};
+use quorumail_restore::{
+    RestoreError, RestoreProgress, RestoreRequest, Scope, Until, Which, choose, restore,
+};
+
+use super::{Outcome, Restoring};
+use crate::{
+    backuppolicy::target::{self, Wanted},
+    job::{Progress, connect, not_restored, told_uid},
+};
+
+/// A restore to be made.
+pub struct Restore {
+    /// For the API server, the mailnodes and DNS.
+    pub context: Arc<Context>,
+    /// What is asked.
+    pub restore: Arc<MailRestore>,
+    /// Where from.
+    pub source: Source,
+    /// Where to.
+    pub cluster: Arc<MailCluster>,
+}
+
+/// Where a restore reads.
+#[derive(Clone)]
+pub struct Source {
+    /// The bucket.
+    pub s3: quorumail_crds::backup::S3,
+    /// Its key.
+    pub key: quorumail_crds::backup::EncryptionKeyRef,
+    /// The backup by name; none: the newest.
+    pub id: Option<String>,
+    /// The MailCluster whose newest backup is meant, where a policy says it.
+    pub of: Option<Arc<MailCluster>>,
+}
+
+/// Brings mail back.
+pub async fn bring_back(job: Restore, progress: Progress<Restoring>) -> Result<Outcome, Failure> {
+    let namespace = job.restore.namespace().unwrap_or_default();
+    let wanted = Wanted { s3: &job.source.s3, key: &job.source.key };
+    let config = target::open(&job.context.client, &namespace, wanted, Limits::default()).await?;
+    let connection = connect(&job.context.clients, &job.cluster).await?;
+    let cluster = match (&job.restore.spec.source.cluster, &job.source.id, &job.source.of) {
+        (Some(named), ..) => Some(named.clone()),
+        // Not only of its present founding: it may have been lost, and be what the mail is to come back to.
+        (None, None, Some(of)) => told_uid(&job.context.clients, of)
+            .await
+            .map(|uid| quorumail_backup::Cluster::name_in(&uid).to_owned()),
+        _ => None,
+    };
+    let mut request = request(&job.restore, job.source.id.clone(), cluster);
+    // Chosen once: when this is interrupted, it goes on with the same one although there may be a newer one then.
+    let chosen = choose(&config, &request).await.map_err(|error| not_chosen(&error))?;
+    let backup = chosen.backup.to_string();
+    let as_of = chosen.until.unwrap_or_else(|| chosen.backup.instant());
+    let as_of = Timestamp::from_millisecond(as_of.0).unwrap_or(Timestamp::MAX);
+    request.which = Which::Backup(backup.clone());
+    request.until = chosen.until.map(Until::Instant);
+    {
+        let mut told = progress.lock();
+        (told.backup, told.skipped) = (Some(backup), chosen.skipped);
+    }
+    let tell = |told: RestoreProgress| {
+        progress.lock().restored = Restored {
+            mailboxes: told.mailboxes_done,
+            messages: told.messages,
+            bytes: told.bytes,
+            ..Restored::default()
+        };
+    };
+    let mut done =
+        restore(&connection.admin, &config, &request, &tell).await.map_err(|error| not_restored(&error))?;
+    for problem in keep_secrets(&job, &connection.admin, &done, as_of).await {
+        done.problem_count += 1;
+        done.problems.push(problem);
+    }
+    Ok(Outcome {
+        backup: done.backup,
+        until: done.until,
+        restored: Restored {
+            mailboxes: done.mailboxes,
+            messages: done.messages,
+            bytes: done.bytes,
+            already_there: done.already_there,
+            elsewhere: done.elsewhere,
+            deleted_since: done.deleted_since,
+        },
+        verified: done.verified.is_some(),
+        took: Duration::from_secs_f64(done.seconds.max(0.0)),
+        problems: done.problems,
+        problem_count: done.problem_count,
+    })
+}
+
+/// Where Secrets did not come back and the operator made others, goes on with what the backup has of them: keys of domains and passwords. Each is
+/// given to nobody but whom the domain or address is served for: others may claim it as well. Answers what could not be done.
+async fn keep_secrets(
+    job: &Restore,
+    admin: &AdminClient,
+    done: &quorumail_restore::Restored,
+    as_of: Timestamp,
+) -> Vec<String> {
+    if done.dkim_keys.is_empty() && done.records.is_empty() {
+        return Vec::new();
+    }
+    let listing = match admin.list_directory().await {
+        Ok(listing) => listing,
+        Err(error) => return vec![format!("DKIM keys and generated passwords were not checked: {error}")],
+    };
+    let members = members(&job.context, &job.cluster);
+    let secrets = Secrets::new(job.context.client.clone(), job.context.stores.clone());
+    let mut problems = keep_signing(job, &secrets, &members, &listing, &done.dkim_keys).await;
+    let lost = match first_back(&job.context.client, &job.cluster).await {
+        Ok(back) => as_of..back,
+        Err(error) => {
+            let name = job.cluster.name_any();
+            problems.push(format!("generated passwords were not checked: MailCluster {name}: {error}"));
+            return problems;
+        }
+    };
+    // One that was there before has lost no Secrets: what was drawn there since is for somebody new.
+    if job.cluster.creation_timestamp().is_some_and(|made| made.0 > as_of) {
+        problems.extend(keep_passwords(&secrets, &members, &listing, &done.records, &lost).await);
+    }
+    problems
+}
+
+/// When a MailCluster had everything back for the first time, by its status; the end of time where that is now, which is noted there. A password
+/// that is drawn later takes the place of one that somebody deleted, or is for somebody new at the same address.
+async fn first_back(client: &kube::Client, cluster: &MailCluster) -> Result<Timestamp, kube::Error> {
+    let api: Api<MailCluster> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
+    if let Some(Time(back)) = api.get(&name).await?.status.and_then(|status| status.restored_time) {
+        return Ok(back);
+    }
+    // Not the whole status, which is written elsewhere.
+    let patch = serde_json::json!({"status": {"restoredTime": Time(Timestamp::now())}});
+    let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+    api.patch_status(&name, &params, &Patch::Merge(patch)).await?;
+    Ok(Timestamp::MAX)
+}
+
+/// Has people log in with the passwords that they had, where others were drawn when those were `lost`.
+async fn keep_passwords(
+    secrets: &Secrets,
+    Members { mailboxes, tenancy, .. }: &Members,
+    listing: &Listing,
+    records: &[Arc<MailboxRecord>],
+    lost: &Range<Timestamp>,
+) -> Vec<String> {
+    let records: BTreeMap<_, _> =
+        records.iter().map(|record| (record.address.to_string().to_lowercase(), record)).collect();
+    let with_record = |mailbox: &Arc<Mailbox>| {
+        let address = mailbox.spec.address.to_lowercase();
+        let is_its = listing.mailbox_owner(&address).is_some_and(|owner| owner == tenancy.owner(&**mailbox));
+        let is_wanted = is_its && tenancy.allows(&**mailbox) && mailbox.spec.password_secret_ref.is_none();
+        let record: &Arc<MailboxRecord> = records.get(&address)?;
+        (is_wanted && !record.password_hash.is_empty()).then(|| (mailbox.clone(), record.clone()))
+    };
+    let wanted: Vec<_> = mailboxes.iter().filter_map(with_record).collect();
+    let put = async |(mailbox, record): (Arc<Mailbox>, Arc<MailboxRecord>)| {
+        let put = secrets.adopt_password(&mailbox, &record.password_hash, lost).await;
+        let (secret, address) = (credentials_name(&mailbox), &record.address);
+        put.err().map(|error| format!("Secret {secret}: failed to store the password of {address}: {error}"))
+    };
+    let put = futures::stream::iter(wanted).map(put).buffer_unordered(accounts::CONCURRENCY);
+    put.collect::<Vec<_>>().await.into_iter().flatten().collect()
+}
+
+/// Has domains sign with the keys whose records are published.
+async fn keep_signing(
+    job: &Restore,
+    secrets: &Secrets,
+    Members { domains, tenancy, .. }: &Members,
+    listing: &Listing,
+    keys: &BTreeMap<Domain, Arc<[DkimKey]>>,
+) -> Vec<String> {
+    let Some(resolver) = job.context.dns.resolver().filter(|_| !keys.is_empty()) else { return Vec::new() };
+    let mut problems = Vec::new();
+    for domain in domains {
+        let name = domain.spec.domain.to_lowercase();
+        if !tenancy.allows(&**domain) || !listing.is_served_for(&name, &tenancy.owner(&**domain)) {
+            continue;
+        }
+        let Some((_, keys)) = keys.iter().find(|(known, _)| known.as_str() == name) else { continue };
+        let keys: Vec<_> = keys.iter().map(directory::DkimKey::from).collect();
+        if let Err(error) = secrets.adopt_dkim_keys(domain, &keys, &resolver).await {
+            let secret = dkim_secret_name(domain);
+            problems.push(format!("Secret {secret}: failed to store the DKIM keys of {name}: {error}"));
+        }
+    }
+    problems
+}
+
+fn request(restore: &MailRestore, id: Option<String>, cluster: Option<String>) -> RestoreRequest {
+    let spec = &restore.spec;
+    let scope = match (&spec.scope.domain, &spec.scope.mailbox, &spec.scope.folder) {
+        (Some(domain), ..) => Scope::Domain(domain.clone()),
+        (None, Some(mailbox), _) => Scope::Mailbox(mailbox.clone()),
+        (None, None, Some(folder)) => {
+            Scope::Folder { mailbox: folder.mailbox.clone(), folder: folder.name.clone() }
+        }
+        (None, None, None) => Scope::Cluster,
+    };
+    RestoreRequest {
+        which: id.map_or(Which::Latest, Which::Backup),
+        cluster,
+        until: spec.point_in_time.map(|point| match point {
+            PointInTime::Latest => Until::Latest,
+            PointInTime::At(at) => Until::Instant(quorumail_model::Timestamp(at.as_millisecond())),
+        }),
+        // Accounts are resources; only a cluster that was lost gets them from the backup.
+        accounts: scope == Scope::Cluster,
+        keep_owners: true,
+        locked: false,
+        queue: scope == Scope::Cluster,
+        scope,
+        into: spec.target.mailbox.clone(),
+        prefix: spec.target.folder_prefix.clone(),
+        verify: true,
+        scratch: None,
+    }
+}
+
+fn not_chosen(error: &RestoreError) -> Failure {
+    let hint = match error {
+        RestoreError::Ambiguous(_) => "; set source.cluster",
+        RestoreError::NoBackup(_) => "; use source.cluster to select the backups of another MailCluster",
+        _ => "",
+    };
+    Failure::new(error.reason(), format!("{error}{hint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(scope: &str) -> RestoreRequest {
+        let text = format!(
+            "{{apiVersion: quorumail.io/v1alpha1, kind: MailRestore, metadata: {{name: r}}, spec: {{source: {{policyRef: {{name: p}}}}, \
+             scope: {scope}, target: {{folderPrefix: Restored}}}}}}"
+        );
+        request(&serde_yaml::from_str(&text).unwrap(), None, None)
+    }
+
+    #[test]
+    fn a_point_in_time_is_passed_on() {
+        assert_eq!(asked("{cluster: {}}").until, None);
+        let at = asked("{cluster: {}}, pointInTime: '1970-01-01T00:00:05.250Z'").until;
+        assert_eq!(at, Some(Until::Instant(quorumail_model::Timestamp(5_250))));
+        assert_eq!(asked("{cluster: {}}, pointInTime: latest").until, Some(Until::Latest));
+    }
+
+    #[test]
+    fn accounts_and_queue_come_back_only_with_the_whole_cluster() {
+        let whole = asked("{cluster: {}}");
+        assert_eq!((whole.scope, whole.accounts, whole.queue), (Scope::Cluster, true, true));
+        for (scope, expected) in [
+            ("{domain: example.org}", Scope::Domain("example.org".to_owned())),
+            ("{mailbox: a@example.org}", Scope::Mailbox("a@example.org".to_owned())),
+            (
+                "{folder: {mailbox: a@example.org, name: Projects}}",
+                Scope::Folder { mailbox: "a@example.org".to_owned(), folder: "Projects".to_owned() },
+            ),
+        ] {
+            let part = asked(scope);
+            assert_eq!((part.scope, part.accounts, part.queue, part.verify), (expected, false, false, true));
+            assert_eq!((part.which, part.prefix.as_deref()), (Which::Latest, Some("Restored")));
+        }
+    }
+}

@@ -1,0 +1,407 @@
+//! Continuous archives in a pass: one task for each BackupPolicy that asks for one tells the mailnodes again and again, and
+//! asks how far they are. Mailnodes that are told no more go on for a day, for a MailCluster is most easily lost while nobody looks
+//! after it. So what no BackupPolicy asks for any more is ended expressly, also when it went while no operator was there.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use parking_lot::Mutex;
+use quorumail_backup::{Inventory, Limits, Repository, RepositoryConfig, RepositoryError, archive::Window};
+use quorumail_client::admin::AdminError;
+use quorumail_core::names::{Key, key};
+use quorumail_crds::{
+    BackupPolicy, MailCluster, MailRestore, PointInTime, backup::is_rehearsal, condition::reason, is_paused,
+};
+use quorumail_mail_controller::runtime::{
+    clients::Clients, context::Context, run_state::Failure, stores::Stores,
+};
+use quorumail_restore::archive::{Archiving, Wish, archive};
+use tokio::{task::AbortHandle, time::Instant};
+
+use super::Supervisor;
+use crate::{
+    backuppolicy::{
+        archiving::{self, ArchiveState, ObservedArchive, Report, Stored},
+        target::{self, Wanted, place_of},
+    },
+    job::{connect, in_repository},
+};
+
+/// How often the mailnodes are told and asked.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// A mailnode that was not told for so long ends: the operator may be gone for good, and the policy with it.
+const KEEP: Duration = Duration::from_secs(24 * 3600);
+/// How often mailnodes that are not told are asked whether they archive all the same.
+const LOOK_FOR_STRAYS: Duration = Duration::from_secs(300);
+/// How often it is looked up in the bucket what can be restored.
+const LOOK_UP: Duration = Duration::from_secs(300);
+/// The same while that could not be done, or was less than it should be.
+const LOOK_AGAIN: Duration = Duration::from_secs(60);
+/// For telling and asking once. Looking up has none: an archive that was not looked at yet may have a million runs, and a bucket that does
+/// not answer ends it by itself.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// For so long a request to the bucket is tried again: what is wrong must be known before the patience is over.
+const RETRY_FOR: Duration = Duration::from_secs(45);
+
+/// What there is of a MailCluster in a bucket, for all who look there: only what came since the last time is listed, and an archive may have
+/// a million runs.
+#[derive(Clone, Default)]
+pub(super) struct SharedInventory(Arc<tokio::sync::Mutex<Option<Inventory>>>);
+
+impl SharedInventory {
+    /// What can be restored now, ascending, and the bytes of the archive.
+    pub(super) async fn look(
+        &self,
+        repository: &Repository,
+        cluster_uid: &str,
+    ) -> Result<(Vec<Window>, u64), RepositoryError> {
+        let mut known = self.0.lock().await;
+        *known = known.take().filter(|known| known.cluster_uid() == cluster_uid);
+        let inventory = known.get_or_insert_with(|| Inventory::new(cluster_uid));
+        repository.look(inventory).await?;
+        Ok((inventory.windows(), inventory.archive_bytes()))
+    }
+}
+
+/// An archive that is kept going.
+pub(super) struct Archive {
+    /// Of what.
+    cluster: Key,
+    /// Where it lies.
+    place: String,
+    inventory: SharedInventory,
+    /// Name of the policy.
+    policy: String,
+    /// The policy and the MailCluster as they were when it was begun; others mean another one.
+    asked: (Option<i64>, Option<String>),
+    found: Arc<Mutex<ArchiveState>>,
+    task: AbortHandle,
+}
+
+impl Drop for Archive {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Supervisor {
+    /// What is to be told of a policy's archive; begins it when it is wanted.
+    pub(super) fn archive(
+        &mut self,
+        policy: &Arc<BackupPolicy>,
+        last_backup: Option<Timestamp>,
+        problem: Option<&Failure>,
+    ) -> Report {
+        let uid = policy.uid().unwrap_or_default();
+        let context = self.context.clone();
+        let metrics = &context.metrics.backups;
+        if policy.spec.continuous.is_none() || is_paused(&**policy) {
+            metrics.archived(&key(&**policy), None);
+            return Report::default();
+        }
+        let possible = self.archive_possible(policy, &uid, last_backup.is_some());
+        if let Ok(cluster) = &possible {
+            let asked = (policy.metadata.generation, cluster.uid());
+            if self.archives.get(&uid).is_none_or(|archive| archive.asked != asked) {
+                let archive = self.begin_archive(policy, cluster, asked);
+                self.archives.insert(uid.clone(), archive);
+            }
+        }
+        // One that is under way goes on while its MailCluster is not Ready: its own words tell more.
+        let archive = self.archives.get(&uid);
+        let found = archive.map(|archive| archive.found.lock().clone());
+        let problem = match archive {
+            Some(_) => None,
+            None => problem.or(possible.as_ref().err()),
+        };
+        let told = policy.status.as_ref().and_then(|status| status.recovery_window.as_ref());
+        let backups = self.stocks.get(&uid).and_then(|stock| stock.window.as_ref());
+        let before = told.into_iter().chain(backups).map(|window| window.latest.0).max().or(last_backup);
+        // In steps, so that the status is not written in every pass.
+        let now = Timestamp::now().as_second();
+        let now =
+            Timestamp::from_second(now - now % POLL_INTERVAL.as_secs().cast_signed()).unwrap_or_default();
+        let report =
+            archiving::report(policy, &ObservedArchive { problem, found: found.as_ref(), before, now });
+        metrics.archived(&key(&**policy), report.lag);
+        report
+    }
+
+    fn archive_possible(
+        &self,
+        policy: &BackupPolicy,
+        uid: &str,
+        has_backup: bool,
+    ) -> Result<Arc<MailCluster>, Failure> {
+        let cluster = self.ready_cluster(policy)?;
+        let other =
+            self.archives.iter().any(|(other, archive)| other != uid && archive.cluster == key(&*cluster));
+        if other {
+            let text = "another BackupPolicy archives the same MailCluster, which can have only one archive; remove \
+                spec.continuous from one of them";
+            return Err(Failure::new(reason::CONFLICT, text));
+        }
+        if !has_backup {
+            return Err(Failure::new(reason::NOT_YET, "archiving starts after the first backup"));
+        }
+        Ok(cluster)
+    }
+
+    fn begin_archive(
+        &self,
+        policy: &Arc<BackupPolicy>,
+        cluster: &Arc<MailCluster>,
+        asked: (Option<i64>, Option<String>),
+    ) -> Archive {
+        let found = Arc::new(Mutex::default());
+        let inventory = SharedInventory::default();
+        let keeper = Keeper {
+            client: self.context.client.clone(),
+            clients: self.context.clients.clone(),
+            policy: policy.clone(),
+            cluster: cluster.clone(),
+            inventory: inventory.clone(),
+        };
+        let task = tokio::spawn({
+            let found = found.clone();
+            async move { keeper.run(&found).await }
+        });
+        Archive {
+            cluster: key(&**cluster),
+            place: place_of(policy),
+            inventory,
+            policy: policy.name_any(),
+            asked,
+            found,
+            task: task.abort_handle(),
+        }
+    }
+
+    /// Why a restore from a policy's backups waits for its archive, when it does.
+    pub(super) fn archive_behind(&self, restore: &MailRestore, policy: &BackupPolicy) -> Option<Failure> {
+        let Some(PointInTime::At(at)) = restore.spec.point_in_time else { return None };
+        let has_begun = restore.status.as_ref().is_some_and(|status| status.backup.is_some());
+        // The archive of another MailCluster may go on no more.
+        if has_begun || restore.spec.source.cluster.is_some() {
+            return None;
+        }
+        let archive = self.archives.get(&policy.uid().unwrap_or_default());
+        let through = archive.and_then(|archive| archive.found.lock().through);
+        archiving::not_there_yet(at, policy.spec.continuous.as_ref()?, through, Timestamp::now())
+    }
+
+    /// What is known of a MailCluster where the backups of a policy lie: nothing yet unless its archive is kept going there.
+    pub(super) fn inventory(&self, policy: &BackupPolicy, cluster: &MailCluster) -> SharedInventory {
+        let (cluster, place) = (key(cluster), place_of(policy));
+        let archive =
+            self.archives.values().find(|archive| archive.cluster == cluster && archive.place == place);
+        archive.map(|archive| archive.inventory.clone()).unwrap_or_default()
+    }
+
+    /// Ends archives that nobody asks for any more. Of a policy that is paused the mailnodes are not told.
+    pub(super) fn end_archives(&mut self, policies: &[Arc<BackupPolicy>]) {
+        let there = |wanted: fn(&BackupPolicy) -> bool| -> BTreeSet<String> {
+            let there = policies.iter().filter(|policy| policy.metadata.deletion_timestamp.is_none());
+            there.filter(|policy| wanted(policy)).filter_map(|policy| policy.uid()).collect()
+        };
+        let asked = there(|policy| policy.spec.continuous.is_some());
+        let paused = there(is_paused);
+        let stores = &self.context.stores;
+        // By MailCluster the policy that it was kept for.
+        let mut ended = BTreeMap::new();
+        self.archives.retain(|uid, archive| {
+            if paused.contains(uid) {
+                return false;
+            }
+            let unreadable = stores.unreadable.of::<BackupPolicy>(&archive.cluster.0);
+            let stays = asked.contains(uid) || unreadable.contains(&archive.policy);
+            if !stays {
+                ended.insert(archive.cluster.clone(), uid.clone());
+            }
+            stays
+        });
+        let is_time = self.strays_sought.is_none_or(|at| at.elapsed() >= LOOK_FOR_STRAYS);
+        if is_time {
+            self.strays_sought = Some(Instant::now());
+        }
+        let archived: BTreeSet<&Key> = self.archives.values().map(|archive| &archive.cluster).collect();
+        let concerned = stores.clusters.state_filter(|cluster| {
+            let key = key(cluster);
+            ended.contains_key(&key) || (is_time && !archived.contains(&key) && !is_rehearsal(cluster))
+        });
+        for cluster in concerned {
+            let ended = ended.remove(&key(&*cluster));
+            tokio::spawn(end(self.context.clone(), cluster, ended));
+        }
+    }
+}
+
+/// Has the mailnodes of a MailCluster ship no longer: when the policy that they were told for has `ended` that, or when they do so for
+/// one that is not there or asks for no archive any more. Who does not hear it hears it when strays are looked for again.
+async fn end(context: Arc<Context>, cluster: Arc<MailCluster>, ended: Option<String>) {
+    let name = cluster.name_any();
+    match tokio::time::timeout(REQUEST_TIMEOUT, end_unasked(&context, &cluster, ended.as_deref())).await {
+        Ok(Ok(true)) => {
+            tracing::info!(cluster = name, "stopped archiving because no BackupPolicy requests it")
+        }
+        Ok(Ok(false)) => {}
+        Ok(Err(error)) if ended.is_some() => {
+            tracing::warn!(error = error.message, cluster = name, "failed to stop archiving; retrying");
+        }
+        // It may have none, and be away for other reasons.
+        Ok(Err(error)) => tracing::debug!(
+            error = error.message,
+            cluster = name,
+            "failed to determine whether the mailnodes are archiving"
+        ),
+        Err(_) => tracing::debug!(cluster = name, "the mailnodes did not report their archiving state"),
+    }
+}
+
+/// Answers whether something was ended. Meanwhile another policy may have begun an archive, as one that is made anew under its name:
+/// that goes on.
+async fn end_unasked(context: &Context, cluster: &MailCluster, ended: Option<&str>) -> Result<bool, Failure> {
+    let connection = connect(&context.clients, cluster).await?;
+    let unasked = match ended {
+        Some(uid) => BTreeSet::from([uid.to_owned()]),
+        None => {
+            let told = archive(&connection.admin, Wish::Tell).await.map_err(not_reached)?;
+            let namespace = cluster.namespace().unwrap_or_default();
+            if told.policies.iter().any(|uid| may_ask(&context.stores, &namespace, uid)) {
+                return Ok(false);
+            }
+            told.policies
+        }
+    };
+    let mut is_over = false;
+    for policy in &unasked {
+        let told = archive(&connection.admin, Wish::Stop { policy }).await.map_err(not_reached)?;
+        is_over = told.running == 0;
+    }
+    Ok(is_over)
+}
+
+/// Whether there is a BackupPolicy with this uid that asks for an archive. One that is paused is left alone, and of one that cannot be
+/// read nobody knows.
+fn may_ask(stores: &Stores, namespace: &str, uid: &str) -> bool {
+    let asks = |policy: &BackupPolicy| {
+        policy.metadata.uid.as_deref() == Some(uid)
+            && policy.metadata.deletion_timestamp.is_none()
+            && (policy.spec.continuous.is_some() || is_paused(policy))
+    };
+    !stores.policies.state_filter(asks).is_empty()
+        || !stores.unreadable.of::<BackupPolicy>(namespace).is_empty()
+}
+
+/// Tells the mailnodes of one MailCluster.
+struct Keeper {
+    client: kube::Client,
+    clients: Clients,
+    policy: Arc<BackupPolicy>,
+    cluster: Arc<MailCluster>,
+    inventory: SharedInventory,
+}
+
+impl Keeper {
+    /// Two things that do not wait for each other: a bucket that does not answer must not hide how far the mailnodes are. What these
+    /// say comes first, for what is found in the bucket is compared with it.
+    async fn run(&self, found: &Mutex<ArchiveState>) {
+        self.tell(found).await;
+        tokio::join!(self.go_on_telling(found), self.look_up(found));
+    }
+
+    async fn go_on_telling(&self, found: &Mutex<ArchiveState>) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.tell(found).await;
+        }
+    }
+
+    async fn tell(&self, found: &Mutex<ArchiveState>) {
+        let (answer, failure) = match in_time("the mailnodes", self.told()).await {
+            Ok((archiving, failure)) => (Ok(archiving), failure),
+            Err(failure) => (Err(failure), None),
+        };
+        found.lock().hear(answer, failure, Timestamp::now());
+    }
+
+    async fn look_up(&self, found: &Mutex<ArchiveState>) {
+        let max_lag = self.max_lag();
+        loop {
+            let claimed = found.lock().through;
+            let stored = self.stored().await;
+            let is_well = {
+                let mut found = found.lock();
+                found.see(stored, claimed);
+                found.unseen.is_none() && found.gap(max_lag).is_none()
+            };
+            tokio::time::sleep(if is_well { LOOK_UP } else { LOOK_AGAIN }).await;
+        }
+    }
+
+    fn max_lag(&self) -> Duration {
+        let continuous = self.policy.spec.continuous.as_ref();
+        continuous.map(|continuous| continuous.max_lag.duration()).unwrap_or_default()
+    }
+
+    async fn repository(&self) -> Result<RepositoryConfig, Failure> {
+        let s3 = target::bucket_of(&self.policy)?;
+        let wanted = Wanted { s3: &s3, key: &self.policy.spec.encryption_key_secret_ref };
+        let namespace = self.policy.namespace().unwrap_or_default();
+        let limits = Limits { retry_for: RETRY_FOR, request_timeout: RETRY_FOR, ..Limits::default() };
+        target::open(&self.client, &namespace, wanted, limits).await
+    }
+
+    /// How far the mailnodes are. When it is not known where they are to ship to, with the reason: they are only asked then,
+    /// and go on until [`KEEP`] is over.
+    async fn told(&self) -> Result<(Archiving, Option<Failure>), Failure> {
+        let config = self.repository().await;
+        let connection = connect(&self.clients, &self.cluster).await?;
+        let wish = match &config {
+            Ok(config) => {
+                let (max_lag, policy) = (self.max_lag(), self.policy.metadata.uid.as_deref());
+                Wish::Start { to: config, max_lag, keep: Some(KEEP), policy: policy.unwrap_or_default() }
+            }
+            Err(_) => Wish::Tell,
+        };
+        let archiving = archive(&connection.admin, wish).await.map_err(not_reached)?;
+        Ok((archiving, config.err()))
+    }
+
+    /// What is in the bucket.
+    async fn stored(&self) -> Result<Stored, Failure> {
+        let (config, uid) = in_time("the mailnodes", self.place()).await?;
+        let repository = Repository::open(config).await.map_err(|error| in_repository(&error))?;
+        let looked = self.inventory.look(&repository, &uid).await;
+        let (windows, bytes) = looked.map_err(|error| in_repository(&error))?;
+        let instant = |at: quorumail_model::Timestamp| Timestamp::from_millisecond(at.0).unwrap_or_default();
+        let window = windows.last().map(|newest| (instant(newest.earliest), instant(newest.latest)));
+        let continuous = self.policy.spec.continuous.as_ref();
+        let keep = continuous.map(|continuous| continuous.keep.duration()).unwrap_or_default();
+        Ok(Stored { window, bytes }.kept(keep, Timestamp::now()))
+    }
+
+    /// Where the archive is, and under which uid.
+    async fn place(&self) -> Result<(RepositoryConfig, String), Failure> {
+        let config = self.repository().await?;
+        let connection = connect(&self.clients, &self.cluster).await?;
+        let status = connection.admin.cluster_status().await.map_err(not_reached)?;
+        Ok((config, status.cluster))
+    }
+}
+
+fn not_reached(error: AdminError) -> Failure {
+    Failure::new(reason::NOT_REACHABLE, error.to_string())
+}
+
+async fn in_time<T>(who: &str, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    tokio::time::timeout(REQUEST_TIMEOUT, work).await.unwrap_or_else(|_| {
+        let text = format!("{who} did not respond within {} s", REQUEST_TIMEOUT.as_secs());
+        Err(Failure::new(reason::DEADLINE_EXCEEDED, text))
+    })
+}

@@ -1,0 +1,313 @@
+//! The credentials of mailboxes: read from the Secrets they refer to, or made where they refer to none.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+    sync::Arc,
+};
+
+use jiff::Timestamp;
+use k8s_openapi::{
+    ByteString,
+    api::core::v1::Secret,
+    apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, OwnerReference},
+};
+use kube::{
+    Api, Client, Resource, ResourceExt as _,
+    api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
+};
+use parking_lot::Mutex;
+use quorumail_core::{
+    directory::Credential,
+    mailbox::{ADDRESS_KEY, PASSWORD_KEY, credentials, credentials_name, is_generated},
+    names::{FIELD_MANAGER, Key},
+};
+use quorumail_crds::{
+    Mailbox,
+    condition::{Observed, kind, reason},
+};
+
+use crate::runtime::{status::refusal, stores::Stores};
+
+/// Values of a Secret that are kept in memory; a larger one is read each time.
+const MAX_CACHED: usize = 64 << 10;
+
+/// Label with who made an object.
+const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+
+pub(super) type Data = Arc<BTreeMap<String, ByteString>>;
+
+/// What was read, with its version and, where there is one, the uid of its owner.
+#[derive(Clone)]
+pub(super) struct Read {
+    pub(super) version: String,
+    pub(super) owner: Option<String>,
+    /// Whether the operator made it, here or where a backup comes from.
+    is_ours: bool,
+    pub(super) data: Data,
+}
+
+/// Reads Secrets, each version once.
+pub struct Secrets {
+    pub(super) client: Client,
+    stores: Arc<Stores>,
+    cache: Mutex<HashMap<Key, Read>>,
+}
+
+fn no(reason: &'static str, message: String) -> Observed {
+    Observed::no(kind::READY, reason, message)
+}
+
+impl Secrets {
+    /// Nothing read yet.
+    pub fn new(client: Client, stores: Arc<Stores>) -> Self {
+        Self { client, stores, cache: Mutex::default() }
+    }
+
+    /// The credential of a mailbox, or why it has none. Makes a Secret where the mailbox refers to none.
+    pub async fn credential(&self, mailbox: &Mailbox) -> Result<Result<Credential, Observed>, kube::Error> {
+        let namespace = mailbox.namespace().unwrap_or_default();
+        let Some(reference) = &mailbox.spec.password_secret_ref else {
+            return self.generated(mailbox, namespace).await;
+        };
+        let Some(read) = self.read(&(namespace, reference.name.clone())).await? else {
+            let text = format!(
+                "Secret {} does not exist; create it with the password under key `{}`, or remove passwordSecretRef",
+                reference.name, reference.key
+            );
+            return Ok(Err(no(reason::SECRET_NOT_FOUND, text)));
+        };
+        Ok(value(&read, &reference.name, &reference.key))
+    }
+
+    async fn generated(
+        &self,
+        mailbox: &Mailbox,
+        namespace: String,
+    ) -> Result<Result<Credential, Observed>, kube::Error> {
+        let key = (namespace, credentials_name(mailbox));
+        let read = match self.read(&key).await? {
+            Some(read) if is_of_backup(&read, mailbox) => {
+                let owner = mailbox.controller_owner_ref(&());
+                self.set_owners(&key, &read, owner.map(|owner| vec![owner])).await?
+            }
+            Some(read) => read,
+            None => self.make(mailbox, &key).await?,
+        };
+        if read.owner != mailbox.metadata.uid {
+            let text = format!(
+                "Secret {} exists and was not created for this Mailbox; reference it in passwordSecretRef, or delete \
+                 it",
+                key.1
+            );
+            return Ok(Err(no(reason::SECRET_INVALID, text)));
+        }
+        let drawn = read.data.get(PASSWORD_KEY).is_some_and(|password| is_generated(&password.0));
+        let credential = value(&read, &key.1, PASSWORD_KEY);
+        Ok(if drawn { credential.map(Credential::generated) } else { credential })
+    }
+
+    async fn make(&self, mailbox: &Mailbox, key: &Key) -> Result<Read, kube::Error> {
+        let api: Api<Secret> = Api::namespaced(self.client.clone(), &key.0);
+        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+        match api.create(&params, &credentials(mailbox)).await {
+            Ok(secret) => Ok(self.remember(key, &secret)),
+            // It was made a moment ago and the watch has not told yet.
+            Err(kube::Error::Api(status)) if status.code == 409 => {
+                Ok(self.remember(key, &api.get(&key.1).await?))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Gives a Secret these owners in place of those that it had.
+    pub(super) async fn set_owners(
+        &self,
+        key: &Key,
+        read: &Read,
+        owners: Option<Vec<OwnerReference>>,
+    ) -> Result<Read, kube::Error> {
+        let patch =
+            serde_json::json!({"metadata": {"resourceVersion": read.version, "ownerReferences": owners}});
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let api: Api<Secret> = Api::namespaced(self.client.clone(), &key.0);
+        Ok(self.remember(key, &api.patch(&key.1, &params, &Patch::Merge(patch)).await?))
+    }
+
+    /// Has a mailbox open with the password of a backup again, of which this is the hash, where the operator has drawn another one `when`
+    /// the first was lost.
+    pub async fn adopt_password(
+        &self,
+        mailbox: &Mailbox,
+        hash: &str,
+        when: &Range<Timestamp>,
+    ) -> Result<(), kube::Error> {
+        let name = credentials_name(mailbox);
+        let api: Api<Secret> = Api::namespaced(self.client.clone(), &mailbox.namespace().unwrap_or_default());
+        let Some(found) = api.get_metadata_opt(&name).await? else { return Ok(()) };
+        if !is_drawn(&found, mailbox, when) {
+            return Ok(());
+        }
+        let patch = serde_json::json!({
+            "metadata": {"resourceVersion": found.resource_version()},
+            "data": {PASSWORD_KEY: ByteString(hash.into())},
+        });
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        match api.patch(&name, &params, &Patch::Merge(patch)).await {
+            // Somebody has changed it at this moment, or it went with its Mailbox.
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+            done => done.map(drop),
+        }
+    }
+
+    pub(super) async fn read(&self, key: &Key) -> Result<Option<Read>, kube::Error> {
+        let Some(version) = self.stores.secret_version(key) else {
+            self.cache.lock().remove(key);
+            return Ok(None);
+        };
+        if let Some(read) = self.cache.lock().get(key)
+            && read.version == version
+        {
+            return Ok(Some(read.clone()));
+        }
+        let api: Api<Secret> = Api::namespaced(self.client.clone(), &key.0);
+        Ok(api.get_opt(&key.1).await?.map(|secret| self.remember(key, &secret)))
+    }
+
+    pub(super) fn remember(&self, key: &Key, secret: &Secret) -> Read {
+        let read = Read {
+            version: secret.resource_version().unwrap_or_default(),
+            owner: secret.owner_references().first().map(|o| o.uid.clone()),
+            is_ours: is_ours(secret),
+            data: Arc::new(secret.data.clone().unwrap_or_default()),
+        };
+        let size: usize = read.data.values().map(|v| v.0.len()).sum();
+        if size <= MAX_CACHED {
+            self.cache.lock().insert(key.clone(), read.clone());
+        }
+        read
+    }
+
+    /// Forgets Secrets that are gone.
+    pub fn prune(&self) {
+        self.cache.lock().retain(|key, _| self.stores.secret_version(key).is_some());
+    }
+}
+
+/// Deletes the Secret that was made for a mailbox, once the mailnodes have taken the password that it refers to now: until then people log
+/// in with the one that was made, and may have it again. Answers false where the API server refuses it.
+pub(super) async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, kube::Error> {
+    let name = credentials_name(mailbox);
+    if mailbox.spec.password_secret_ref.as_ref().is_some_and(|r| r.name == name) {
+        return Ok(true);
+    }
+    let api: Api<Secret> = Api::namespaced(client.clone(), &mailbox.namespace().unwrap_or_default());
+    let Some(found) = api.get_metadata_opt(&name).await? else { return Ok(true) };
+    if !found.owner_references().iter().any(|o| Some(&o.uid) == mailbox.metadata.uid.as_ref()) {
+        return Ok(true);
+    }
+    let exactly = Preconditions { uid: found.uid(), resource_version: None };
+    let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
+    match api.delete(&name, &params).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(true),
+        Err(error) if refusal(&error).is_some() => {
+            tracing::warn!(%error, secret = name, "the API server refused to delete an unused Secret");
+            Ok(false)
+        }
+        done => done.map(|_| true),
+    }
+}
+
+/// Whether the operator made a Secret, here or where a backup comes from.
+pub fn is_ours(secret: &Secret) -> bool {
+    secret.labels().get(MANAGED_BY).is_some_and(|manager| manager == FIELD_MANAGER)
+}
+
+/// Whether a Secret was made for a mailbox of this address and has come back without its owner, as one from a backup does.
+fn is_of_backup(read: &Read, mailbox: &Mailbox) -> bool {
+    let address = read.data.get(ADDRESS_KEY).map(|address| address.0.as_slice());
+    read.owner.is_none() && read.is_ours && address == Some(mailbox.spec.address.as_bytes())
+}
+
+/// Whether the operator made the Secret of a mailbox in this time, and nobody has put a password of their own there.
+fn is_drawn(secret: &impl Resource, mailbox: &Mailbox, when: &Range<Timestamp>) -> bool {
+    let is_of_then = secret.creation_timestamp().is_some_and(|made| when.contains(&made.0));
+    let is_its =
+        secret.owner_references().iter().any(|owner| Some(&owner.uid) == mailbox.metadata.uid.as_ref());
+    let is_anothers = |entry: &ManagedFieldsEntry| {
+        let wrote = entry.fields_v1.as_ref().is_some_and(|fields| fields.0.get("f:data").is_some());
+        wrote && entry.manager.as_deref() != Some(FIELD_MANAGER)
+    };
+    is_of_then && is_its && !secret.managed_fields().iter().any(is_anothers)
+}
+
+fn value(read: &Read, name: &str, key: &str) -> Result<Credential, Observed> {
+    let Some(ByteString(value)) = read.data.get(key) else {
+        return Err(no(reason::SECRET_NOT_FOUND, format!("Secret {name} has no key `{key}`; add it")));
+    };
+    Credential::from_secret(value).map_err(|error| {
+        no(
+            reason::SECRET_INVALID,
+            format!("key `{key}` of Secret {name} {error}; set it to a valid password"),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_secret_that_was_made_for_the_address_and_has_no_owner_comes_from_a_backup() {
+        let mailbox: Mailbox = serde_yaml::from_str(
+            "{apiVersion: quorumail.io/v1alpha1, kind: Mailbox, metadata: {name: a, uid: m-2}, spec: {address: a@example.org}}",
+        )
+        .unwrap();
+        let read = |owner: Option<&str>, is_ours, address: &str| Read {
+            version: "1".to_owned(),
+            owner: owner.map(str::to_owned),
+            is_ours,
+            data: Arc::new([(ADDRESS_KEY.to_owned(), ByteString(address.into()))].into()),
+        };
+        for (read, expected) in [
+            (read(None, true, "a@example.org"), true),
+            (read(None, false, "a@example.org"), false),
+            (read(None, true, "b@example.org"), false),
+            (read(Some("m-1"), true, "a@example.org"), false),
+        ] {
+            assert_eq!(is_of_backup(&read, &mailbox), expected, "{:?} {}", read.owner, read.is_ours);
+        }
+    }
+
+    #[test]
+    fn a_password_of_a_backup_takes_the_place_of_none_but_what_was_drawn_when_it_was_lost() {
+        let mailbox: Mailbox = serde_yaml::from_str(
+            "{apiVersion: quorumail.io/v1alpha1, kind: Mailbox, metadata: {name: a, uid: m-2}, spec: {address: a@example.org}}",
+        )
+        .unwrap();
+        let at = |text: &str| text.parse::<Timestamp>().unwrap();
+        let lost = at("2026-11-25T17:48:00Z")..at("2026-11-25T18:00:00Z");
+        let is_drawn = |made: &str, owner: &str, writers: &[(&str, &str)]| {
+            let entries = writers
+                .iter()
+                .map(|&(manager, field)| serde_json::json!({"manager": manager, "fieldsV1": {field: {}}}));
+            let entries: Vec<_> = entries.collect();
+            let secret: Secret = serde_json::from_value(serde_json::json!({"metadata": {
+                "creationTimestamp": made, "managedFields": entries,
+                "ownerReferences": [{"apiVersion": "v", "kind": "Mailbox", "name": "a", "uid": owner}],
+            }}))
+            .unwrap();
+            is_drawn(&secret, &mailbox, &lost)
+        };
+        let (before, after) = ("2026-11-25T17:47:59Z", "2026-11-25T17:48:01Z");
+        let ours = (FIELD_MANAGER, "f:data");
+        assert!(is_drawn(after, "m-2", &[ours, ("kubectl-label", "f:metadata")]));
+        assert!(!is_drawn(before, "m-2", &[ours]), "it was there when the backup was made");
+        assert!(!is_drawn("2026-11-25T18:00:00Z", "m-2", &[ours]), "the one before may have leaked");
+        assert!(!is_drawn(after, "m-1", &[ours]), "it is another Mailbox's");
+        assert!(
+            !is_drawn(after, "m-2", &[ours, ("unknown", "f:data")]),
+            "as `quorumail mailbox passwd` does"
+        );
+    }
+}

@@ -1,0 +1,76 @@
+//! The state that every reconciliation receives.
+
+use std::{collections::HashMap, sync::Arc};
+
+use k8s_openapi::api::core::v1::Node;
+use kube::{Api, ResourceExt as _};
+use quorumail_core::{
+    accounts::Members,
+    names::{Key, key},
+    tenancy::Tenancy,
+};
+use quorumail_crds::{ClusterRef, MailCluster};
+
+use super::{
+    applied::Applied,
+    clients::Clients,
+    events::Events,
+    metrics::Metrics,
+    observations::{block_lists::Listings, dns::Lookups, probes::Probing},
+    settings::Settings,
+    stores::Stores,
+};
+
+/// Everything that reconciliation needs.
+pub struct Context {
+    /// For the API server.
+    pub client: kube::Client,
+    /// Flags.
+    pub settings: Settings,
+    /// What is watched.
+    pub stores: Arc<Stores>,
+    /// Connections to mailnodes.
+    pub clients: Clients,
+    /// What is known of the records of domains.
+    pub dns: Lookups,
+    /// What block lists say of clusters.
+    pub listings: Listings,
+    /// What probes of domains came to.
+    pub probing: Probing,
+    /// For people.
+    pub events: Events,
+    /// For Prometheus.
+    pub metrics: Metrics,
+    /// What belongs to MailClusters, as it was applied last.
+    pub applied: Applied,
+    /// Consecutive errors by cluster.
+    pub failures: parking_lot::Mutex<HashMap<Key, u32>>,
+}
+
+impl Context {
+    /// For Kubernetes nodes; none where they are not to be read.
+    pub(crate) fn kubernetes_nodes(&self) -> Option<Api<Node>> {
+        (!self.settings.no_zones).then(|| Api::all(self.client.clone()))
+    }
+}
+
+/// The MailDomains, Mailboxes and MailingLists that refer to a cluster.
+pub fn members(context: &Context, cluster: &MailCluster) -> Members {
+    members_in(&context.stores, cluster)
+}
+
+/// The same for a replica that does not hold the Lease.
+pub(crate) fn members_in(stores: &Stores, cluster: &MailCluster) -> Members {
+    let (home, name) = key(cluster);
+    let alone = stores.cluster_here(&home, None).is_ok_and(|only| only.name_any() == name);
+    let belongs = |namespace: Option<String>, named: Option<&ClusterRef>| {
+        let namespace = namespace.unwrap_or_default();
+        named.map_or(alone && namespace == home, |named| named.means(&namespace, &home, &name))
+    };
+    Members {
+        tenancy: Tenancy::of(cluster),
+        domains: stores.domains.state_filter(|d| belongs(d.namespace(), d.spec.cluster_ref.as_ref())),
+        mailboxes: stores.mailboxes.state_filter(|m| belongs(m.namespace(), m.spec.cluster_ref.as_ref())),
+        lists: stores.lists.state_filter(|l| belongs(l.namespace(), l.spec.cluster_ref.as_ref())),
+    }
+}
