@@ -16,6 +16,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use futures::future::BoxFuture;
 use quorumail_access::{
     auth::Authenticator,
     disk::{Disk, Room},
@@ -183,7 +184,11 @@ fn damaged_index(index: &Path, error: StoreError) -> anyhow::Error {
 
 impl Node {
     /// Starts everything; mail is served as soon as the directory is current.
-    pub async fn start(config: Arc<Config>) -> anyhow::Result<Self> {
+    pub fn start(config: Arc<Config>) -> BoxFuture<'static, anyhow::Result<Self>> {
+        Box::pin(Self::assemble(config))
+    }
+
+    async fn assemble(config: Arc<Config>) -> anyhow::Result<Self> {
         tracing::info!(
             node = config.node(),
             cluster = config.cluster,

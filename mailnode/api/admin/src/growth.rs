@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::FutureExt as _;
 use quorumail_access::groups::Groups;
 use quorumail_consensus::GrowError;
 use quorumail_proto::admin::{
@@ -33,7 +32,7 @@ impl Partitions for GrowthService {
         request: Request<GrowPartitionsRequest>,
     ) -> Result<Response<GrowPartitionsResponse>, Status> {
         let partitions = request.into_inner().partitions;
-        let grown = self.groups.consensus.grow(partitions, GROW_TIMEOUT).boxed().await;
+        let grown = self.groups.consensus.grow(partitions, GROW_TIMEOUT).await;
         grown.map_err(|error| match &error {
             GrowError::Fewer { .. } | GrowError::TooMany(_) => Status::invalid_argument(error.to_string()),
             GrowError::Level(_) => Status::failed_precondition(error.to_string()),

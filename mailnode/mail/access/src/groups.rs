@@ -267,8 +267,7 @@ impl Groups {
             return Err(CommandFailure::Unavailable(reason));
         }
         let command = command.encode_at(level);
-        // Boxed: the compiler cannot see through all that lies below, and callers nest this future deeply.
-        let answer = self.consensus.propose(group, command, within).boxed().await;
+        let answer = self.consensus.propose(group, command, within).await;
         read_scope::expire(group);
         let answer = answer.map_err(unavailable)?;
         let outcome =
@@ -348,9 +347,9 @@ impl Groups {
     ) -> Result<Bytes, QueryFailure> {
         let answer = match read_scope::confirmation(group).filter(|_| self.consensus.level() >= TAGGED_LEVEL)
         {
-            None => self.consensus.query(group, query, within).boxed().await,
+            None => self.consensus.query(group, query, within).await,
             Some(before) => {
-                let answer = self.consensus.query_from(group, query, before.point, within).boxed().await;
+                let answer = self.consensus.query_from(group, query, before.point, within).await;
                 answer.map(|(answer, point)| {
                     read_scope::confirm(group, before, point);
                     answer

@@ -148,53 +148,57 @@ impl Groups {
     ///
     /// An operation on a [mailbox](Op::mailbox) follows it to another partition, together with the uploads that it
     /// names, which must be in `group`.
-    pub async fn propose(
+    pub fn propose(
         &self,
         group: GroupId,
         id: CommandId,
         op: Op,
         body: Bytes,
         within: Duration,
-    ) -> Result<Applied, CommandFailure> {
-        let mut route = Route::new(self, op.mailbox(), group, within);
-        if body.len() > CHUNK_BYTES {
-            return route.propose_in_chunks(id, op, body).boxed().await;
-        }
-        let (command, mut staged_in) = (self.command(id, op, body), group);
-        loop {
-            if route.group != staged_in {
-                route.restage(staged_in, command.op.uploads()).await?;
-                staged_in = route.group;
+    ) -> BoxFuture<'_, Result<Applied, CommandFailure>> {
+        Box::pin(async move {
+            let mut route = Route::new(self, op.mailbox(), group, within);
+            if body.len() > CHUNK_BYTES {
+                return route.propose_in_chunks(id, op, body).boxed().await;
             }
-            let outcome = self.send(route.group, &command, route.left()).await;
-            if !route.must_repeat(&outcome) {
-                return outcome;
+            let (command, mut staged_in) = (self.command(id, op, body), group);
+            loop {
+                if route.group != staged_in {
+                    route.restage(staged_in, command.op.uploads()).await?;
+                    staged_in = route.group;
+                }
+                let outcome = self.send(route.group, &command, route.left()).await;
+                if !route.must_repeat(&outcome) {
+                    return outcome;
+                }
+                route.follow().await.map_err(CommandFailure::Unavailable)?;
             }
-            route.follow().await.map_err(CommandFailure::Unavailable)?;
-        }
+        })
     }
 
     /// Reads what was acknowledged before the call or, within a [`read_scope`], before the scope began. A query about
     /// [mailboxes](Query::mailboxes) follows them to other partitions.
-    pub async fn query(
-        &self,
+    pub fn query<'a>(
+        &'a self,
         group: GroupId,
-        query: &Query,
+        query: &'a Query,
         within: Duration,
-    ) -> Result<Reply, QueryFailure> {
-        let mailboxes = query.mailboxes();
-        let only = mailboxes.first().copied().filter(|_| mailboxes.len() == 1);
-        let mut route = Route::for_read(self, only, group, within);
-        loop {
-            let reply = self.query_in(route.group, query, route.left()).await?;
-            if !matches!(reply, Reply::Moved) {
-                return Ok(reply);
+    ) -> BoxFuture<'a, Result<Reply, QueryFailure>> {
+        Box::pin(async move {
+            let mailboxes = query.mailboxes();
+            let only = mailboxes.first().copied().filter(|_| mailboxes.len() == 1);
+            let mut route = Route::for_read(self, only, group, within);
+            loop {
+                let reply = self.query_in(route.group, query, route.left()).await?;
+                if !matches!(reply, Reply::Moved) {
+                    return Ok(reply);
+                }
+                if mailboxes.len() > 1 {
+                    return self.usage_in_halves(group, &mailboxes, route.left()).await;
+                }
+                route.follow().await.map_err(QueryFailure::Unavailable)?;
             }
-            if mailboxes.len() > 1 {
-                return self.usage_in_halves(group, &mailboxes, route.left()).await;
-            }
-            route.follow().await.map_err(QueryFailure::Unavailable)?;
-        }
+        })
     }
 
     /// Like [`Groups::query_bytes`], for a query about a mailbox, which it follows to another partition. Also returns

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorumail_proto::peer::BodyRequest;
 
 use crate::machine::{GroupId, NodeId};
@@ -24,20 +25,22 @@ impl Consensus {
     ///
     /// # Errors
     /// In words, when the node does not answer in time, holds no replica, or cannot read it either.
-    pub async fn fetch_body(
+    pub fn fetch_body(
         &self,
         from: NodeId,
         group: GroupId,
         index: u64,
         within: Duration,
-    ) -> Result<Option<Bytes>, String> {
-        let link = self.0.core.links.get(from).ok_or_else(|| format!("node {from} is not configured"))?;
-        let mut client = link.client()?;
-        let asked = client.fetch_body(BodyRequest { group: group.0, index });
-        match tokio::time::timeout(within, asked).await {
-            Ok(Ok(reply)) => Ok(reply.into_inner().body),
-            Ok(Err(status)) => Err(link.failed(&status)),
-            Err(_) => Err(format!("no response within {within:?}")),
-        }
+    ) -> BoxFuture<'_, Result<Option<Bytes>, String>> {
+        Box::pin(async move {
+            let link = self.0.core.links.get(from).ok_or_else(|| format!("node {from} is not configured"))?;
+            let mut client = link.client()?;
+            let asked = client.fetch_body(BodyRequest { group: group.0, index });
+            match tokio::time::timeout(within, asked).await {
+                Ok(Ok(reply)) => Ok(reply.into_inner().body),
+                Ok(Err(status)) => Err(link.failed(&status)),
+                Err(_) => Err(format!("no response within {within:?}")),
+            }
+        })
     }
 }

@@ -1,11 +1,15 @@
 //! The interface that the server uses: it starts and stops a node, and delegates each call to the responsible
 //! component.
+//!
+//! Large futures are boxed. The body of an `async fn` is compiled again in each crate that awaits it, and most of the
+//! Raft engine with it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::SnapshotPolicy;
 use quorumail_journal::Journal;
 use quorumail_journal::mutation::{self, Mutation};
@@ -51,29 +55,31 @@ impl Consensus {
     ///
     /// # Errors
     /// When a group's log and state machine do not fit together.
-    pub async fn start(
+    pub fn start(
         config: Config,
         journal: Journal,
         recovered: RecoveredLog,
         machine: Arc<dyn StateMachine>,
         connector: Arc<dyn Connector>,
-    ) -> Result<Consensus, StartError> {
-        config.levels.check(config.level)?;
-        let topology = &config.topology;
-        topology.check().map_err(|error| StartError::Config(error.to_string()))?;
-        if topology.node(config.node).is_none() {
-            return Err(StartError::Config(format!("node {} is not in the topology", config.node)));
-        }
-        if topology.founders.is_empty() {
-            return Err(StartError::Config("the topology lists no founding nodes".into()));
-        }
-        let engine = Arc::new(engine_config(&config)?);
-        let node = Arc::new(Components::new(Core::new(config, journal, machine, connector), engine));
-        let incarnation = random_number();
-        node.replicas.start_groups(recovered).await?;
-        node.growth.publish().map_err(StartError::Config)?;
-        background::spawn(&node, incarnation);
-        Ok(Consensus(node))
+    ) -> BoxFuture<'static, Result<Consensus, StartError>> {
+        Box::pin(async move {
+            config.levels.check(config.level)?;
+            let topology = &config.topology;
+            topology.check().map_err(|error| StartError::Config(error.to_string()))?;
+            if topology.node(config.node).is_none() {
+                return Err(StartError::Config(format!("node {} is not in the topology", config.node)));
+            }
+            if topology.founders.is_empty() {
+                return Err(StartError::Config("the topology lists no founding nodes".into()));
+            }
+            let engine = Arc::new(engine_config(&config)?);
+            let node = Arc::new(Components::new(Core::new(config, journal, machine, connector), engine));
+            let incarnation = random_number();
+            node.replicas.start_groups(recovered).await?;
+            node.growth.publish().map_err(StartError::Config)?;
+            background::spawn(&node, incarnation);
+            Ok(Consensus(node))
+        })
     }
 
     /// The service that other nodes call, for port 9444, with the message limits set. Refuses calls that are for another node.
@@ -97,21 +103,26 @@ impl Consensus {
     ///
     /// # Errors
     /// With [`ProposeError::TimedOut`] the outcome is unknown; with the others see there.
-    pub async fn propose(
+    pub fn propose(
         &self,
         group: GroupId,
         command: Bytes,
         within: Duration,
-    ) -> Result<Bytes, ProposeError> {
-        self.0.proposer.propose(group, command, within).await
+    ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
+        Box::pin(self.0.proposer.propose(group, command, within))
     }
 
     /// Answers a query from a state that contains everything acknowledged before the call.
     ///
     /// # Errors
     /// When it could not be answered within the time given.
-    pub async fn query(&self, group: GroupId, query: Bytes, within: Duration) -> Result<Bytes, ProposeError> {
-        self.0.proposer.query(group, query, within).await
+    pub fn query(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
+        Box::pin(self.0.proposer.query(group, query, within))
     }
 
     /// Like [`Consensus::query`], but without a quorum round if the replica of `known` answers. The answer then contains
@@ -119,14 +130,14 @@ impl Consensus {
     ///
     /// # Errors
     /// When it could not be answered within the time given.
-    pub async fn query_from(
+    pub fn query_from(
         &self,
         group: GroupId,
         query: Bytes,
         known: Option<ReadPoint>,
         within: Duration,
-    ) -> Result<(Bytes, Option<ReadPoint>), ProposeError> {
-        self.0.proposer.query_from(group, query, known, within).await
+    ) -> BoxFuture<'_, Result<(Bytes, Option<ReadPoint>), ProposeError>> {
+        Box::pin(self.0.proposer.query_from(group, query, known, within))
     }
 
     /// Runs blocking work that reads this node's replica, once that is current. No quorum round is needed if `known`
@@ -240,23 +251,27 @@ impl Consensus {
 
     /// Hands all leads over to other replicas and takes none until the node is restarted. Returns how many are left
     /// when `within` has passed (those of groups with no other replica that could lead).
-    pub async fn hand_over(&self, within: Duration) -> usize {
-        self.0.core.availability.leave();
-        leadership::hand_over(&self.0.core, &self.0.handshake, within).await
+    pub fn hand_over(&self, within: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            self.0.core.availability.leave();
+            leadership::hand_over(&self.0.core, &self.0.handshake, within).await
+        })
     }
 
     /// As [`Consensus::hand_over`], but leads are taken again when `within` and `aside` have passed and the node is still
     /// there: whoever asked may have changed their mind, or be gone. Asked again meanwhile, the time begins anew.
-    pub async fn step_aside(&self, within: Duration, aside: Duration) -> usize {
-        if let Some(turn) = self.0.core.availability.begin_aside() {
-            let node = self.0.clone();
-            // Not left to the caller, who may go away before the time is over.
-            self.0.core.run(async move {
-                tokio::time::sleep(within + aside).await;
-                end_aside(&node.core, turn);
-            });
-        }
-        leadership::hand_over(&self.0.core, &self.0.handshake, within).await
+    pub fn step_aside(&self, within: Duration, aside: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            if let Some(turn) = self.0.core.availability.begin_aside() {
+                let node = self.0.clone();
+                // Not left to the caller, who may go away before the time is over.
+                self.0.core.run(async move {
+                    tokio::time::sleep(within + aside).await;
+                    end_aside(&node.core, turn);
+                });
+            }
+            leadership::hand_over(&self.0.core, &self.0.handshake, within).await
+        })
     }
 
     /// What this node's log may still grow by. While it takes no commands it hands its leads over to nodes with room; it
@@ -283,33 +298,35 @@ impl Consensus {
     }
 
     /// Stops all groups, in order, and makes the state machine durable.
-    pub async fn shutdown(&self) {
-        self.0.core.stop.cancel();
-        self.0.core.tasks.close();
-        self.0.core.tasks.wait().await;
-        let groups = self.0.core.groups();
-        let stop = |group: &Arc<Group>| {
-            let raft = group.raft.clone();
-            async move {
-                if let Err(error) = raft.shutdown().await {
-                    tracing::warn!(%error, "a group did not shut down cleanly");
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.0.core.stop.cancel();
+            self.0.core.tasks.close();
+            self.0.core.tasks.wait().await;
+            let groups = self.0.core.groups();
+            let stop = |group: &Arc<Group>| {
+                let raft = group.raft.clone();
+                async move {
+                    if let Err(error) = raft.shutdown().await {
+                        tracing::warn!(%error, "a group did not shut down cleanly");
+                    }
                 }
+            };
+            futures::future::join_all(groups.iter().map(stop)).await;
+            let (written, on_disk) = tokio::sync::oneshot::channel();
+            self.0.core.journal.append(Vec::new(), move || {
+                // The receiver waits below, unless the caller has given up waiting for us.
+                let _ = written.send(());
+            });
+            // The journal calls back or ends the process.
+            let _ = on_disk.await;
+            let machine = self.0.core.machine.clone();
+            match offload(move || machine.checkpoint()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::error!(%error, "failed to checkpoint at shutdown"),
+                Err(error) => tracing::error!(%error, "checkpoint at shutdown did not finish"),
             }
-        };
-        futures::future::join_all(groups.iter().map(stop)).await;
-        let (written, on_disk) = tokio::sync::oneshot::channel();
-        self.0.core.journal.append(Vec::new(), move || {
-            // The receiver waits below, unless the caller has given up waiting for us.
-            let _ = written.send(());
-        });
-        // The journal calls back or ends the process.
-        let _ = on_disk.await;
-        let machine = self.0.core.machine.clone();
-        match offload(move || machine.checkpoint()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "failed to checkpoint at shutdown"),
-            Err(error) => tracing::error!(%error, "checkpoint at shutdown did not finish"),
-        }
+        })
     }
 
     /// Ends all groups without any goodbye, for a simulated crash: the caller has cut the node off from its disk and

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::growth::{GrowError, PartitionCount};
@@ -36,7 +37,7 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`GrowError`].
-    pub async fn grow(&self, partitions: u32, within: Duration) -> Result<(), GrowError> {
-        self.0.growth.request(partitions, within).await
+    pub fn grow(&self, partitions: u32, within: Duration) -> BoxFuture<'_, Result<(), GrowError>> {
+        Box::pin(self.0.growth.request(partitions, within))
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use parking_lot::Mutex;
@@ -338,34 +339,40 @@ impl Proposer {
     }
 
     /// Brings this node's own replica up to what was acknowledged before the call.
-    pub(crate) async fn catch_up(&self, group: GroupId, within: Duration) -> Result<(), ProposeError> {
-        if !self.core.is_active(group) {
-            return Err(ProposeError::NoSuchGroup);
-        }
-        let deadline = Instant::now() + within;
-        let held = self.core.group(group).ok_or(ProposeError::NoReplica)?;
-        let held = &held;
-        let attempt = |leader: NodeId| async move {
-            let within = deadline.saturating_duration_since(Instant::now());
-            let index = match leader == self.core.config.node {
-                true => self.read_index_here(held, within).await,
-                false => self.ask_read_index(group, leader, within).await,
-            };
-            match index {
-                Attempt::Done(index) if held.wait_applied(index).await => Attempt::Done(Bytes::new()),
-                Attempt::Done(_) => Attempt::Failed("the replica is being stopped".into()),
-                Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
-                Attempt::Failed(reason) => Attempt::Failed(reason),
+    pub(crate) fn catch_up(
+        &self,
+        group: GroupId,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            if !self.core.is_active(group) {
+                return Err(ProposeError::NoSuchGroup);
             }
-        };
-        tokio::select! {
-            biased;
-            () = held.stop.cancelled() => match self.core.stop.is_cancelled() {
-                true => Err(ProposeError::Stopping),
-                false => Err(ProposeError::NoReplica),
-            },
-            done = self.until_done(group, deadline, attempt) => done.map(drop),
-        }
+            let deadline = Instant::now() + within;
+            let held = self.core.group(group).ok_or(ProposeError::NoReplica)?;
+            let held = &held;
+            let attempt = |leader: NodeId| async move {
+                let within = deadline.saturating_duration_since(Instant::now());
+                let index = match leader == self.core.config.node {
+                    true => self.read_index_here(held, within).await,
+                    false => self.ask_read_index(group, leader, within).await,
+                };
+                match index {
+                    Attempt::Done(index) if held.wait_applied(index).await => Attempt::Done(Bytes::new()),
+                    Attempt::Done(_) => Attempt::Failed("the replica is being stopped".into()),
+                    Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
+                    Attempt::Failed(reason) => Attempt::Failed(reason),
+                }
+            };
+            tokio::select! {
+                biased;
+                () = held.stop.cancelled() => match self.core.stop.is_cancelled() {
+                    true => Err(ProposeError::Stopping),
+                    false => Err(ProposeError::NoReplica),
+                },
+                done = self.until_done(group, deadline, attempt) => done.map(drop),
+            }
+        })
     }
 
     /// Waits, but not longer than until the group has another leader.

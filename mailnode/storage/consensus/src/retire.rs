@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::checkpoint;
@@ -29,43 +30,50 @@ impl Consensus {
     /// # Errors
     /// In words, who still needs it: entries that are not applied yet are needed. All is as well as before then; try again
     /// later.
-    pub async fn retire_log(&self, segment: u64) -> Result<(), String> {
-        let core = &self.0.core;
-        let is_retired = || core.journal.stats().floor > segment;
-        if is_retired() {
-            return Ok(());
-        }
-        let groups = core.groups();
-        if core.journal.last_of_log(0) <= segment {
-            self.leave_newest(&groups, segment).await?;
-        }
-        // What was applied before the checkpoint began is what it covers for certain.
-        let covered: Vec<Option<u64>> =
-            groups.iter().map(|group| group.applied.borrow().last.map(|id| id.index)).collect();
-        let machine = core.machine.clone();
-        let checkpoint = offload(move || machine.checkpoint()).await.map_err(|error| error.to_string())?;
-        checkpoint
-            .inspect_err(|error: &MachineError| core.fatal.report(error.to_string()))
-            .map_err(|error| error.to_string())?;
-        for (group, applied) in groups.iter().zip(covered) {
-            let point = applied.and_then(|applied| group.log.purge_point(applied, u64::MAX, segment + 1));
-            if let Some(upto) = point {
-                checkpoint::purge_upto(group, upto).await;
+    pub fn retire_log(&self, segment: u64) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let core = &self.0.core;
+            let is_retired = || core.journal.stats().floor > segment;
+            if is_retired() {
+                return Ok(());
             }
-        }
-        let since = Instant::now();
-        let needs = |segment_of: Option<u64>| segment_of.is_some_and(|oldest| oldest <= segment);
-        while let Some(group) = groups.iter().find(|group| needs(group.log.oldest_segment())) {
-            if since.elapsed() > PURGE_TIMEOUT {
-                return Err(format!(
-                    "group {} has entries in the segment that are not applied or are still being sent",
-                    group.id.0
-                ));
+            let groups = core.groups();
+            if core.journal.last_of_log(0) <= segment {
+                self.leave_newest(&groups, segment).await?;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        self.0.checkpointer.move_floor().await;
-        if is_retired() { Ok(()) } else { Err("failed to advance the journal floor past the segment".into()) }
+            // What was applied before the checkpoint began is what it covers for certain.
+            let covered: Vec<Option<u64>> =
+                groups.iter().map(|group| group.applied.borrow().last.map(|id| id.index)).collect();
+            let machine = core.machine.clone();
+            let checkpoint =
+                offload(move || machine.checkpoint()).await.map_err(|error| error.to_string())?;
+            checkpoint
+                .inspect_err(|error: &MachineError| core.fatal.report(error.to_string()))
+                .map_err(|error| error.to_string())?;
+            for (group, applied) in groups.iter().zip(covered) {
+                let point = applied.and_then(|applied| group.log.purge_point(applied, u64::MAX, segment + 1));
+                if let Some(upto) = point {
+                    checkpoint::purge_upto(group, upto).await;
+                }
+            }
+            let since = Instant::now();
+            let needs = |segment_of: Option<u64>| segment_of.is_some_and(|oldest| oldest <= segment);
+            while let Some(group) = groups.iter().find(|group| needs(group.log.oldest_segment())) {
+                if since.elapsed() > PURGE_TIMEOUT {
+                    return Err(format!(
+                        "group {} has entries in the segment that are not applied or are still being sent",
+                        group.id.0
+                    ));
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            self.0.checkpointer.move_floor().await;
+            if is_retired() {
+                Ok(())
+            } else {
+                Err("failed to advance the journal floor past the segment".into())
+            }
+        })
     }
 
     /// Ends the newest segment of the log, and begins the next one with a record.

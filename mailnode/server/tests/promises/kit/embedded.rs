@@ -22,7 +22,7 @@ impl EmbeddedNode {
         let cluster = Cluster::prepare(tempfile::tempdir().unwrap(), 1);
         fs::write(cluster.config_path(0), cluster.config(0, partitions, "")).unwrap();
         let config = Arc::new(Config::load(&cluster.config_path(0), Some(0)).unwrap());
-        let node = Box::pin(Node::start(Arc::clone(&config))).await.unwrap();
+        let node = Node::start(Arc::clone(&config)).await.unwrap();
         let (groups, stop) = (Arc::clone(node.groups()), CancellationToken::new());
         let mailboxes = Mailboxes {
             watchers: Watchers::start(&groups.store, stop.clone()),
