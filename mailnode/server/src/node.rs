@@ -437,7 +437,7 @@ impl Node {
     async fn end(mut self) {
         tracing::info!("stopping");
         drop(self.ready.send_replace(Err("stopping".to_owned())));
-        let left = self.groups.consensus.hand_over(HAND_OVER).await;
+        let left = self.groups.consensus.hand_over_before_exit(HAND_OVER).await;
         if left > 0 {
             tracing::warn!(left, "some groups have no other node that could take over leadership");
         }

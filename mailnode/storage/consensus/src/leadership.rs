@@ -25,6 +25,8 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Between two looks whether a transfer has succeeded or a replica is ready for one.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(50);
+/// More than one, because a single call can fail on a stale connection.
+const NO_SUCCESSOR_ROUNDS: u32 = 3;
 /// For the leads to move away from a node that must not write any more, and before the next try.
 const READ_ONLY_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_ONLY_PAUSE: Duration = Duration::from_secs(5);
@@ -157,8 +159,22 @@ async fn transfer_all(core: &Core, handshake: &Handshake, within: Duration) -> u
     let moves = groups.iter().map(|group| hand_over_one(core, handshake, group));
     // Whatever could be moved in time has been; what has not is counted below.
     let _ = tokio::time::timeout(within, futures::future::join_all(moves)).await;
+    led_count(core)
+}
+
+/// Resolves once every other node has declined leadership or been unreachable for [`NO_SUCCESSOR_ROUNDS`] in a row.
+pub(crate) async fn no_successor(handshake: &Handshake) {
+    let mut rounds = 0;
+    while rounds < NO_SUCCESSOR_ROUNDS {
+        let declined = handshake.hello_all().await.iter().all(|reply| reply.leaving);
+        rounds = if declined { rounds + 1 } else { 0 };
+    }
+}
+
+/// The number of groups that this node leads.
+pub(crate) fn led_count(core: &Core) -> usize {
     let led = |group: &&Arc<Group>| current_leader(&group.raft).node == Some(core.config.node);
-    groups.iter().filter(led).count()
+    core.groups().iter().filter(led).count()
 }
 
 /// Keeps transferring leadership while this node is read-only, because another replica may regain disk space first.

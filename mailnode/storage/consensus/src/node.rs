@@ -258,6 +258,18 @@ impl Consensus {
         })
     }
 
+    /// As [`Consensus::hand_over`], for a process that is about to exit: it also returns when no other node accepts
+    /// leadership, as when the whole cluster stops.
+    pub fn hand_over_before_exit(&self, within: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                left = self.hand_over(within) => left,
+                () = leadership::no_successor(&self.0.handshake) => leadership::led_count(&self.0.core),
+            }
+        })
+    }
+
     /// As [`Consensus::hand_over`], but leads are taken again when `within` and `aside` have passed and the node is still
     /// there: whoever asked may have changed their mind, or be gone. Asked again meanwhile, the time begins anew.
     pub fn step_aside(&self, within: Duration, aside: Duration) -> BoxFuture<'_, usize> {

@@ -198,3 +198,18 @@ async fn a_replica_that_catches_up_while_its_node_leaves_is_not_elected() {
     cluster.up(leader).await;
     cluster.node(leader).propose(1, 100, b"led again", PATIENCE).await.expect("acknowledged");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exiting_node_waits_for_a_successor_only_if_there_can_be_one() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let cluster = Cluster::start_with(3, 1, |config| config.election_timeout = CALM).await;
+    cluster.ready().await;
+    let first = cluster.leader(1).await;
+    let exit = |node| cluster.node(node % 3).consensus.hand_over_before_exit(PATIENCE);
+    assert_eq!(exit(first).await, 0);
+
+    let started = Instant::now();
+    let (second, third) = tokio::join!(exit(first + 1), exit(first + 2));
+    assert!(second + third > 0, "no node was left to take over");
+    assert!(started.elapsed() < PATIENCE / 3, "waited for {:?}", started.elapsed());
+}
