@@ -1,36 +1,23 @@
 //! The session cookie: the mailbox's number and a random secret.
 
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use quorumail_pages::cookie::Cookie;
 use quorumail_store::{BrowserSession, MailboxId, SecretHash};
 
 /// Differs from the console's cookie: both may be served on one host, and browsers share cookies between its ports.
 const NAME: &str = "__Host-mail-session";
 /// `Lax`, so that a link in a mail program and the return from an identity provider find the user signed in.
-const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Lax";
-
-/// The value of the request's cookie with this name.
-pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let fields = headers.get_all(header::COOKIE).iter().filter_map(|field| field.to_str().ok());
-    fields
-        .flat_map(|field| field.split(';'))
-        .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
-}
+const COOKIE: Cookie = Cookie::lax(NAME);
 
 /// The `Set-Cookie` value that removes the session cookie.
 pub fn removal_cookie() -> HeaderValue {
-    header_value(&format!("{NAME}=; Max-Age=0; {ATTRIBUTES}"))
-}
-
-fn header_value(text: &str) -> HeaderValue {
-    let mut value = HeaderValue::from_str(text).expect("the cookie is printable ASCII");
-    value.set_sensitive(true);
-    value
+    COOKIE.header("", Some(0))
 }
 
 /// Whether the request has a session cookie, valid or not.
 pub(crate) fn is_present(headers: &HeaderMap) -> bool {
-    cookie(headers, NAME).is_some()
+    COOKIE.get(headers).is_some()
 }
 
 /// The content of a session cookie.
@@ -45,7 +32,7 @@ impl Token {
     }
 
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
-        let (mailbox, secret) = cookie(headers, NAME)?.split_once('.')?;
+        let (mailbox, secret) = COOKIE.get(headers)?.split_once('.')?;
         let secret = URL_SAFE_NO_PAD.decode(secret).ok()?.try_into().ok()?;
         Some(Self { mailbox: MailboxId(mailbox.parse().ok()?), secret })
     }
@@ -62,15 +49,16 @@ impl Token {
 
     /// The `Set-Cookie` value. Unless the session is persistent, the browser drops it when it closes.
     pub(crate) fn to_cookie(&self, session: &BrowserSession) -> HeaderValue {
-        let seconds = (session.deadline().0 - session.created.0) / 1000;
-        let lifetime = if session.persistent { format!("Max-Age={seconds}; ") } else { String::new() };
-        let secret = URL_SAFE_NO_PAD.encode(self.secret);
-        header_value(&format!("{NAME}={}.{secret}; {lifetime}{ATTRIBUTES}", self.mailbox.0))
+        let seconds = u64::try_from((session.deadline().0 - session.created.0) / 1000).unwrap_or(0);
+        let value = format!("{}.{}", self.mailbox.0, URL_SAFE_NO_PAD.encode(self.secret));
+        COOKIE.header(&value, session.persistent.then_some(seconds))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use axum::http::header;
+
     use super::*;
 
     fn token(cookies: &str) -> Option<Token> {

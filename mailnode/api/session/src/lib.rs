@@ -12,10 +12,11 @@ mod gate;
 mod request;
 mod user;
 
-pub use cookie::{cookie, removal_cookie};
+pub use cookie::removal_cookie;
 pub use denied::Denied;
 pub use gate::{Gate, Method};
-pub use request::{client_address, is_from_script, local_path, login_url};
+pub use quorumail_pages::{cookie::get as cookie, server::client_address};
+pub use request::{is_from_script, local_path, login_url};
 pub use user::User;
 
 /// The sign-in page.

@@ -1,11 +1,7 @@
 //! What is read from a request besides its credentials.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-
-use axum::{
-    extract::ConnectInfo,
-    http::{HeaderMap, header, request::Parts},
-};
+use axum::http::{HeaderMap, header};
+use quorumail_message::percent;
 
 use crate::LOGIN_PATH;
 
@@ -14,12 +10,6 @@ const HOME: &str = "/mail/";
 /// The pages that a sign-in may lead to.
 const SECTIONS: [&str; 4] = [HOME, "/account/", "/help/", "/jmap/download/"];
 const MAX_PATH_BYTES: usize = 2048;
-
-/// The address of the client, as the listener recorded it.
-pub fn client_address(request: &Parts) -> IpAddr {
-    let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
-    peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.0.ip().to_canonical())
-}
 
 /// Whether the request has the header that our scripts send. Browsers do not let other sites send it.
 pub fn is_from_script(headers: &HeaderMap) -> bool {
@@ -35,8 +25,7 @@ pub fn local_path(next: &str) -> &str {
 
 /// The sign-in page, which then leads to `next`.
 pub fn login_url(next: &str) -> String {
-    let next: String = url::form_urlencoded::byte_serialize(local_path(next).as_bytes()).collect();
-    format!("{LOGIN_PATH}?next={next}")
+    format!("{LOGIN_PATH}?next={}", percent::encode(local_path(next)))
 }
 
 /// A name by which users recognise a browser, such as `Firefox on Linux`. It never contains the client's own text.

@@ -46,8 +46,7 @@ impl User {
 
     /// Whether a form has the session's token.
     pub fn check_csrf(&self, token: &str) -> bool {
-        // blake3::Hash compares in constant time.
-        !token.is_empty() && blake3::hash(token.as_bytes()) == blake3::hash(self.csrf_token().as_bytes())
+        quorumail_pages::csrf::matches(self.csrf_token(), token)
     }
 
     /// Completes within seconds after the session has ended, the password was revoked or the mailbox may no longer log

@@ -46,7 +46,7 @@ struct DevicesPage<'a> {
 async fn page(visit: Visit, headers: HeaderMap) -> Response {
     let (portal, address) = (&visit.portal, &visit.user.account.address);
     let origin = origin(&headers, &portal.hostname);
-    let encoded: String = url::form_urlencoded::byte_serialize(address.to_string().as_bytes()).collect();
+    let encoded = quorumail_message::percent::encode(&address.to_string());
     let profile_path = format!("{PROFILE_PATH}?address={encoded}");
     let has_totp = portal.auth.credential(Some(address)).is_some_and(|found| found.totp().is_some());
     // After single sign-on, the user may not know the mailbox's password.

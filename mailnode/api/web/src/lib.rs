@@ -4,21 +4,18 @@
 //! Probes and metrics are internal and are served by `quorumail-server`.
 
 mod autodiscover;
-pub mod deferred;
 mod devices;
 pub mod discovery;
 mod form_token;
 mod help;
-pub mod listener;
-pub mod metrics;
 mod origin;
-mod page;
 mod password;
 pub mod portal;
 pub mod quarantine;
 mod security;
 mod self_service;
 mod sign_in;
-mod slow_client;
 mod sso;
 pub mod unsubscribe;
+
+pub use quorumail_pages::{deferred, metrics, server as listener};

@@ -14,11 +14,12 @@ use axum::{
 };
 use quorumail_access::password_change::{ChangeError, MIN_LENGTH};
 use quorumail_message::Address;
+use quorumail_pages::csrf::{self, FormToken};
 use quorumail_session::{User, client_address};
 use serde::Deserialize;
 
 use crate::{
-    form_token::{self, FormToken},
+    form_token,
     portal::{Layout, Portal, render, render_with_status},
     sign_in::code_status,
 };
@@ -89,7 +90,8 @@ pub(crate) fn replace_one_time(portal: &Portal, token: &FormToken, address: &str
 }
 
 async fn show(State(portal): State<Arc<Portal>>, request: Parts) -> Response {
-    let (user, token) = (portal.gate.browser(&request).await.ok(), FormToken::of(&request.headers));
+    let (user, token) =
+        (portal.gate.browser(&request).await.ok(), FormToken::of(form_token::COOKIE, &request.headers));
     token.set(render(&FormPage::new(&portal, user.as_ref(), &token, &request)))
 }
 
@@ -109,13 +111,14 @@ async fn change(
     request: Parts,
     form: Result<Form<ChangeForm>, FormRejection>,
 ) -> Response {
-    let (user, token) = (portal.gate.browser(&request).await.ok(), FormToken::of(&request.headers));
+    let (user, token) =
+        (portal.gate.browser(&request).await.ok(), FormToken::of(form_token::COOKIE, &request.headers));
     let mut page = FormPage::new(&portal, user.as_ref(), &token, &request);
     let form = match form {
         Ok(Form(form)) => form,
         Err(rejection) => return page.refuse(&token, rejection.status(), form_token::UNREADABLE),
     };
-    if form.csrf != token.as_str() && !user.is_some_and(|user| user.check_csrf(&form.csrf)) {
+    if !csrf::matches(token.as_str(), &form.csrf) && !user.is_some_and(|user| user.check_csrf(&form.csrf)) {
         return page.refuse(&token, StatusCode::FORBIDDEN, form_token::EXPIRED);
     }
     let (address, client) = (form.address.trim().to_owned(), client_address(&request));

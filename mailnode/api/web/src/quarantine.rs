@@ -9,9 +9,13 @@ use askama::Template;
 use axum::{
     Router,
     extract::{Path, State, rejection::PathRejection},
-    http::{StatusCode, header},
+    http::StatusCode,
     response::{IntoResponse, Response},
     routing::get,
+};
+use quorumail_pages::{
+    asset,
+    response::{Policy, render},
 };
 use quorumail_quarantine::{
     Quarantine, QuarantineError,
@@ -32,9 +36,7 @@ impl ReleasePages {
 
     /// What is served.
     pub fn routes(self: Arc<Self>) -> Router {
-        let style = async || {
-            ([(header::CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/quarantine.css"))
-        };
+        let style = asset::handler(asset::CSS, include_str!("../templates/quarantine.css"), 0);
         Router::new()
             .route(&format!("{PATH}/{{*token}}"), get(confirm).post(release))
             .route(STYLE_PATH, get(style))
@@ -58,8 +60,7 @@ struct Page {
 
 impl Page {
     fn respond(&self, status: StatusCode) -> Response {
-        (status, crate::page::HEADERS, self.render().expect("the template formats only strings"))
-            .into_response()
+        render(status, self, Policy::STYLES)
     }
 }
 

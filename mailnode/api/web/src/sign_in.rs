@@ -15,6 +15,10 @@ use quorumail_access::{
     auth::{CodeError, Failure, PasswordStep, Service},
     credential::Credential,
 };
+use quorumail_pages::{
+    csrf::{self, FormToken},
+    form::field,
+};
 use quorumail_session::{
     Denied, LOGIN_PATH, Method, client_address, is_from_script, local_path, removal_cookie,
 };
@@ -22,7 +26,7 @@ use quorumail_store::TAGGED_LEVEL;
 use serde::Deserialize;
 
 use crate::{
-    form_token::{self, FormToken},
+    form_token,
     portal::{Layout, PageError, Portal, done, render_with_status},
 };
 
@@ -96,7 +100,7 @@ impl Attempt {
     }
 
     fn ask_for_password(&self, status: StatusCode, error: Option<&str>) -> Response {
-        let next: String = url::form_urlencoded::byte_serialize(self.form.target().as_bytes()).collect();
+        let next = quorumail_message::percent::encode(self.form.target());
         let fresh = if self.form.fresh.is_some() { "&fresh=1" } else { "" };
         let page = PasswordPage {
             layout: self.layout("Sign in", error),
@@ -166,11 +170,6 @@ pub(crate) fn code_status(error: CodeError) -> StatusCode {
     }
 }
 
-/// The first value of a field in a query or a form.
-fn field(encoded: &[u8], name: &str) -> Option<String> {
-    url::form_urlencoded::parse(encoded).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
-}
-
 async fn show(State(portal): State<Arc<Portal>>, request: Parts) -> Response {
     let query = request.uri.query().unwrap_or_default().as_bytes();
     let (next, fresh) = (field(query, "next").unwrap_or_default(), field(query, "fresh"));
@@ -181,7 +180,7 @@ async fn show(State(portal): State<Arc<Portal>>, request: Parts) -> Response {
         }
         form.address = user.account.address.to_string();
     }
-    Attempt { portal, token: FormToken::of(&request.headers), request, form }
+    Attempt { portal, token: FormToken::of(form_token::COOKIE, &request.headers), request, form }
         .ask_for_password(StatusCode::OK, None)
 }
 
@@ -194,10 +193,11 @@ async fn submit(
         Ok(Form(form)) => (form, None),
         Err(rejection) => (SignInForm::default(), Some(rejection.status())),
     };
-    let attempt = Attempt { portal, token: FormToken::of(&request.headers), request, form };
+    let attempt =
+        Attempt { portal, token: FormToken::of(form_token::COOKIE, &request.headers), request, form };
     if let Some(status) = rejection {
         attempt.refuse(status, form_token::UNREADABLE)
-    } else if attempt.form.csrf != attempt.token.as_str() {
+    } else if !csrf::matches(attempt.token.as_str(), &attempt.form.csrf) {
         attempt.refuse(StatusCode::FORBIDDEN, form_token::EXPIRED)
     } else if attempt.form.challenge.is_empty() {
         attempt.check_password().await

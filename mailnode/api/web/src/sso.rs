@@ -13,6 +13,7 @@ use axum::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorumail_access::auth::{Failure, Service};
 use quorumail_oidc::FLOW_LIFETIME;
+use quorumail_pages::cookie::Cookie;
 use quorumail_session::{Denied, client_address, local_path, login_url};
 use serde::Deserialize;
 
@@ -23,7 +24,7 @@ use crate::{
 
 const CALLBACK_PATH: &str = "/account/sso/callback";
 /// Holds `SECRET.NEXT`: the flow's secret, and the page to return to in base64.
-const COOKIE: &str = "__Host-quorumail-sso";
+const COOKIE: Cookie = Cookie::lax("__Host-quorumail-sso");
 /// Browsers drop cookies over 4 KiB.
 const MAX_NEXT: usize = 2048;
 
@@ -62,17 +63,14 @@ fn redirect_uri(portal: &Portal, request: &Parts) -> String {
 
 /// The cookie is Lax, because the browser returns from another site.
 fn with_cookie(mut response: Response, value: &str, seconds: u64) -> Response {
-    let cookie = format!("{COOKIE}={value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Lax");
-    if let Ok(cookie) = HeaderValue::from_str(&cookie) {
-        response.headers_mut().append(header::SET_COOKIE, cookie);
-    }
+    COOKIE.set(&mut response, value, Some(seconds));
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
 
 /// The flow's secret and the page to return to.
 fn read_cookie(request: &Parts) -> Option<(&str, String)> {
-    let (secret, next) = quorumail_session::cookie(&request.headers, COOKIE)?.split_once('.')?;
+    let (secret, next) = COOKIE.get(&request.headers)?.split_once('.')?;
     Some((secret, String::from_utf8(URL_SAFE_NO_PAD.decode(next).ok()?).ok()?))
 }
 

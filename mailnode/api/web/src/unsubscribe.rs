@@ -2,20 +2,19 @@
 //!
 //! A POST unsubscribes. A GET only shows a page with a button, because mail filters fetch links (RFC 8058 6).
 
-use std::{
-    fmt::Write as _,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
+use askama::Template;
 use axum::{
     Router,
     extract::{Path, State},
-    http::{StatusCode, header},
-    response::{IntoResponse, Response},
+    http::StatusCode,
+    response::Response,
     routing::get,
 };
 use quorumail_lists::{ListFailure, Lists, link::PATH};
 use quorumail_message::Address;
+use quorumail_pages::response::{Policy, render};
 
 /// Answers those who leave.
 #[derive(Default)]
@@ -39,14 +38,11 @@ type Parts = Path<(String, String, String)>;
 
 async fn ask(Path((list, member, _)): Parts) -> Response {
     // Nothing is looked up: the page tells nobody whether there is such a list or such a member.
-    let text = match (list.parse::<Address>(), member.parse::<Address>()) {
-        (Ok(list), Ok(member)) => {
-            let text = format!("Unsubscribe {member} from the mailing list {list}?");
-            page(&text, true)
-        }
-        _ => return unknown(),
+    let (Ok(list), Ok(member)) = (list.parse::<Address>(), member.parse::<Address>()) else {
+        return unknown();
     };
-    html(StatusCode::OK, text)
+    let text = format!("Unsubscribe {member} from the mailing list {list}?");
+    render(StatusCode::OK, &Page { text: &text, has_button: true }, Policy::TEXT)
 }
 
 /// What is sent along (RFC 8058 3.2) says nothing that the link does not, and is not read.
@@ -58,7 +54,7 @@ async fn leave(State(links): State<Arc<Links>>, Path((list, member, token)): Par
     match lists.leave(&list, &member, &token).await {
         Ok(true) => {
             let text = format!("{member} has been unsubscribed from the mailing list {list}.");
-            html(StatusCode::OK, page(&text, false))
+            outcome(StatusCode::OK, &text)
         }
         Ok(false) | Err(ListFailure::Refused(..)) => unknown(),
         Err(ListFailure::Full(text) | ListFailure::Unavailable(text)) => {
@@ -69,45 +65,23 @@ async fn leave(State(links): State<Arc<Links>>, Path((list, member, token)): Par
 }
 
 fn unknown() -> Response {
-    html(StatusCode::NOT_FOUND, page("There is no such mailing list or member.", false))
+    outcome(StatusCode::NOT_FOUND, "There is no such mailing list or member.")
 }
 
 fn later() -> Response {
-    let text = page("The service is temporarily unavailable. Please try again in a few minutes.", false);
-    html(StatusCode::SERVICE_UNAVAILABLE, text)
+    let text = "The service is temporarily unavailable. Please try again in a few minutes.";
+    outcome(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
-fn html(status: StatusCode, text: String) -> Response {
-    let fields = [
-        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-        (header::CACHE_CONTROL, "no-store"),
-        (header::REFERRER_POLICY, "no-referrer"),
-        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; form-action 'self'; frame-ancestors 'none'"),
-    ];
-    (status, fields, text).into_response()
+fn outcome(status: StatusCode, text: &str) -> Response {
+    render(status, &Page { text, has_button: false }, Policy::TEXT)
 }
 
-fn page(text: &str, asks: bool) -> String {
-    let button = "<form method=\"post\"><button>Unsubscribe</button></form>\n";
-    format!(
-        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
-         <title>Mailing list</title></head>\n<body><p>{}</p>\n{}</body></html>\n",
-        escaped(text),
-        if asks { button } else { "" },
-    )
-}
-
-/// Text that HTML does not take for its own.
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_alphanumeric() || " .@-_+".contains(c) {
-            out.push(c);
-        } else {
-            let _ = write!(out, "&#{};", u32::from(c));
-        }
-    }
-    out
+#[derive(Template)]
+#[template(path = "unsubscribe.html")]
+struct Page<'a> {
+    text: &'a str,
+    has_button: bool,
 }
 
 #[cfg(test)]
@@ -116,7 +90,8 @@ mod tests {
 
     #[test]
     fn what_a_link_says_cannot_become_a_part_of_the_page() {
-        assert_eq!(escaped("a@b.org"), "a@b.org");
-        assert_eq!(escaped("<b \"x\">&'"), "&#60;b &#34;x&#34;&#62;&#38;&#39;");
+        let page = |text| Page { text, has_button: false }.render().unwrap();
+        assert!(page("a@b.org").contains("<p>a@b.org</p>"));
+        assert!(page("<b \"x\">&'").contains("<p>&#60;b &#34;x&#34;&#62;&#38;&#39;</p>"));
     }
 }

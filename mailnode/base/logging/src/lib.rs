@@ -42,6 +42,7 @@ const SPLIT_CRATES: &[(&str, &[&str])] = &[
             "quorumail_lists",
             "quorumail_maintenance",
             "quorumail_net",
+            "quorumail_pages",
             "quorumail_pipeline",
             "quorumail_web",
         ],
@@ -49,6 +50,8 @@ const SPLIT_CRATES: &[(&str, &[&str])] = &[
     ("quorumail_controller", &["quorumail_backup_controller", "quorumail_mail_controller"]),
     ("quorumail_transfer::imap", &["quorumail_imap_client"]),
     ("quorumail_transfer", &["quorumail_imap_client"]),
+    ("quorumail_web", &["quorumail_pages"]),
+    ("quorumail_console", &["quorumail_pages"]),
 ];
 
 /// Of this process, whoever asks.

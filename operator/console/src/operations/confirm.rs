@@ -2,7 +2,7 @@
 
 use askama::Template;
 use quorumail_desk::manifest;
-use serde::Deserialize;
+pub(super) use quorumail_pages::form::Fields;
 
 use super::PAGE_ROWS;
 use crate::{Page, PageError, PageResult, refused, render};
@@ -10,38 +10,26 @@ use crate::{Page, PageError, PageResult, refused, render};
 /// Set by the confirmation page.
 const CONFIRMED: &str = "confirmed";
 
-/// The fields of a form, in their order.
-#[derive(Debug, Deserialize)]
-#[serde(transparent)]
-pub(super) struct Fields(Vec<(String, String)>);
-
-impl Fields {
-    /// The value of a field without surrounding blanks; empty if it is absent.
-    pub(super) fn get(&self, name: &str) -> &str {
-        self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.trim())
+/// The ticked checkboxes named `id`. Never empty: to the admin API, no ids can mean all.
+pub(super) fn selected_ids(fields: &Fields) -> Result<Vec<String>, PageError> {
+    let ticked = fields.0.iter().filter(|(key, value)| key == "id" && !value.is_empty());
+    let mut ids: Vec<String> = ticked.map(|(_, value)| value.clone()).collect();
+    ids.sort();
+    ids.dedup();
+    match ids.len() {
+        0 => Err(PageError::invalid("Nothing was selected. Go back and tick at least one row.")),
+        1..=PAGE_ROWS => Ok(ids),
+        _ => Err(PageError::invalid(format!("Select at most {PAGE_ROWS} rows at a time."))),
     }
+}
 
-    /// The ticked checkboxes named `id`. Never empty: to the admin API, no ids can mean all.
-    pub(super) fn ids(&self) -> Result<Vec<String>, PageError> {
-        let ticked = self.0.iter().filter(|(key, value)| key == "id" && !value.is_empty());
-        let mut ids: Vec<String> = ticked.map(|(_, value)| value.clone()).collect();
-        ids.sort();
-        ids.dedup();
-        match ids.len() {
-            0 => Err(PageError::invalid("Nothing was selected. Go back and tick at least one row.")),
-            1..=PAGE_ROWS => Ok(ids),
-            _ => Err(PageError::invalid(format!("Select at most {PAGE_ROWS} rows at a time."))),
-        }
-    }
+pub(super) fn is_confirmed(fields: &Fields) -> bool {
+    !fields.get(CONFIRMED).is_empty()
+}
 
-    pub(super) fn is_confirmed(&self) -> bool {
-        !self.get(CONFIRMED).is_empty()
-    }
-
-    /// Whether the user has typed `text` on the confirmation page.
-    pub(super) fn is_confirmed_with(&self, text: &str) -> bool {
-        self.get(CONFIRMED).eq_ignore_ascii_case(text)
-    }
+/// Whether the user has typed `text` on the confirmation page.
+pub(super) fn is_confirmed_with(fields: &Fields, text: &str) -> bool {
+    fields.get(CONFIRMED).eq_ignore_ascii_case(text)
 }
 
 /// Asks whether a destructive action is meant.

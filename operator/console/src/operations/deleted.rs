@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{
     PAGE_ROWS,
-    confirm::{Confirm, Fields, show_for_git},
+    confirm::{Confirm, Fields, is_confirmed, selected_ids, show_for_git},
     counted, entry, mailboxes, outcome, parameter, read, relative,
 };
 use crate::{Page, PageError, PageResult, Pager, Staff, refused, render};
@@ -97,7 +97,9 @@ pub(super) async fn restore_messages(staff: Staff, Form(fields): Form<Fields>) -
     let address = mailboxes::covered(desk, fields.get("address")).await?;
     let invalid = |_| PageError::invalid("Select the messages to restore, or a period.");
     let numbers: Vec<u64> = match fields.get("hours") {
-        "" => fields.ids()?.iter().map(|id| id.parse()).collect::<Result<_, _>>().map_err(invalid)?,
+        "" => {
+            selected_ids(&fields)?.iter().map(|id| id.parse()).collect::<Result<_, _>>().map_err(invalid)?
+        }
         hours => {
             let age = if hours == "all" { u32::MAX } else { hours.parse().map_err(invalid)? };
             let (since, mut numbers) =
@@ -150,7 +152,7 @@ pub(super) async fn restore_mailbox(staff: Staff, Form(fields): Form<Fields>) ->
             format!("To restore {address} with all its mail, add this Mailbox to the repository.");
         return show_for_git(staff.page, &instruction, object, "/restore/");
     }
-    if !fields.is_confirmed() {
+    if !is_confirmed(&fields) {
         let confirm = Confirm {
             title: format!("Restore {address}?"),
             text: "The mailbox comes back with its mail, aliases and rights, but without its forwarding. Reset its \

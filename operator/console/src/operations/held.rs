@@ -7,7 +7,7 @@ use quorumail_proto::admin::{ActOnListRequest, HeldPost, ListState, act_on_list_
 
 use super::{
     PAGE_ROWS,
-    confirm::{Confirm, Fields},
+    confirm::{Confirm, Fields, is_confirmed},
     entry, lists, parameter, read, relative,
 };
 use crate::{Page, PageError, PageResult, Pager, Staff, render};
@@ -72,7 +72,7 @@ pub(super) async fn act(staff: Staff, Path(address): Path<String>, Form(fields):
             return render(Post { page: staff.page.titled("Held post"), row, preview });
         }
         "approve" => (Action::Approve, "held.approve", "approved"),
-        "reject" if fields.is_confirmed() => (Action::Refuse, "held.reject", "rejected"),
+        "reject" if is_confirmed(&fields) => (Action::Refuse, "held.reject", "rejected"),
         "reject" => {
             let confirm = Confirm {
                 title: format!("Reject this {noun}?"),

@@ -17,7 +17,7 @@ use quorumail_proto::admin::{
 use super::{
     PAGE_ROWS,
     badge::Badge,
-    confirm::{Confirm, Fields},
+    confirm::{Confirm, Fields, is_confirmed, selected_ids},
     counted, entry, extra, parameter, read,
 };
 use crate::{Page, PageError, PageResult, Pager, Staff, render};
@@ -94,14 +94,14 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
 }
 
 pub(super) async fn act(staff: Staff, Path(address): Path<String>, Form(fields): Form<Fields>) -> PageResult {
-    let (list, members) = (covered(&staff.desk, &address).await?, fields.ids()?);
+    let (list, members) = (covered(&staff.desk, &address).await?, selected_ids(&fields)?);
     let path = format!("/lists/{}", staff.page.encode(&list));
     let (action, name, done) = match fields.get("action") {
         "reinstate" => (Action::Resume, "list.reinstate", "reinstated"),
         "remove" => (Action::Remove, "list.remove", "removed"),
         _ => return Err(PageError::invalid("Choose Reinstate or Remove.")),
     };
-    if action == Action::Remove && !fields.is_confirmed() {
+    if action == Action::Remove && !is_confirmed(&fields) {
         let confirm = Confirm {
             title: format!("Remove {} from {list}?", counted(members.len(), "member")),
             text: "They get no more posts, as if they had unsubscribed. Nobody is notified.".to_owned(),

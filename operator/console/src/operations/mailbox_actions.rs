@@ -10,7 +10,7 @@ use quorumail_desk::audit;
 use serde_json::{Value, json};
 
 use super::{
-    confirm::{Confirm, Fields, show_for_git},
+    confirm::{Confirm, Fields, is_confirmed, is_confirmed_with, show_for_git},
     entry, mailboxes,
 };
 use crate::{PageError, PageResult, Staff};
@@ -22,7 +22,7 @@ pub(super) async fn suspend(
 ) -> PageResult {
     let (mailbox, path) = target(&staff, &address).await?;
     check_dispensable(&staff, &mailbox).await?;
-    if !fields.is_confirmed() && !staff.desk.spec().managed_by_git {
+    if !is_confirmed(&fields) && !staff.desk.spec().managed_by_git {
         let confirm = Confirm {
             title: format!("Suspend {}?", mailbox.spec.address),
             text: "Nobody can log in to this mailbox or send from it until it is resumed. It keeps its mail, and \
@@ -71,7 +71,7 @@ pub(super) async fn delete(
             &path,
         );
     }
-    if !fields.is_confirmed_with(address) {
+    if !is_confirmed_with(&fields, address) {
         let confirm = Confirm {
             title: format!("Delete {address}?"),
             text: format!(

@@ -12,7 +12,7 @@ use quorumail_proto::admin::{ListQuarantinedRequest, QuarantineReason, Quarantin
 use super::{
     PAGE_ROWS,
     badge::Badge,
-    confirm::{Confirm, Fields},
+    confirm::{Confirm, Fields, is_confirmed, selected_ids},
     counted, entry, log_all, mailboxes, outcome, parameter, relative,
 };
 use crate::{Page, PageError, PageResult, Pager, Staff, refused, render};
@@ -92,7 +92,7 @@ pub(super) async fn read(staff: Staff, Form(fields): Form<Fields>) -> PageResult
 }
 
 pub(super) async fn act(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
-    let (desk, ids) = (&staff.desk, fields.ids()?);
+    let (desk, ids) = (&staff.desk, selected_ids(&fields)?);
     let is_release = match fields.get("action") {
         "release" => true,
         "delete" => false,
@@ -111,7 +111,7 @@ pub(super) async fn act(staff: Staff, Form(fields): Form<Fields>) -> PageResult 
             "Only an administrator can release malware or a blocked attachment.",
         ));
     }
-    if (force || !is_release) && !fields.is_confirmed() {
+    if (force || !is_release) && !is_confirmed(&fields) {
         let (button, text) = match is_release {
             true => (
                 "Release",

@@ -13,7 +13,7 @@ use quorumail_proto::admin::{
 use super::{
     PAGE_ROWS,
     badge::Badge,
-    confirm::{Confirm, Fields},
+    confirm::{Confirm, Fields, is_confirmed, selected_ids},
     counted, entry, outcome, parameter, read, relative,
 };
 use crate::{Page, PageError, PageResult, Pager, Staff, render};
@@ -114,7 +114,7 @@ pub(super) async fn list(staff: Staff) -> PageResult {
 }
 
 pub(super) async fn act(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
-    let (desk, operation, asked) = (&staff.desk, operation(&fields)?, fields.ids()?);
+    let (desk, operation, asked) = (&staff.desk, operation(&fields)?, selected_ids(&fields)?);
     // A hold protects the reputation that all tenants share.
     if desk.scope != Scope::Cluster && matches!(operation.action, Action::Hold | Action::Release) {
         return Err(PageError::forbidden(
@@ -131,7 +131,7 @@ pub(super) async fn act(staff: Staff, Form(fields): Form<Fields>) -> PageResult 
         Some((key, ..)) => format!("/queues/?class={key}"),
         None => "/queues/".to_owned(),
     };
-    if let Some((button, text)) = operation.warning.filter(|_| !fields.is_confirmed()) {
+    if let Some((button, text)) = operation.warning.filter(|_| !is_confirmed(&fields)) {
         let confirm = Confirm {
             title: format!("{button} {}?", counted(entries.len(), "queued message")),
             text: text.to_owned(),
@@ -173,7 +173,7 @@ pub(super) async fn act_on_sender(staff: Staff, Form(fields): Form<Fields>) -> P
             "Enter the sender's full address, and choose Release all or Delete all.",
         ));
     }
-    if let Some((button, text)) = operation.warning.filter(|_| !fields.is_confirmed()) {
+    if let Some((button, text)) = operation.warning.filter(|_| !is_confirmed(&fields)) {
         let confirm = Confirm {
             title: format!("{button} all held mail from {sender}?"),
             text: text.to_owned(),

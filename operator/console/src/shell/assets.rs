@@ -2,13 +2,13 @@
 
 use std::sync::LazyLock;
 
-use axum::{http::header, response::IntoResponse};
+use quorumail_pages::asset::{CSS, SVG, handler};
 
 use super::route::{Access, Route};
 
 const STYLESHEET: &str = include_str!("../../assets/console.css");
 const ICON: &str = include_str!("../../assets/icon.svg");
-const CACHE: &str = "public, max-age=3600";
+const CACHE_SECONDS: u32 = 3600;
 
 /// The URL changes with the content, so that browsers do not use a cached stylesheet after an upgrade.
 pub(super) fn stylesheet_url() -> &'static str {
@@ -19,13 +19,8 @@ pub(super) fn stylesheet_url() -> &'static str {
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    let asset = |path, content_type: &'static str, content: &'static str| {
-        let headers = [(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, CACHE)];
-        Route::get(path, Access::Public, move || async move { (headers, content).into_response() })
-            .without_desk()
+    let asset = |path, media_type, content| {
+        Route::get(path, Access::Public, handler(media_type, content, CACHE_SECONDS)).without_desk()
     };
-    vec![
-        asset("/assets/console.css", "text/css; charset=utf-8", STYLESHEET),
-        asset("/assets/icon.svg", "image/svg+xml", ICON),
-    ]
+    vec![asset("/assets/console.css", CSS, STYLESHEET), asset("/assets/icon.svg", SVG, ICON)]
 }

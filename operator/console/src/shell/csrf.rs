@@ -1,8 +1,8 @@
-//! CSRF tokens: a form must carry a value derived from a cookie that other sites can neither read nor set.
+//! The console's CSRF tokens, which are derived from the browser's [`csrf::FormToken`].
 
 use axum::http::HeaderMap;
 use quorumail_desk::Desk;
-use subtle::ConstantTimeEq;
+use quorumail_pages::csrf;
 
 use super::error::PageError;
 
@@ -19,7 +19,7 @@ pub(super) fn staff_token(desk: &Desk, address: &str, nonce: &str) -> String {
 pub(super) fn check(headers: &HeaderMap, expected: &str, sent: Option<&str>) -> Result<(), PageError> {
     let foreign =
         headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site" || site == "same-site");
-    if !foreign && sent.is_some_and(|sent| sent.as_bytes().ct_eq(expected.as_bytes()).into()) {
+    if !foreign && sent.is_some_and(|sent| csrf::matches(expected, sent)) {
         return Ok(());
     }
     Err(PageError::forbidden(

@@ -1,7 +1,5 @@
 //! Times, sizes and numbers as pages show them.
 
-use std::fmt::Write;
-
 use jiff::Timestamp;
 
 /// A timestamp, behind as many references as a template adds.
@@ -79,19 +77,6 @@ pub(super) fn count(number: i128) -> String {
         text.push(digit);
     }
     text
-}
-
-/// Encodes everything except the unreserved characters of RFC 3986 2.3.
-pub(super) fn percent_encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            let _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    encoded
 }
 
 pub(super) fn escape_html(text: &str) -> String {

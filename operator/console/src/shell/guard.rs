@@ -1,7 +1,7 @@
 //! The checks in front of every handler: session, role, scope, throttle, body limit and CSRF token.
 
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -10,13 +10,14 @@ use askama::Template;
 use axum::{
     body::Body,
     extract::{FromRequestParts, Request, State},
-    http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
+    http::{HeaderValue, Method, StatusCode, header, request::Parts},
     middleware::Next,
     response::{Html, IntoResponse, Response},
 };
 use kube::Resource;
 use quorumail_crds::{SupportDesk, supportdesk::Role};
 use quorumail_desk::Desk;
+use quorumail_pages::{csrf::FormToken, response::has_type, server};
 
 use super::{
     body::HiddenFields,
@@ -27,7 +28,6 @@ use super::{
     route::{Access, Rule, role_name},
     router::Console,
     selection,
-    server::Peer,
     throttle::client_address,
 };
 
@@ -92,16 +92,16 @@ pub(super) async fn guard(
     request: Request,
     next: Next,
 ) -> Response {
-    let peer = request.extensions().get::<Peer>().map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.0);
-    let client = client_address(peer, request.headers(), &console.settings.trusted_proxies);
-    let known_nonce = cookies::get(request.headers(), cookies::CSRF).filter(|nonce| !nonce.is_empty());
-    let nonce = known_nonce.clone().unwrap_or_else(cookies::random_id);
-    let mut page = Page::new(request.uri().clone());
-    page.csrf_token = csrf::public_token(&nonce);
-    page.flash = cookies::flash(request.headers()).filter(|_| rule.method == Method::GET);
+    let (parts, body) = request.into_parts();
+    let peer = server::client_address(&parts);
+    let client = client_address(peer, &parts.headers, &console.settings.trusted_proxies);
+    let nonce = FormToken::of(cookies::CSRF, &parts.headers);
+    let mut page = Page::new(parts.uri.clone());
+    page.csrf_token = csrf::public_token(nonce.as_str());
+    page.flash = cookies::FLASH.notice(&parts.headers).filter(|_| rule.method == Method::GET);
     let mut context = Context { desks: console.desks.all().await, console, page, client };
 
-    let response = admit(&mut context, &rule, &nonce, request, next).await.into_response();
+    let response = admit(&mut context, &rule, nonce.as_str(), parts, body, next).await.into_response();
     if let Some(error) =
         response.extensions().get::<PageError>().filter(|error| error.status().is_server_error())
     {
@@ -113,23 +113,27 @@ pub(super) async fn guard(
     }
     let page = &context.page;
     let mut response = with_error_page(response, page).await;
-    if has_type(response.headers(), "text/html") {
-        if known_nonce.is_none() {
-            cookies::set(&mut response, cookies::CSRF, &nonce);
-        }
+    if has_type(&response, "text/html") {
+        response = nonce.set(response);
         if page.flash.is_some() {
-            cookies::remove(&mut response, cookies::FLASH);
+            cookies::FLASH.remove(&mut response);
         }
         if let Some(id) = page.desk_id.as_ref().filter(|_| context.desks.len() > 1) {
-            cookies::set(&mut response, cookies::DESK, id);
+            cookies::DESK.set(&mut response, id, None);
         }
     }
     response
 }
 
 /// Runs the checks, and the handler if they pass. Fills in `context.page` as the desk and the user become known.
-async fn admit(context: &mut Context, rule: &Rule, nonce: &str, request: Request, next: Next) -> PageResult {
-    let (mut parts, mut body) = request.into_parts();
+async fn admit(
+    context: &mut Context,
+    rule: &Rule,
+    nonce: &str,
+    mut parts: Parts,
+    mut body: Body,
+    next: Next,
+) -> PageResult {
     let (console, client) = (Arc::clone(&context.console), context.client);
     if context.desks.is_empty() && (rule.needs_desk || rule.path == login::PATH) {
         return no_desk(rule, &context.page);
@@ -249,7 +253,7 @@ async fn with_error_page(response: Response, page: &Page) -> Response {
     let status = response.status();
     let error = match response.extensions().get::<PageError>() {
         Some(error) => error.clone(),
-        None if status.is_client_error() && has_type(response.headers(), "text/plain") => {
+        None if status.is_client_error() && has_type(&response, "text/plain") => {
             let text = axum::body::to_bytes(response.into_body(), MAX_REJECTION).await.unwrap_or_default();
             let text = String::from_utf8_lossy(&text);
             PageError::new(status, format!("The address or the form is incomplete or not valid ({text})."))
@@ -261,8 +265,4 @@ async fn with_error_page(response: Response, page: &Page) -> Response {
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("60"));
     }
     response
-}
-
-fn has_type(headers: &HeaderMap, media_type: &str) -> bool {
-    headers.get(header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(media_type.as_bytes()))
 }

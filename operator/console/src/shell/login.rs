@@ -181,11 +181,8 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
             )
             .await;
             let mut response = context.page.redirect(&form.next, "");
-            cookies::set(
-                &mut response,
-                cookies::SESSION,
-                &session::start(desk, address, fingerprint, Timestamp::now()),
-            );
+            let session = session::start(desk, address, fingerprint, Timestamp::now());
+            cookies::SESSION.set(&mut response, &session, None);
             Ok(response)
         }
         (Ok(Login::CodeRequired { challenge, error }), _) if challenge.is_empty() => {
@@ -250,6 +247,6 @@ async fn log_out(staff: Staff, context: Context, headers: HeaderMap) -> PageResu
         audit::log_or_defer(&staff.desk, entry)
     );
     let mut response = staff.page.redirect(PATH, "You are logged out.");
-    cookies::remove(&mut response, cookies::SESSION);
+    cookies::SESSION.remove(&mut response);
     Ok(response)
 }

@@ -8,7 +8,6 @@ mod csrf;
 pub(crate) mod error;
 mod format;
 pub(crate) mod guard;
-mod headers;
 mod login;
 mod navigation;
 pub(crate) mod page;

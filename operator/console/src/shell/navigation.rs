@@ -1,11 +1,9 @@
 //! The menu. An entry is shown only if the user may open its page.
 
 use axum::http::Method;
+use quorumail_pages::menu::{Entries, Section, sections};
 
 use super::{page::Page, route::Rule};
-
-/// A heading, and the label and path of each entry.
-type Entries = (&'static str, &'static [(&'static str, &'static str)]);
 
 const STAFF: &[Entries] = &[
     ("", &[("Overview", "/")]),
@@ -52,19 +50,6 @@ const STAFF: &[Entries] = &[
 
 const PUBLIC: &[Entries] = &[("", &[("Service status", "/status/"), ("Get help", "/request/")])];
 
-#[derive(Clone, Debug)]
-pub(crate) struct Section {
-    pub(crate) heading: &'static str,
-    pub(crate) links: Vec<Link>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct Link {
-    pub(crate) label: &'static str,
-    pub(crate) path: &'static str,
-    pub(crate) current: bool,
-}
-
 pub(super) fn menu(rules: &[Rule], page: &Page) -> Vec<Section> {
     let may_open = |path: &str| {
         rules.iter().filter(|rule| rule.method == Method::GET && rule.path == path).any(|rule| {
@@ -76,14 +61,5 @@ pub(super) fn menu(rules: &[Rule], page: &Page) -> Vec<Section> {
     };
     let is_current =
         |path: &str| if path == "/" { page.path() == "/" } else { page.path().starts_with(path) };
-    let section = |&(heading, entries): &Entries| Section {
-        heading,
-        links: entries
-            .iter()
-            .filter(|(_, path)| may_open(path))
-            .map(|&(label, path)| Link { label, path, current: is_current(path) })
-            .collect(),
-    };
-    let entries = if page.user.is_some() { STAFF } else { PUBLIC };
-    entries.iter().map(section).filter(|section| !section.links.is_empty()).collect()
+    sections(if page.user.is_some() { STAFF } else { PUBLIC }, may_open, is_current)
 }

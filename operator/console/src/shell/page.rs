@@ -9,13 +9,14 @@ use axum::{
 use jiff::{Timestamp, tz::TimeZone};
 use quorumail_crds::supportdesk::Role;
 use quorumail_desk::{Desk, Scope, units};
+use quorumail_message::percent;
+use quorumail_pages::menu::Section;
 use url::form_urlencoded;
 
 use super::{
     assets, cookies,
     error::sentence,
     format::{self, Integer, Moment, escape_html},
-    navigation::Section,
     route::role_name,
 };
 
@@ -91,7 +92,7 @@ impl Page {
     pub fn redirect(&self, path: impl AsRef<str>, message: impl AsRef<str>) -> Response {
         let mut response = Redirect::to(local_path(path.as_ref())).into_response();
         if !message.as_ref().is_empty() {
-            cookies::set_flash(&mut response, message.as_ref());
+            cookies::FLASH.set_notice(&mut response, message.as_ref());
         }
         response
     }
@@ -173,7 +174,7 @@ impl Page {
 
     /// Encodes a path segment or the value of a query parameter.
     pub fn encode(&self, text: impl Display) -> String {
-        format::percent_encode(&text.to_string())
+        percent::encode(&text.to_string())
     }
 
     /// The path of this page.

@@ -6,8 +6,9 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{Html, IntoResponse, Response},
 };
+use quorumail_message::percent;
 
-use super::{error::PageResult, format::percent_encode};
+use super::error::PageResult;
 
 /// Longest file name that is offered, in characters.
 const MAX_FILE_NAME: usize = 200;
@@ -31,7 +32,8 @@ pub fn download(file_name: &str, content_type: &str, content: impl Into<Body>) -
         .collect();
     let ascii: String = name.chars().map(|c| if c.is_ascii() { c } else { '_' }).collect();
     // RFC 6266 4.3: `filename*` takes precedence where it is understood.
-    let disposition = format!("attachment; filename=\"{ascii}\"; filename*=UTF-8''{}", percent_encode(&name));
+    let disposition =
+        format!("attachment; filename=\"{ascii}\"; filename*=UTF-8''{}", percent::encode(&name));
     let value =
         |text: &str, fallback| HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(fallback));
     // `script-src 'self'` and `style-src 'self'` would admit an attachment that has one of these types.

@@ -10,13 +10,13 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use quorumail_desk::Desks;
+use quorumail_pages::response::{Policy, secure};
 use tokio::sync::Semaphore;
 
 use super::{
     body::Budget,
     error::PageError,
     guard::guard,
-    headers,
     page::Page,
     route::{Route, Rule},
     server::Settings,
@@ -69,7 +69,16 @@ pub(super) fn build(routes: Vec<Route>, desks: Arc<dyn Desks>, settings: Setting
         .fallback(move |uri: Uri| async move { not_found(&console, uri) })
         // The guard enforces each route's own limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(middleware::map_response(headers::secure))
+        .layer(middleware::map_response(with_security_headers))
+}
+
+async fn with_security_headers(response: Response) -> Response {
+    let isolation = [
+        ("strict-transport-security", "max-age=31536000"),
+        ("cross-origin-opener-policy", "same-origin"),
+        ("cross-origin-resource-policy", "same-origin"),
+    ];
+    (isolation, secure(response, Policy::IMAGES)).into_response()
 }
 
 /// Adds a forgotten trailing slash.

@@ -28,7 +28,7 @@ pub(super) fn for_visitor<'a>(
 /// The desk whose page the visitor followed a link from, if the link alone would lead to another desk.
 pub(super) fn of_previous_page<'a>(desks: &'a [Desk], headers: &HeaderMap) -> Option<&'a Desk> {
     headers.get("sec-fetch-site").filter(|site| *site == "same-origin")?;
-    let previous = by_id(desks, &cookies::get(headers, cookies::DESK)?)?;
+    let previous = by_id(desks, cookies::DESK.get(headers)?)?;
     for_visitor(desks, None, headers)
         .is_none_or(|default| !std::ptr::eq(default, previous))
         .then_some(previous)

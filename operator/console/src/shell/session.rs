@@ -47,7 +47,7 @@ struct Session {
 impl Session {
     /// Reads a cookie of the form `DESK~TOKEN`.
     fn of<'a>(desks: &'a [Desk], headers: &HeaderMap) -> Option<(&'a Desk, Self)> {
-        let cookie = cookies::get(headers, cookies::SESSION)?;
+        let cookie = cookies::SESSION.get(headers)?;
         let (desk, token) = cookie.rsplit_once('~')?;
         let desk = selection::by_id(desks, desk)?;
         let payload = link::verify(desk, PURPOSE, token, Timestamp::now()).ok()?;
@@ -70,9 +70,8 @@ pub(super) fn start_signed_on(desk: &Desk, address: String, fingerprint: String,
 }
 
 fn cookie(desk: &Desk, address: String, fingerprint: String, signed_on: bool, now: Timestamp) -> String {
-    let expires = now + LIFETIME;
-    let session =
-        Session { id: cookies::random_id(), address, fingerprint, expires: expires.as_second(), signed_on };
+    let (id, expires) = (format!("{:032x}", rand::random::<u128>()), now + LIFETIME);
+    let session = Session { id, address, fingerprint, expires: expires.as_second(), signed_on };
     let payload = serde_json::to_string(&session).unwrap_or_default();
     format!("{}~{}", desk.id(), link::sign(desk, PURPOSE, &payload, expires))
 }

@@ -85,7 +85,7 @@ struct Flow {
 
 impl Flow {
     fn of(headers: &HeaderMap) -> Option<Self> {
-        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(cookies::get(headers, cookies::SIGN_ON)?).ok()?).ok()
+        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(cookies::SIGN_ON.get(headers)?).ok()?).ok()
     }
 }
 
@@ -109,7 +109,7 @@ async fn start(context: Context, Path(cluster): Path<String>, headers: HeaderMap
     let flow = Flow { cluster, secret: started.flow, next, choice: context.page.query("choice") };
     let mut response = Redirect::to(&started.url).into_response();
     let cookie = URL_SAFE_NO_PAD.encode(serde_json::to_vec(&flow).unwrap_or_default());
-    cookies::set(&mut response, cookies::SIGN_ON, &cookie);
+    cookies::SIGN_ON.set(&mut response, &cookie, None);
     Ok(response)
 }
 
@@ -146,7 +146,7 @@ async fn finish(
             refuse(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE).await
         }
     }?;
-    cookies::remove(&mut response, cookies::SIGN_ON);
+    cookies::SIGN_ON.remove(&mut response);
     Ok(response)
 }
 
@@ -184,7 +184,7 @@ async fn enter(
             // Not a redirect: the browser comes from another site, and would withhold the new cookie.
             let mut response = login::continue_to(page, next)?;
             let cookie = session::start_signed_on(desk, address, fingerprint, Timestamp::now());
-            cookies::set(&mut response, cookies::SESSION, &cookie);
+            cookies::SESSION.set(&mut response, &cookie, None);
             Ok(response)
         }
         _ => {

@@ -32,7 +32,7 @@ pub(super) fn client_address(peer: IpAddr, headers: &HeaderMap, trusted_proxies:
 }
 
 /// An IPv6 client controls a whole /64.
-pub(super) fn network(client: IpAddr) -> IpAddr {
+fn network(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
         address => address,

@@ -2,47 +2,46 @@
 
 use askama::Template;
 use axum::{
-    http::{HeaderMap, HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
+    http::{HeaderMap, StatusCode},
+    response::Response,
+};
+use quorumail_pages::{
+    menu::{self, Entries, Section},
+    response::{self, Policy},
 };
 use quorumail_session::User;
 
 use super::flash;
 
-/// As [`crate::page::HEADERS`], and with images of our own.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self' data:; \
-                                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
-
-/// The groups of the navigation, each with the paths and labels of its pages.
-const SECTIONS: &[(&str, &[(&str, &str)])] = &[
+const SECTIONS: &[Entries] = &[
     (
         "Account",
         &[
-            ("/account/", "Overview"),
-            ("/account/password", "Password"),
-            ("/account/security", "Security"),
-            ("/account/devices", "Devices"),
+            ("Overview", "/account/"),
+            ("Password", "/account/password"),
+            ("Security", "/account/security"),
+            ("Devices", "/account/devices"),
         ],
     ),
     (
         "Incoming mail",
         &[
-            ("/account/out-of-office", "Out of office"),
-            ("/account/forwarding", "Forwarding"),
-            ("/account/filters", "Filters"),
-            ("/account/senders", "Allow and deny lists"),
-            ("/account/quarantine", "Quarantine"),
+            ("Out of office", "/account/out-of-office"),
+            ("Forwarding", "/account/forwarding"),
+            ("Filters", "/account/filters"),
+            ("Allow and deny lists", "/account/senders"),
+            ("Quarantine", "/account/quarantine"),
         ],
     ),
     (
         "Mailbox",
         &[
-            ("/account/storage", "Storage"),
-            ("/account/deleted", "Deleted mail"),
-            ("/account/sharing", "Sharing"),
+            ("Storage", "/account/storage"),
+            ("Deleted mail", "/account/deleted"),
+            ("Sharing", "/account/sharing"),
         ],
     ),
-    ("Support", &[("/account/tickets", "Tickets"), ("/account/activity", "Staff activity")]),
+    ("Support", &[("Tickets", "/account/tickets"), ("Staff activity", "/account/activity")]),
 ];
 
 /// What `portal/base.html` needs. A template that extends it has this in its field `layout`.
@@ -76,7 +75,7 @@ impl Layout {
             section,
             address: user.map(|user| user.account.address.to_string()).unwrap_or_default(),
             csrf: user.map(|user| user.csrf_token().to_owned()).unwrap_or_default(),
-            notice: flash::read(headers),
+            notice: flash::COOKIE.notice(headers),
             error: None,
         }
     }
@@ -96,12 +95,8 @@ impl Layout {
         }
     }
 
-    pub(crate) fn sections(&self) -> &'static [(&'static str, &'static [(&'static str, &'static str)])] {
-        SECTIONS
-    }
-
-    pub(crate) fn is_current(&self, path: &str) -> bool {
-        self.section == path
+    pub(crate) fn sections(&self) -> Vec<Section> {
+        menu::sections(SECTIONS, |_| true, |path| path == self.section)
     }
 }
 
@@ -112,14 +107,5 @@ pub(crate) fn render(page: &impl Template) -> Response {
 
 /// A page with the headers that keep it from being cached or framed.
 pub(crate) fn render_with_status(status: StatusCode, page: &impl Template) -> Response {
-    let mut response = match page.render() {
-        Ok(html) => (status, crate::page::HEADERS, html).into_response(),
-        Err(error) => {
-            tracing::error!(%error, "failed to render a page");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
-        }
-    };
-    let policy = HeaderValue::from_static(CONTENT_SECURITY_POLICY);
-    response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy);
-    response
+    response::render(status, page, Policy::INLINE_IMAGES)
 }

@@ -11,9 +11,10 @@ mod visit;
 
 use std::sync::Arc;
 
-use axum::{Router, extract::DefaultBodyLimit, http::header, middleware, response::Redirect, routing::get};
+use axum::{Router, extract::DefaultBodyLimit, middleware, response::Redirect, routing::get};
 use quorumail_access::{auth::Authenticator, groups::Groups, mailbox::Mailboxes, password_change::Passwords};
 use quorumail_message::Domain;
+use quorumail_pages::asset;
 use quorumail_pipeline::Pipeline;
 use quorumail_quarantine::Quarantine;
 use quorumail_session::Gate;
@@ -27,6 +28,7 @@ pub(crate) use self::{
 
 /// Largest form: a ticket's 20,000 characters, percent-encoded.
 const MAX_FORM_BYTES: usize = 256 << 10;
+const CACHE_SECONDS: u32 = 600;
 const STYLE: &str = include_str!("../../templates/portal/portal.css");
 const ICON: &str = include_str!("../../templates/portal/icon.svg");
 
@@ -52,10 +54,6 @@ pub struct Portal {
 
 /// All pages. Serve them only over TLS, with [`crate::listener`].
 pub fn routes(portal: Arc<Portal>) -> Router {
-    let asset = |media_type: &'static str, content: &'static str| {
-        let headers = [(header::CONTENT_TYPE, media_type), (header::CACHE_CONTROL, "max-age=600")];
-        get(move || std::future::ready((headers.clone(), content)))
-    };
     let not_found = || get(async || PageError::not_found("There is no page at this address."));
     Router::new()
         // One line for each module.
@@ -67,8 +65,8 @@ pub fn routes(portal: Arc<Portal>) -> Router {
         .merge(crate::sign_in::routes())
         .merge(crate::sso::routes())
         .route("/account", get(async || Redirect::permanent("/account/")))
-        .route("/account/portal.css", asset("text/css; charset=utf-8", STYLE))
-        .route("/account/icon.svg", asset("image/svg+xml", ICON))
+        .route("/account/portal.css", get(asset::handler(asset::CSS, STYLE, CACHE_SECONDS)))
+        .route("/account/icon.svg", get(asset::handler(asset::SVG, ICON, CACHE_SECONDS)))
         .route("/account/{*unknown}", not_found())
         .layer(middleware::from_fn(flash::clear_once_shown))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))

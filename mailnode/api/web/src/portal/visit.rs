@@ -10,6 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorumail_access::{data::MailboxData, mailbox::Mailbox};
+use quorumail_pages::form::field;
 use quorumail_session::User;
 use serde::de::DeserializeOwned;
 
@@ -47,7 +48,7 @@ impl FromRequestParts<Arc<Portal>> for Visit {
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
         let user = portal.gate.browser(parts).await.map_err(IntoResponse::into_response)?;
-        Ok(Self { portal: Arc::clone(portal), user, notice: flash::read(&parts.headers) })
+        Ok(Self { portal: Arc::clone(portal), user, notice: flash::COOKIE.notice(&parts.headers) })
     }
 }
 
@@ -69,9 +70,7 @@ impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for Submitted<T> {
         let visit = Visit::from_request_parts(&mut parts, portal).await?;
         let bytes = Bytes::from_request(Request::from_parts(parts.clone(), body), portal).await;
         let bytes = bytes.map_err(|rejection| unreadable(rejection.status()))?;
-        let has_token = url::form_urlencoded::parse(&bytes)
-            .any(|(name, value)| name == "csrf" && visit.user.check_csrf(&value));
-        if !has_token {
+        if !field(&bytes, "csrf").is_some_and(|token| visit.user.check_csrf(&token)) {
             let text = "The form has expired. Nothing was changed. Go back, reload the page and try again.";
             return Err(refuse(StatusCode::FORBIDDEN, text));
         }

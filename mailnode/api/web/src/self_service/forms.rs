@@ -1,46 +1,13 @@
 //! What the forms and lists of the self-service pages have in common.
 
-use axum::{extract::FromRequestParts, http::request::Parts};
 use quorumail_access::mailbox::{Folder, Mailbox, SHARED_NAMESPACE, USERS_NAMESPACE};
+pub(super) use quorumail_pages::form::Fields;
 use quorumail_store::Timestamp;
-use serde::Deserialize;
 
 use crate::portal::{PageError, Visit};
 
 /// A mailbox's login history starts within seconds of its creation.
 const CREATION_GRACE_MILLIS: i64 = 10 * 60 * 1000;
-
-/// The fields of a form or a query, in which a name may occur several times.
-#[derive(Debug, Default, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Fields(pub(super) Vec<(String, String)>);
-
-impl Fields {
-    /// The values with this name, without surrounding blanks.
-    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.trim())
-    }
-
-    /// The first value with this name; empty if there is none.
-    pub(super) fn get<'a>(&'a self, name: &'a str) -> &'a str {
-        self.all(name).next().unwrap_or_default()
-    }
-
-    /// Whether a box is checked, or a button was pressed.
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.all(name).next().is_some()
-    }
-}
-
-/// Extracts the query of the URL.
-impl<S: Sync> FromRequestParts<S> for Fields {
-    type Rejection = std::convert::Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
-        let query = parts.uri.query().unwrap_or_default();
-        Ok(Self(url::form_urlencoded::parse(query.as_bytes()).into_owned().collect()))
-    }
-}
 
 /// An option of a `select` element.
 pub(super) struct Choice {

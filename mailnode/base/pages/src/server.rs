@@ -2,7 +2,7 @@
 
 use std::{
     convert::Infallible,
-    net::SocketAddr,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -13,7 +13,7 @@ use std::{
 use axum::{
     Router,
     extract::ConnectInfo,
-    http::{HeaderValue, Request, StatusCode, header},
+    http::{HeaderValue, Request, StatusCode, header, request::Parts},
     response::Response,
 };
 use hyper::{
@@ -23,19 +23,19 @@ use hyper::{
 };
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
-    server::graceful::{GracefulShutdown, Watcher},
     service::TowerToHyperService,
 };
-use prometheus::Registry;
-use quorumail_listener::{Accepted, Gate, Listener};
+use ipnet::IpNet;
+use quorumail_listener::{Accepted, ConnectionLimit, Gate, Listener};
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
+    sync::Semaphore,
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     metrics::{self, HttpMetrics},
@@ -53,9 +53,11 @@ const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Open connections. Further ones are closed at once.
+    /// Open connections.
     pub connections: usize,
-    /// The same for one IPv4 address or IPv6 /64.
+    /// Whether further connections wait to be accepted. Otherwise they are closed at once.
+    pub waits_when_full: bool,
+    /// Open connections of one IPv4 address or IPv6 /64. Further ones are closed at once.
     pub connections_per_address: usize,
     /// For the TLS handshake, and then for the head of the first request.
     pub handshake_timeout: Duration,
@@ -63,6 +65,8 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// How long a request body or a response may wait for the client.
     pub stall_timeout: Duration,
+    /// A connection takes new requests for this long, and has the same time again to finish the last one.
+    pub lifetime: Duration,
 }
 
 impl Limits {
@@ -70,19 +74,39 @@ impl Limits {
     /// one address. Connections stay idle for longer than the 60 seconds of common proxies, so that those close first.
     pub const WEBMAIL: Self = Self {
         connections: 10_000,
+        waits_when_full: false,
         connections_per_address: 2000,
         handshake_timeout: Duration::from_secs(10),
         idle_timeout: Duration::from_secs(75),
         stall_timeout: Duration::from_secs(60),
+        lifetime: Duration::MAX,
     };
     /// For a listener that serves only short documents.
     pub const DOCUMENTS: Self = Self {
         connections: 1024,
+        waits_when_full: false,
         connections_per_address: 256,
         handshake_timeout: Duration::from_secs(10),
         idle_timeout: Duration::from_secs(10),
         stall_timeout: Duration::from_secs(10),
+        lifetime: Duration::MAX,
     };
+    /// For the console, which has few users and no long-lived responses.
+    pub const CONSOLE: Self = Self {
+        connections: 256,
+        waits_when_full: true,
+        connections_per_address: 96,
+        handshake_timeout: Duration::from_secs(15),
+        idle_timeout: Duration::from_secs(15),
+        stall_timeout: Duration::from_secs(300),
+        lifetime: Duration::from_secs(300),
+    };
+}
+
+/// The address of the client, as the [`Server`] recorded it.
+pub fn client_address(request: &Parts) -> IpAddr {
+    let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
+    peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.0.ip().to_canonical())
 }
 
 /// Serves until cancelled, with [`Limits::DOCUMENTS`] and without exporting metrics.
@@ -102,8 +126,7 @@ pub async fn serve_listener(
     router: Router,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let metrics = HttpMetrics::new(&Registry::new());
-    Server::new(tls, router, Limits::DOCUMENTS, metrics).serve(listener, stop).await
+    Server::new(tls, router, Limits::DOCUMENTS, HttpMetrics::unexported()).serve(listener, stop).await
 }
 
 /// Serves one listener. Handlers find the client's address in the extension `ConnectInfo<SocketAddr>`.
@@ -112,6 +135,7 @@ pub struct Server {
     router: TowerToHyperService<Router>,
     limits: Limits,
     metrics: HttpMetrics,
+    proxies: Vec<IpNet>,
 }
 
 impl Server {
@@ -119,14 +143,24 @@ impl Server {
     pub fn new(tls: Option<Arc<ServerConfig>>, router: Router, limits: Limits, metrics: HttpMetrics) -> Self {
         // Builds the routes once rather than for each request.
         let router = TowerToHyperService::new(router.with_state(()));
-        Self { tls: tls.map(TlsAcceptor::from), router, limits, metrics }
+        Self { tls: tls.map(TlsAcceptor::from), router, limits, metrics, proxies: Vec::new() }
+    }
+
+    /// Exempts these networks from [`Limits::connections_per_address`].
+    #[must_use]
+    pub fn with_proxies(self, proxies: Vec<IpNet>) -> Self {
+        Self { proxies, ..self }
     }
 
     /// Serves until cancelled.
     pub async fn serve(self, mut listener: Listener, stop: CancellationToken) -> std::io::Result<()> {
         let name = if self.tls.is_some() { "https" } else { "web" };
-        let gate = Gate::new(self.limits.connections, self.limits.connections_per_address);
-        let (open, graceful) = (self.metrics.connections(name), GracefulShutdown::new());
+        let slots = Arc::new(Semaphore::new(self.limits.connections.min(Semaphore::MAX_PERMITS)));
+        let gate = Gate::new(usize::MAX, self.limits.connections_per_address);
+        let (open, tasks) = (self.metrics.connections(name), TaskTracker::new());
+        // The connections also close if this future is dropped.
+        let stop = stop.child_token();
+        let _guard = stop.clone().drop_guard();
         let server = Arc::new(self);
         while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
             let Accepted { stream, client, .. } = match accepted {
@@ -137,16 +171,28 @@ impl Server {
                     continue;
                 }
             };
-            let admission = match gate.enter(client.ip()) {
+            let slot = if server.limits.waits_when_full {
+                stop.run_until_cancelled(Arc::clone(&slots).acquire_owned()).await.and_then(Result::ok)
+            } else {
+                Arc::clone(&slots).try_acquire_owned().ok()
+            };
+            let is_proxy = server.proxies.iter().any(|network| network.contains(&client.ip()));
+            let admission = match slot {
+                None => Err(ConnectionLimit::Total),
+                Some(slot) if is_proxy => Ok((slot, None)),
+                Some(slot) => gate.enter(client.ip()).map(|counted| (slot, Some(counted))),
+            };
+            let admission = match admission {
                 Ok(admission) => admission,
                 Err(limit) => {
+                    tracing::debug!(%client, ?limit, "closed a connection at a limit");
                     server.metrics.refused(name, limit);
                     continue;
                 }
             };
             let (connection, open) =
-                (Arc::clone(&server).connection(stream, client, graceful.watcher()), open.clone());
-            tokio::spawn(async move {
+                (Arc::clone(&server).connection(stream, client, stop.child_token()), open.clone());
+            tasks.spawn(async move {
                 open.inc();
                 connection.await;
                 drop(admission);
@@ -154,23 +200,24 @@ impl Server {
             });
         }
         drop(listener);
-        let _ = timeout(SHUTDOWN_TIMEOUT, graceful.shutdown()).await;
+        tasks.close();
+        let _ = timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await;
         Ok(())
     }
 
-    async fn connection(self: Arc<Self>, stream: TcpStream, client: SocketAddr, watcher: Watcher) {
+    async fn connection(self: Arc<Self>, stream: TcpStream, client: SocketAddr, stop: CancellationToken) {
         // Otherwise the end of a response waits for the acknowledgement of its start.
         let _ = stream.set_nodelay(true);
         let socket = Socket::new(stream, self.limits.stall_timeout);
-        let Some(tls) = self.tls.clone() else { return self.requests(socket, client, watcher).await };
+        let Some(tls) = self.tls.clone() else { return self.requests(socket, client, stop).await };
         match timeout(self.limits.handshake_timeout, tls.accept(socket)).await {
-            Ok(Ok(stream)) => self.requests(stream, client, watcher).await,
+            Ok(Ok(stream)) => self.requests(stream, client, stop).await,
             Ok(Err(error)) => tracing::debug!(%client, %error, "TLS handshake with a client failed"),
             Err(_) => tracing::debug!(%client, "TLS handshake with a client timed out"),
         }
     }
 
-    async fn requests<S>(self: Arc<Self>, stream: S, client: SocketAddr, watcher: Watcher)
+    async fn requests<S>(self: Arc<Self>, stream: S, client: SocketAddr, stop: CancellationToken)
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
@@ -188,8 +235,18 @@ impl Server {
                 std::future::pending::<()>().await;
             }
         };
+        let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
+        let serving = async {
+            if let Some(Ok(served)) =
+                stop.run_until_cancelled(timeout(limits.lifetime, connection.as_mut())).await
+            {
+                return served;
+            }
+            connection.as_mut().graceful_shutdown();
+            timeout(limits.lifetime, connection).await.unwrap_or(Ok(()))
+        };
         tokio::select! {
-            served = watcher.watch(http.serve_connection(TokioIo::new(stream), service)) => {
+            served = serving => {
                 if let Err(error) = served {
                     tracing::debug!(%client, %error, "a connection ended early");
                 }

@@ -52,6 +52,11 @@ impl HttpMetrics {
         }
     }
 
+    /// For a listener whose metrics are not collected.
+    pub fn unexported() -> Self {
+        Self::new(&Registry::new())
+    }
+
     pub(crate) fn connections(&self, listener: &'static str) -> IntGauge {
         self.connections.with_label_values(&[listener])
     }

@@ -35,7 +35,7 @@ fn router() -> Router {
 
 async fn start(router: Router, limits: Limits) -> (SocketAddr, HttpMetrics) {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, metrics) = (socket.local_addr().unwrap(), HttpMetrics::new(&Registry::new()));
+    let (address, metrics) = (socket.local_addr().unwrap(), HttpMetrics::unexported());
     tokio::spawn(
         Server::new(None, router, limits, metrics.clone()).serve(socket.into(), CancellationToken::new()),
     );
@@ -73,6 +73,35 @@ async fn a_connection_past_the_limit_of_its_address_is_closed_until_another_ends
     drop(first);
     wait_for_connections(&metrics, 0).await;
     assert!(rest(send(address, "GET / HTTP/1.0\r\n\r\n").await).await.ends_with("127.0.0.1"));
+}
+
+#[tokio::test]
+async fn a_proxy_may_use_every_connection_and_further_ones_wait_or_are_closed() {
+    for waits_when_full in [true, false] {
+        let limits =
+            Limits { connections: 2, connections_per_address: 1, waits_when_full, ..Limits::CONSOLE };
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, metrics) = (socket.local_addr().unwrap(), HttpMetrics::unexported());
+        let server =
+            Server::new(None, router(), limits, metrics.clone()).with_proxies(vec![address.ip().into()]);
+        tokio::spawn(server.serve(socket.into(), CancellationToken::new()));
+        let open = (send(address, "").await, send(address, "").await);
+        wait_for_connections(&metrics, 2).await;
+        let mut third = send(address, "GET / HTTP/1.0\r\n\r\n").await;
+        if waits_when_full {
+            assert!(timeout(SHORT, third.read_u8()).await.is_err());
+            drop(open);
+        }
+        assert_eq!(rest(third).await.ends_with("127.0.0.1"), waits_when_full);
+    }
+}
+
+#[tokio::test]
+async fn a_connection_ends_after_its_lifetime_even_during_a_response() {
+    let (address, metrics) = start(router(), Limits { lifetime: 5 * SHORT, ..Limits::CONSOLE }).await;
+    let mut reader = send(address, "GET /endless HTTP/1.1\r\n\r\n").await;
+    reader.read_u8().await.unwrap();
+    wait_for_connections(&metrics, 0).await;
 }
 
 #[tokio::test]
