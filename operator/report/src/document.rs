@@ -1,7 +1,8 @@
-//! A report as text: from sections of sentences, tables, charts and ticks to Markdown, and to HTML that needs nothing but itself.
-//! Pure.
+//! Renders every report, for the CLI, the console and mail: as Markdown, plain text or HTML.
 
 use std::fmt::Write as _;
+
+use askama::Template;
 
 /// Points of a chart in Markdown.
 const SPARKS: usize = 42;
@@ -129,76 +130,63 @@ fn sparks(values: &[Option<f64>]) -> String {
     values.chunks(wide).map(one).collect()
 }
 
-/// As one HTML page: no script, nothing from elsewhere.
-pub fn html(document: &Document) -> String {
-    let mut out = format!(
-        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\
-         <title>{title}</title><style>{STYLE}</style></head><body>\n<h1>{title}</h1>\n<p>{}</p>\n",
-        escaped(&document.subtitle),
-        title = escaped(&document.title)
-    );
+/// As the body of a mail.
+pub fn plain_text(document: &Document) -> String {
+    let mut lines = vec![document.title.clone(), document.subtitle.clone()];
     for section in &document.sections {
-        let _ = writeln!(out, "<h2>{}</h2>", escaped(&section.title));
+        lines.extend([String::new(), section.title.clone(), "-".repeat(section.title.len())]);
         for block in &section.blocks {
             match block {
-                Block::Text(text) => out += &format!("<p>{}</p>\n", escaped(text)),
-                Block::Table(header, rows) => {
-                    let line = |tag: &str, cells: &[String]| {
-                        let cells: String =
-                            cells.iter().map(|cell| format!("<{tag}>{}</{tag}>", escaped(cell))).collect();
-                        format!("<tr>{cells}</tr>\n")
-                    };
-                    let body: String = rows.iter().map(|row| line("td", row)).collect();
-                    out += &format!("<table>\n{}{body}</table>\n", line("th", header));
-                }
-                Block::Chart(chart) => out += &svg(chart),
-                Block::Ticks(ticks) => {
-                    out += "<ul class=\"ticks\">\n";
-                    for (tick, what, found) in ticks {
-                        let (class, mark) = match tick {
-                            Tick::Yes => ("yes", "✓"),
-                            Tick::No => ("no", "✗ failed:"),
-                            Tick::Unknown => ("unknown", "? unknown:"),
-                        };
-                        let (what, found) = (escaped(what), escaped(found));
-                        out += &format!("<li class=\"{class}\">{mark} {what}: {found}</li>\n");
-                    }
-                    out += "</ul>\n";
-                }
+                Block::Text(text) => lines.push(text.clone()),
+                Block::Table(header, rows) => lines.extend(rows.iter().map(|row| plain_row(header, row))),
+                Block::Ticks(ticks) => lines.extend(ticks.iter().map(|(tick, name, found)| {
+                    format!("{name}: {found}{}", if *tick == Tick::No { " - MISSED" } else { "" })
+                })),
+                Block::Chart(_) => {}
             }
         }
     }
-    out + "</body></html>\n"
+    lines.iter().map(|line| line.replace(char::is_control, " ") + "\n").collect()
 }
 
-const STYLE: &str = "body{font:16px/1.5 sans-serif;max-width:760px;margin:2em auto;padding:0 1em}table{border-collapse:collapse}\
-th,td{border:1px solid #ccc;padding:.2em .6em;text-align:left}figure{margin:1em 0}figcaption{font-size:.9em}\
-.ticks{list-style:none;padding:0}.yes{color:#060}.no{color:#b00}.unknown{color:#850}";
+/// The first cell, and then the others; with their headings if there are several.
+fn plain_row(header: &[String], row: &[String]) -> String {
+    let cells = header.iter().zip(row).skip(1).map(|(heading, cell)| match row.len() {
+        2 => cell.clone(),
+        _ => format!("{} {cell}", heading.to_lowercase()),
+    });
+    format!("* {}: {}", row.first().map_or("", String::as_str), cells.collect::<Vec<_>>().join("; "))
+}
 
-/// For text and attributes.
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            c if c.is_control() => out.push(' '),
-            c => out.push(c),
-        }
+#[derive(Template)]
+#[template(path = "document.html")]
+struct DocumentHtml<'a> {
+    document: &'a Document,
+}
+
+#[derive(Template)]
+#[template(path = "block.html")]
+struct BlockHtml<'a> {
+    part: &'a Block,
+    label: &'a str,
+}
+
+/// As one HTML page: no script, nothing from elsewhere.
+pub fn html(document: &Document) -> String {
+    // The page may be printed to a terminal.
+    format!("{}\n", DocumentHtml { document }).replace(|c: char| c.is_control() && c != '\n', " ")
+}
+
+impl Block {
+    /// As a fragment of an HTML page. `label` names a table for screen readers.
+    pub fn html(&self, label: &str) -> String {
+        BlockHtml { part: self, label }.to_string()
     }
-    out
 }
 
-/// A line from left to right; it breaks where nothing is known.
-fn svg(chart: &Chart) -> String {
-    let (title, low, high) = (escaped(&chart.title), escaped(&chart.range.0), escaped(&chart.range.1));
-    let Some((bottom, top)) = bounds(&chart.values) else {
-        return format!("<p>{title}: unknown</p>\n");
-    };
+/// The SVG path of a chart, with gaps where no value is known; `None` if none is.
+fn svg_path(chart: &Chart) -> Option<String> {
+    let (bottom, top) = bounds(&chart.values)?;
     let across = WIDTH / (chart.values.len().saturating_sub(1).max(1)) as f64;
     let span = if top > bottom { top - bottom } else { 1.0 };
     let mut path = String::new();
@@ -216,12 +204,7 @@ fn svg(chart: &Chart) -> String {
         };
         pen_is_down = true;
     }
-    format!(
-        "<figure><svg viewBox=\"-4 -4 {} {}\" width=\"100%\" role=\"img\" aria-label=\"{title}\"><path d=\"{path}\" fill=\"none\" stroke=\"#06c\" \
-         stroke-width=\"2\" stroke-linecap=\"round\"/></svg><figcaption>{title}: {low} to {high}</figcaption></figure>\n",
-        WIDTH + 8.0,
-        HEIGHT + 8.0
-    )
+    Some(path)
 }
 
 #[cfg(test)]
@@ -262,9 +245,9 @@ mod tests {
     fn html_is_escaped_and_needs_nothing_else() {
         let page = html(&document());
         for expected in [
-            "<title>Mail &quot;service&quot;</title>",
-            "<p>All is &lt;b&gt;well&lt;/b&gt; &amp; good</p>",
-            "<tr><th>A</th><th>B|C</th></tr>\n<tr><td>1</td><td>2</td></tr>",
+            "<title>Mail &#34;service&#34;</title>",
+            "<p>All is &#60;b&#62;well&#60;/b&#62; &#38; good</p>",
+            "<tr><th>A</th><th>B|C</th></tr></thead>\n<tbody>\n<tr><td>1</td><td>2</td></tr>",
             "<path d=\"M0.0 0.0h0M480.0 120.0h0L720.0 0.0\"",
             "<li class=\"yes\">✓ local queue: empty</li>",
             "<li class=\"no\">✗ failed: bad queue: 3 wait</li>",
@@ -273,14 +256,15 @@ mod tests {
             assert!(page.contains(expected), "{expected} is not in\n{page}");
         }
         assert!(!page.contains("<script") && !page.contains("http:"), "{page}");
-        assert_eq!(escaped("a'b\u{7}<>"), "a&#39;b &lt;&gt;");
+        let page = html(&Document { subtitle: "a'b\u{7}<>".to_owned(), ..document() });
+        assert!(page.contains("<p>a&#39;b &#60;&#62;</p>"), "{page}");
     }
 
     #[test]
     fn what_is_not_known_is_never_shown_as_a_value() {
         let chart =
             Chart { title: "Uptime".to_owned(), values: vec![None, None], range: ("-".into(), "-".into()) };
-        assert_eq!(svg(&chart), "<p>Uptime: unknown</p>\n");
+        assert_eq!(Block::Chart(chart.clone()).html(""), "<p>Uptime: unknown</p>");
         assert_eq!(sparks(&chart.values), "unknown");
         assert_eq!(sparks(&[Some(1.0), Some(1.0)]), "▁▁");
     }

@@ -6,7 +6,7 @@ use jiff::{Timestamp, civil::Date};
 use quorumail_desk::{
     DeskError,
     routine::{
-        document::{self, Block, Document, Target, Tick},
+        document::{self, Document, Target, Tick},
         figures::Month,
         reports::{self, Report},
     },

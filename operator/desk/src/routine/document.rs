@@ -1,7 +1,7 @@
 //! Words the monthly report from its figures, for the console and for mail. Pure.
 
 use jiff::tz::TimeZone;
-pub use quorumail_report::document::{Block, Document, Section, Tick, html};
+pub use quorumail_report::document::{Block, Document, Section, Tick, html, plain_text};
 use quorumail_report::{DELIVERABILITY_TARGET, UPTIME_TARGET, percent};
 
 use super::{
@@ -201,34 +201,6 @@ fn backups(backups: &Backups) -> Vec<Block> {
         return vec![Block::Text("No backups are scheduled: the cluster has no BackupPolicy.".to_owned())];
     }
     vec![line(backups.taken, "backup"), line(backups.rehearsed, "restore rehearsal")]
-}
-
-/// As the body of a mail.
-pub fn plain_text(document: &Document) -> String {
-    let mut lines = vec![document.title.clone(), document.subtitle.clone()];
-    for section in &document.sections {
-        lines.extend([String::new(), section.title.clone(), "-".repeat(section.title.len())]);
-        for block in &section.blocks {
-            match block {
-                Block::Text(text) => lines.push(text.clone()),
-                Block::Table(header, rows) => lines.extend(rows.iter().map(|row| plain_row(header, row))),
-                Block::Ticks(ticks) => lines.extend(ticks.iter().map(|(tick, name, found)| {
-                    format!("{name}: {found}{}", if *tick == Tick::No { " - MISSED" } else { "" })
-                })),
-                Block::Chart(_) => {}
-            }
-        }
-    }
-    lines.iter().map(|line| line.replace(char::is_control, " ") + "\n").collect()
-}
-
-/// The first cell, and then the others; with their headings if there are several.
-fn plain_row(header: &[String], row: &[String]) -> String {
-    let cells = header.iter().zip(row).skip(1).map(|(heading, cell)| match row.len() {
-        2 => cell.clone(),
-        _ => format!("{} {cell}", heading.to_lowercase()),
-    });
-    format!("* {}: {}", row.first().map_or("", String::as_str), cells.collect::<Vec<_>>().join("; "))
 }
 
 #[cfg(test)]
