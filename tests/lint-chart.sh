@@ -29,6 +29,17 @@ for wanted in 'matchNames: [mail]' 'release: prometheus' 'runbook_url: https://w
     exit 1
   fi
 done
+while read -r values wanted; do
+  rules=$("$helm" template quorumail "$chart" --kube-version "$kube" --set "monitoring.prometheusRule=true,$values")
+  if ! grep -qF "$wanted/BackupOverdue.md" <<<"$rules"; then
+    echo "with $values the alerts have no $wanted" >&2
+    exit 1
+  fi
+done <<'EOF'
+console.enabled=false runbook: docs/runbooks
+console.enabled=true,console.url=https://support.test runbook_url: https://support.test/runbooks
+console.enabled=true,monitoring.runbooks=https://wiki.test runbook_url: https://wiki.test
+EOF
 # What the operator's code relies on: its pods are let in to mailnodes by these labels, and it may write what lets them in.
 own=$("$helm" template other "$chart" --kube-version "$kube" --show-only templates/deployment.yaml --show-only templates/rbac.yaml)
 for wanted in 'app.kubernetes.io/name: quorumail' 'app.kubernetes.io/component: operator' 'resources: [networkpolicies]'; do

@@ -99,8 +99,9 @@ monitoring:
   labels: {}
   # Label that Grafana's sidecar selects ConfigMaps by.
   dashboardLabels: {grafana_dashboard: "1"}
-  # Base URL of the pages in docs/runbooks, used for the links in alerts.
-  runbooks: https://quorumail.io/runbooks
+  # Base URL of the pages in docs/runbooks, used for the links in alerts. Defaults to /runbooks on the console. Without
+  # the console and this value, alerts name the file in the annotation "runbook" and have no link.
+  runbooks: ""
 
 crds:
   # Install the CRDs and upgrade them with the chart. Uninstalling the chart keeps the CRDs and all custom resources.

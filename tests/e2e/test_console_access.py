@@ -5,6 +5,7 @@ import io
 import itertools
 import re
 from collections import namedtuple
+from pathlib import Path
 from urllib.parse import quote, urlencode
 
 import pytest
@@ -36,6 +37,8 @@ HOST = "console.example.org"
 
 # A route outside of these paths needs a login. Add one only on purpose.
 PUBLIC = ("/assets/", "/login", "/status/", "/request/", "/rate/", "/accept/", "/approve/", "/alertmanager")
+PUBLIC += ("/runbooks/",)
+ALERTS = Path(__file__).parents[2] / "charts/quorumail/files/alerts.yaml"
 WRONG_ROLE, WRONG_SCOPE, WRONG_TOKEN = "This needs the role", "concerns the whole mail cluster", "form has expired"
 
 Route = namedtuple("Route", "method path who desks")
@@ -361,3 +364,19 @@ def test_sessions_hold_in_another_process_and_while_the_cluster_is_down(tmp_path
 
     with Console(tmp_path, nodes=1) as console:
         eventually(lambda: [entry["actor"] for entry in console.audit("logout")] == [ADMIN, VIEWER])
+
+
+def test_every_alert_has_a_runbook_that_opens_while_the_cluster_is_down(tmp_path):
+    with Console(tmp_path, nodes=1, restart=False) as console, console.browser() as browser:
+        console.dev.kill(min(console.dev.nodes))
+        visitor = console.visitor()
+        index = visitor.get("/runbooks/").text
+        for name in set(re.findall(r"runbook_url: RUNBOOKS/(\S+)", ALERTS.read_text())):
+            page = send(visitor, Route("GET", "/runbooks/{name}", "Everybody", "All"), name)
+            assert page.status == 200 and "Resolution" in page.visible and f"/runbooks/{name}" in index, name
+        browser.open("/runbooks/PartitionLeaderless.md")
+        browser.audit_page()
+        browser.screenshot("runbook")
+        browser.click("disaster recovery")
+        assert browser.driver.current_url.endswith("/runbooks/how-to/disaster-recovery.md")
+        browser.audit_page()

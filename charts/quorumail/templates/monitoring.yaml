@@ -74,7 +74,13 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- $rules := .Files.Get "files/alerts.yaml" | replace "RUNBOOKS/" (printf "%s/" (trimSuffix "/" $monitoring.runbooks)) | fromYaml }}
+  {{- $link := "runbook: docs/runbooks/" }}
+  {{- if $monitoring.runbooks }}
+  {{- $link = printf "runbook_url: %s/" (trimSuffix "/" $monitoring.runbooks) }}
+  {{- else if (.Values.console | default dict).enabled }}
+  {{- $link = printf "runbook_url: %s/runbooks/" (include "quorumail.consoleUrl" . | trimSuffix "/") }}
+  {{- end }}
+  {{- $rules := .Files.Get "files/alerts.yaml" | replace "runbook_url: RUNBOOKS/" $link | fromYaml }}
   {{- toYaml $rules | nindent 2 }}
 {{- end }}
 {{- if $monitoring.dashboards }}

@@ -12,6 +12,7 @@ mod operations;
 mod reset;
 mod routes;
 mod routine;
+mod runbooks;
 mod shell;
 mod tickets;
 mod unused;

@@ -7,6 +7,7 @@ pub(crate) fn all() -> Vec<Route> {
         // One line for each feature.
         crate::operations::routes(),
         crate::routine::routes(),
+        crate::runbooks::routes(),
         crate::shell::routes(),
         crate::tickets::routes(),
         crate::reset::routes(),

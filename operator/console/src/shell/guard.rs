@@ -85,7 +85,7 @@ macro_rules! extractors {
         }
     )*};
 }
-extractors!(Staff, Visitor, Context);
+extractors!(Staff, Visitor, Context, Page);
 
 pub(super) async fn guard(
     State((console, rule)): State<(Arc<Console>, Rule)>,
@@ -189,6 +189,7 @@ async fn admit(
     if is_action && rule.access != Access::Token {
         csrf::check(&parts.headers, &context.page.csrf_token, hidden.csrf.as_deref())?;
     }
+    parts.extensions.insert(context.page.clone());
     parts.extensions.insert(context.clone());
     let handling = next.run(Request::from_parts(parts, body));
     if !is_action {

@@ -15,6 +15,7 @@ const STAFF: &[Entries] = &[
             ("Password reset", "/reset/"),
             ("Diagnose", "/diagnose/"),
             ("Incidents", "/incidents/"),
+            ("Runbooks", "/runbooks/"),
         ],
     ),
     (

@@ -65,6 +65,8 @@ mod tests {
             ("/login", "503", "kind: SupportDesk"),
             ("/status/", "503", "kind: SupportDesk"),
             ("/assets/console.css", "200", "text/css"),
+            ("/runbooks/OperatorDown.md", "200", "Diagnosis"),
+            ("/runbooks/Unknown.md", "404", "no such runbook"),
             ("/audit?actor=a", "303", "location: /audit/?actor=a"),
             ("/nothing", "404", "content-security-policy"),
         ] {
