@@ -7,11 +7,6 @@
 pub mod apply;
 mod approvers;
 pub mod check;
-mod check_desk;
-mod check_limits;
-mod check_service;
-mod check_shares;
-mod check_verdicts;
 mod content_filters;
 pub mod desk;
 pub mod fleet;

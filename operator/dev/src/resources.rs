@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, LazyLock},
+    sync::Arc,
 };
 
 use k8s_openapi::{
@@ -24,7 +24,7 @@ use quorumail_crds::{
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::{check, check_desk, normalize, overlay::Overlay, yaml};
+use crate::{check, normalize, overlay::Overlay, yaml};
 
 /// Namespace of objects that name none.
 pub const DEFAULT_NAMESPACE: &str = "default";
@@ -32,9 +32,6 @@ pub const DEFAULT_NAMESPACE: &str = "default";
 const MAX_FILE: u64 = 64 << 20;
 /// Most objects in all files.
 const MAX_OBJECTS: usize = 200_000;
-
-/// Generating a schema takes longer than checking an object against it.
-static MAILBOX: LazyLock<CustomResourceDefinition> = LazyLock::new(Mailbox::crd);
 
 /// Where an object is written, for messages about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -319,36 +316,36 @@ impl Resources {
         match origin.kind.as_str() {
             "MailCluster" => {
                 let mut cluster: MailCluster =
-                    checked(&MailCluster::crd(), value, |c: &MailCluster| check::cluster(&c.spec))?;
+                    checked(&check::CLUSTER, value, |c: &MailCluster| check::cluster(&c.spec))?;
                 meta(cluster.meta_mut());
                 self.clusters.push(cluster);
             }
             "MailDomain" => {
                 let mut domain: MailDomain =
-                    checked(&MailDomain::crd(), value, |d: &MailDomain| check::domain(&d.spec))?;
+                    checked(&check::DOMAIN, value, |d: &MailDomain| check::domain(&d.spec))?;
                 meta(domain.meta_mut());
                 self.domains.push(Arc::new(domain));
             }
             "SupportDesk" => {
                 let mut desk: SupportDesk =
-                    checked(&SupportDesk::crd(), value, |d: &SupportDesk| check_desk::problems(&d.spec))?;
+                    checked(&check::DESK, value, |d: &SupportDesk| check::desk(&d.spec))?;
                 meta(desk.meta_mut());
                 self.desks.push(Arc::new(desk));
             }
             "MailIncident" => {
-                let mut incident: MailIncident =
-                    checked(&MailIncident::crd(), value, crate::desk::incidents::problems)?;
+                let mut incident: MailIncident = checked(&check::INCIDENT, value, check::incident)?;
                 meta(incident.meta_mut());
                 self.incidents.push(incident);
             }
             "MailingList" => {
                 let mut list: MailingList =
-                    checked(&MailingList::crd(), value, |l: &MailingList| check::list(&l.spec))?;
+                    checked(&check::LIST, value, |l: &MailingList| check::list(&l.spec))?;
                 meta(list.meta_mut());
                 self.lists.push(Arc::new(list));
             }
             _ => {
-                let mut mailbox: Mailbox = checked(&MAILBOX, value, |m: &Mailbox| check::mailbox(&m.spec))?;
+                let mut mailbox: Mailbox =
+                    checked(&check::MAILBOX, value, |m: &Mailbox| check::mailbox(&m.spec))?;
                 meta(mailbox.meta_mut());
                 self.mailboxes.push(Arc::new(mailbox));
             }

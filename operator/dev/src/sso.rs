@@ -1,24 +1,17 @@
-//! `spec.sso` without Kubernetes: the rule of the resource definition, and its Secrets as files.
+//! `spec.sso` without Kubernetes: its Secrets as files.
 
 use kube::ResourceExt as _;
-use quorumail_config::sso::is_issuer;
 use quorumail_core::{
     secret_keys::text,
     sso_config::{SsoConfig, SsoSecret},
 };
-use quorumail_crds::{MailCluster, mailcluster::Sso};
+use quorumail_crds::MailCluster;
 
 use crate::{
     DevError,
     resources::Resources,
     state::{self, State},
 };
-
-/// The violation of the resource definition's rule, if any.
-pub(crate) fn problem(sso: &Sso) -> Option<String> {
-    let wanted = "must be an https:// URL without a query; http:// is allowed for localhost only";
-    (!is_issuer(&sso.issuer)).then(|| format!("spec.sso.issuer {:?} {wanted}", sso.issuer))
-}
 
 /// Writes the client's secret and the CA into the state directory.
 pub(crate) fn config(

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use quorumail_crds::MailIncident;
-use quorumail_desk::incidents::{FileStorage, is_name};
+use quorumail_desk::incidents::FileStorage;
 
 use super::DIR;
 use crate::resources::Resources;
@@ -12,19 +11,6 @@ use crate::resources::Resources;
 pub(super) fn storage(dir: &Path, namespace: &str) -> FileStorage {
     let escaped = namespace.replace('%', "%25").replace('/', "%2F");
     FileStorage::new(dir.join(DIR).join(format!("incidents-{escaped}")))
-}
-
-/// What the API server would refuse beyond the schema.
-pub(crate) fn problems(incident: &MailIncident) -> Vec<String> {
-    let mut problems = Vec::new();
-    if !incident.metadata.name.as_deref().is_some_and(is_name) {
-        problems
-            .push("metadata.name must consist of lower-case letters, digits, hyphens and dots".to_owned());
-    }
-    if incident.spec.maintenance.as_ref().is_some_and(|window| window.end <= window.start) {
-        problems.push("spec.maintenance.end must be after spec.maintenance.start".to_owned());
-    }
-    problems
 }
 
 /// Makes the stored incidents match the files. Returns what went wrong.
