@@ -1,0 +1,33 @@
+name: make
+description: Runs a make target as root on Debian 12, whose packages the tests use and whose glibc the programs need.
+inputs:
+  target:
+    description: The make target.
+    required: true
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v5
+      with: {go-version: stable, cache: false}
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/quorumail/cluster
+          ~/.cache/quorumail/tools
+        key: tools-${{ inputs.target }}-${{ hashFiles('Makefile', 'release.mk', 'tests/cluster/**') }}
+    - shell: bash
+      env:
+        TARGET: ${{ inputs.target }}
+      # Privileged, because the local Kubernetes creates namespaces, cgroups and mounts.
+      run: |
+        sudo rm -rf /usr/local/lib/android /usr/share/dotnet  # the build needs the disk space
+        mkdir -p ~/.cache/quorumail
+        trap 'sudo chown -R "$USER" ~/.cache/quorumail' EXIT
+        rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+        docker run --rm --init --privileged --cgroupns host --shm-size 2g \
+          --volume "$PWD:/src" --volume "$HOME/.cache/quorumail:/root/.cache/quorumail" \
+          --volume "$(go env GOROOT):/usr/local/go:ro" --volume /tmp --volume /var/lib --volume /var/tmp \
+          --env TARGET --env RELEASE_TAG --env CARGO_INCREMENTAL=0 --workdir /src "rust:$rust-bookworm" bash -ec '
+            git config --global safe.directory /src
+            rustup component add clippy rustfmt
+            PATH=/usr/local/go/bin:$PATH make "$TARGET"'
