@@ -223,7 +223,7 @@ unit unit-short unit-long: cluster $(NEXTEST)
 
 .PHONY: lint
 lint: EXTRAS = versitygw
-lint: packages $(DENY) $(RUFF) cluster ## Formatting, clippy, crate dependencies, licences, scripts, generated files, chart
+lint: packages lint-version $(DENY) $(RUFF) cluster ## Formatting, clippy, crate dependencies, licences, scripts, generated files, chart
 	$(call say,Lint)
 	cargo fetch --locked
 	cargo fmt --all --check
@@ -269,11 +269,11 @@ e2e-dev-built e2e-dev-short e2e-dev-long: axe-core node-tools
 # Built once and cached; before the suite, because the build would starve the tests beside it.
 .PHONY: released-programs
 released-programs: packages
-	cd tests/e2e && $(PYTHON) -c 'import release; print(release.programs())'
+	$(PYTHON) tests/e2e/release.py
 
 .PHONY: e2e-upgrade
 e2e-upgrade:
-	$(call say,Rolling upgrade from the last release)
+	$(call say,Rolling upgrade from each release)
 	$(call pytest,$(UPGRADE))
 
 .PHONY: e2e-kubernetes-core
@@ -389,3 +389,5 @@ $(RUFF): | packages
 	$(PYTHON) -m venv $(TOOLS)/ruff
 	$(TOOLS)/ruff/bin/pip install --quiet ruff==0.16.9
 	ln -sf ../ruff/bin/ruff $@
+
+include release.mk

@@ -13,7 +13,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: quorumail/templates/test.yaml
@@ -6101,7 +6101,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
@@ -6211,7 +6211,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [""]
@@ -6251,7 +6251,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6271,7 +6271,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6311,7 +6311,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -6348,7 +6348,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6388,7 +6388,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -6403,7 +6403,7 @@ spec:
         app.kubernetes.io/name: quorumail
         app.kubernetes.io/component: operator
         app.kubernetes.io/instance: quorumail
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
     spec:
       serviceAccountName: quorumail-operator
@@ -6415,7 +6415,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorumail/quorumail:0.1.0
+          image: quorumail/quorumail:0.3.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/operator]
           env:
@@ -6424,7 +6424,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: MAILNODE_IMAGE
-              value: quorumail/quorumail:0.1.0
+              value: quorumail/quorumail:0.3.0
             - name: IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WATCH_NAMESPACE

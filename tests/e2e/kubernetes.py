@@ -350,7 +350,7 @@ def install_chart(kubernetes, *values, image=None, namespace="quorumail-system",
 def upgrade_chart(kubernetes):
     """Upgrades it as people are told to, to the image of this checkout."""
     tag = os.environ.get("QUORUMAIL_E2E_IMAGE", IMAGE).rsplit(":", 1)[1]
-    kubernetes.shell(documented("upgrade.md", "## The operator").replace("image.tag=0.2.0", f"image.tag={tag}"))
+    kubernetes.shell(re.sub(r"image\.tag=\S+", f"image.tag={tag}", documented("upgrade.md", "## The operator")))
 
 
 def install(kubernetes, say=print, chart=install_chart):

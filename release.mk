@@ -1,0 +1,64 @@
+# Packaging and release checks; included by the Makefile. The version is that of the workspace in Cargo.toml.
+VERSION        = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+DIST           = $(OUT)/dist
+DIST_BIN      ?= $(CARGO_TARGET_DIR)/release
+DIST_NAME      = quorumail-$(VERSION)-$(shell rustc --print host-tuple)
+DIST_ROOT      = $(OUT)/dist-root/$(DIST_NAME)
+# It must know the rustdoc JSON format of the installed Rust.
+SEMVER_VERSION = 0.51.0
+SEMVER         = $(TOOLS)/cargo-semver-checks-$(SEMVER_VERSION)/bin/cargo-semver-checks
+
+.PHONY: dist
+dist: ## The files of a release in out/dist: programs, image, chart, manifests and checksums
+	tests/packages.sh $(DEMO_PACKAGES)
+	$(MAKE) lint-version cluster EXTRAS=none
+	CARGO_PROFILE_RELEASE_DEBUG=false cargo build --release --locked -p quorumail-server -p quorumail-operator
+	$(MAKE) dist-package
+
+# Packages the programs in DIST_BIN without building anything.
+.PHONY: dist-package
+dist-package:
+	$(call say,Packaging $(VERSION))
+	@test "$$($(DIST_BIN)/quorumail --version)" = "quorumail $(VERSION)" || \
+	  { echo "$(DIST_BIN) does not hold the programs of $(VERSION); run make dist" >&2; exit 1; }
+	rm -rf $(DIST) $(OUT)/dist-root && mkdir -p $(DIST) $(DIST_ROOT)/bin
+	install --strip -t $(DIST_ROOT)/bin $(addprefix $(DIST_BIN)/,mailnode operator quorumail)
+	install -m 644 -t $(DIST_ROOT) LICENSE README.md CHANGELOG.md SECURITY.md
+	tar -czf $(DIST)/$(DIST_NAME).tar.gz --sort=name --owner=0 --group=0 -C $(OUT)/dist-root $(DIST_NAME)
+	$(OUT)/cluster image --name quorumail/quorumail:$(VERSION) --containerfile Containerfile.prebuilt \
+	  --context $(DIST_ROOT) --out $(DIST)/$(DIST_NAME)-image.tar
+	$$($(OUT)/cluster bin)/helm package charts/quorumail --destination $(DIST)
+	cp manifests/quorumail.yaml $(DIST)/quorumail-$(VERSION).yaml
+	rm -r $(OUT)/dist-root
+	cd $(DIST) && sha256sum quorumail-* | tee SHA256SUMS
+
+.PHONY: version
+version: ## Copies the version from Cargo.toml to Cargo.lock, the chart, the manifests and the docs
+	cargo update --workspace
+	$(PYTHON) tests/lint/version.py --write
+
+.PHONY: lint-version
+lint-version:
+	$(PYTHON) tests/lint/version.py $(if $(RELEASE_TAG),--tag "$$RELEASE_TAG")
+
+.PHONY: api-check
+api-check: PACKAGES = python3 python3-pytest
+api-check: packages semver-checks ## Fails if a public Rust item of the last release is gone or has changed incompatibly
+	$(call say,Public Rust API)
+	SEMVER_CHECKS=$(SEMVER) $(PYTHON) -m pytest -q -p no:cacheprovider tests/api
+	SEMVER_CHECKS=$(SEMVER) $(PYTHON) tests/api/api_check.py
+
+# conda-forge has no build of it. Optimising it would take longer than many runs save.
+.PHONY: semver-checks
+semver-checks: $(SEMVER)
+$(SEMVER):
+	$(call say,Installing cargo-semver-checks (once))
+	env -u CARGO_TARGET_DIR CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off \
+	  CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 \
+	  cargo install cargo-semver-checks --version $(SEMVER_VERSION) --locked --root $(dir $(@D))
+
+.PHONY: advisories
+advisories: $(DENY) ## Checks the dependencies against the RustSec database; needs the network
+	@timeout 120 $(DENY) fetch db || \
+	  { echo "advisories: NOT CHECKED: cannot fetch the advisory database; check the network and retry" >&2; exit 1; }
+	$(DENY) --locked check advisories
