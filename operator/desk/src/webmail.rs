@@ -1,5 +1,6 @@
 //! Probes webmail as a browser without a session meets it.
 
+use quorumail_http::root_cause;
 use reqwest::StatusCode;
 
 use crate::platform::Service;
@@ -10,22 +11,15 @@ const EXPECTED: [(&str, StatusCode); 2] =
 
 /// The error names no host. The caller limits the time.
 pub(crate) async fn probe(service: &Service, tls: rustls::ClientConfig) -> Result<(), String> {
-    fn cause(error: impl std::error::Error) -> String {
-        let cause = std::iter::successors(error.source(), |cause| cause.source()).last();
-        cause.map_or_else(|| error.to_string(), ToString::to_string)
-    }
     let addresses: Vec<_> =
-        tokio::net::lookup_host((service.host.as_str(), service.port)).await.map_err(cause)?.collect();
-    let client = reqwest::Client::builder()
+        tokio::net::lookup_host((service.host.as_str(), service.port)).await.map_err(root_cause)?.collect();
+    let client = quorumail_http::pinned(&service.name, &addresses)
         .tls_backend_preconfigured(tls)
-        .no_proxy()
-        .redirect(reqwest::redirect::Policy::none())
-        .resolve_to_addrs(&service.name, &addresses)
         .build()
-        .map_err(cause)?;
+        .map_err(root_cause)?;
     for (path, expected) in EXPECTED {
         let request = client.head(format!("https://{}:{}{path}", service.name, service.port));
-        let status = request.send().await.map_err(|error| cause(error.without_url()))?.status();
+        let status = request.send().await.map_err(|error| root_cause(error.without_url()))?.status();
         if status != expected {
             return Err(format!("{path} returns {status}"));
         }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use reqwest::redirect::Policy;
 use serde::Deserialize;
 
 /// For one query.
@@ -56,7 +57,7 @@ pub struct Prometheus {
 impl Prometheus {
     /// For a server at this URL; nothing is asked yet.
     pub fn new(url: &str) -> Result<Self, PrometheusError> {
-        let http = reqwest::Client::builder().timeout(QUERY_TIMEOUT).build()?;
+        let http = quorumail_http::builder().redirect(Policy::default()).timeout(QUERY_TIMEOUT).build()?;
         Ok(Self { http, base: url.trim_end_matches('/').to_owned(), answers: AtomicU64::new(0) })
     }
 
@@ -97,14 +98,8 @@ impl Prometheus {
 
     async fn fetch(&self, path: &str) -> Result<Vec<u8>, PrometheusError> {
         let mut answer = self.http.get(format!("{}/api/v1/{path}", self.base)).send().await?;
-        let mut bytes = Vec::new();
-        while let Some(chunk) = answer.chunk().await? {
-            bytes.extend_from_slice(&chunk);
-            if bytes.len() > MAX_ANSWER {
-                return Err(PrometheusError::Malformed("it is too large".to_owned()));
-            }
-        }
-        Ok(bytes)
+        let body = quorumail_http::read_body(&mut answer, MAX_ANSWER).await?;
+        body.ok_or_else(|| PrometheusError::Malformed("it is too large".to_owned()))
     }
 }
 

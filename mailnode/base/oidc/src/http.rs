@@ -2,7 +2,7 @@
 
 use std::{error::Error, path::Path, time::Duration};
 
-use reqwest::{Certificate, Client, RequestBuilder, StatusCode, header::ACCEPT, redirect};
+use reqwest::{Certificate, Client, RequestBuilder, StatusCode, header::ACCEPT};
 use serde::de::DeserializeOwned;
 use url::{Host, Url};
 
@@ -23,11 +23,8 @@ pub(crate) fn is_loopback(url: &Url) -> bool {
 
 /// Reads certificates from disk, so it blocks.
 pub(crate) fn client(issuer: &Url, ca_file: Option<&Path>) -> Result<Client, String> {
-    // Fails only if it is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut builder = Client::builder()
-        .user_agent(concat!("quorumail/", env!("CARGO_PKG_VERSION")))
-        .redirect(redirect::Policy::none())
+    let mut builder = quorumail_http::builder()
+        .user_agent(quorumail_http::VERSIONED_USER_AGENT)
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(REQUEST_TIMEOUT);
     if is_loopback(issuer) {
@@ -48,13 +45,10 @@ pub(crate) fn client(issuer: &Url, ca_file: Option<&Path>) -> Result<Client, Str
 /// The status and body of the response.
 pub(crate) async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
     let mut response = request.header(ACCEPT, "application/json").send().await.map_err(|e| describe(&e))?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| describe(&error))? {
-        if body.len() + chunk.len() > MAX_RESPONSE {
-            return Err(format!("the response of {} is larger than {MAX_RESPONSE} bytes", response.url()));
-        }
-        body.extend_from_slice(&chunk);
-    }
+    let body = quorumail_http::read_body(&mut response, MAX_RESPONSE).await.map_err(|e| describe(&e))?;
+    let Some(body) = body else {
+        return Err(format!("the response of {} is larger than {MAX_RESPONSE} bytes", response.url()));
+    };
     Ok((response.status(), body))
 }
 

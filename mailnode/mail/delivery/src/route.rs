@@ -1,7 +1,8 @@
 //! Which hosts take the mail of a destination. RFC 5321 5.1, RFC 7505 (null MX).
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
+use quorumail_http::is_public;
 use quorumail_message::Domain;
 use rand::seq::SliceRandom;
 
@@ -70,27 +71,6 @@ pub(crate) async fn to_domain(
     Ok((resolve(&names, domain, config.mx_port, resolver).await?, is_secure))
 }
 
-/// Whether the address lies outside this host, the cluster and private networks (RFC 6890).
-pub(crate) fn is_public(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => !matches!(
-            address.octets(),
-            [0 | 10 | 127 | 224.., ..]
-                | [100, 64..=127, ..]
-                | [169, 254, ..]
-                | [172, 16..=31, ..]
-                | [192, 0, 0, _]
-                | [192, 168, ..]
-                | [198, 18..=19, ..]
-        ),
-        // Global unicast, without Teredo and 6to4, which embed an IPv4 address.
-        IpAddr::V6(address) => match address.segments() {
-            [0x2001, 0, ..] | [0x2002, ..] => false,
-            [first, ..] => (0x2000..=0x3fff).contains(&first),
-        },
-    }
-}
-
 /// Sorted by preference, equal ones shuffled (RFC 5321 5.1), without this host and those that come after it.
 fn in_order(
     mut records: Vec<MxRecord>,
@@ -152,6 +132,8 @@ async fn resolve(
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use async_trait::async_trait;
 
     use super::*;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io, path::PathBuf};
 
 use bytes::Bytes;
 use quorumail_config::content_filters;
-use reqwest::{RequestBuilder, StatusCode, header::HeaderValue, redirect};
+use reqwest::{RequestBuilder, StatusCode, header::HeaderValue};
 use serde::Deserialize;
 
 use crate::{Action, Error, Finding, Session, SmtpReply, connection::too_long};
@@ -44,10 +44,8 @@ struct Symbol {
 
 impl Rspamd {
     pub(crate) fn new(config: &content_filters::Rspamd) -> Result<Self, Error> {
-        // reqwest needs a TLS provider even for plain HTTP. It is not an error if one is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         // Mail must not follow a redirect or pass through a proxy from the environment.
-        let builder = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none());
+        let builder = quorumail_http::builder().no_proxy();
         Ok(Self {
             http: builder.tls_certs_only([]).build().map_err(connection_error)?,
             address: config.address.clone(),
@@ -106,23 +104,12 @@ impl Rspamd {
 
 async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), Error> {
     let mut response = request.send().await.map_err(connection_error)?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
-        if body.len() + chunk.len() > MAX_REPLY {
-            return Err(too_long(MAX_REPLY));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok((response.status(), body))
+    let body = quorumail_http::read_body(&mut response, MAX_REPLY).await.map_err(connection_error)?;
+    Ok((response.status(), body.ok_or_else(|| too_long(MAX_REPLY))?))
 }
 
-/// Keeps the root cause; reqwest's own text is only "error sending request".
 fn connection_error(error: reqwest::Error) -> Error {
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    io::Error::other(cause.to_string()).into()
+    io::Error::other(quorumail_http::root_cause(error)).into()
 }
 
 fn http_error(status: StatusCode, body: &[u8]) -> Error {

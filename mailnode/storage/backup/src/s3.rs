@@ -53,8 +53,9 @@ pub(crate) fn region(s3: &S3) -> &str {
 }
 
 fn client(s3: &S3, limits: &Limits) -> Result<reqwest::Client, RepositoryError> {
-    let mut builder = reqwest::Client::builder()
-        .user_agent(concat!("quorumail/", env!("CARGO_PKG_VERSION")))
+    let mut builder = quorumail_http::builder()
+        .user_agent(quorumail_http::VERSIONED_USER_AGENT)
+        .redirect(reqwest::redirect::Policy::default())
         .https_only(s3.endpoint.starts_with("https://"))
         .connect_timeout(CONNECT_TIMEOUT.min(limits.request_timeout));
     if let Some(pem) = &s3.ca_pem {
@@ -65,8 +66,6 @@ fn client(s3: &S3, limits: &Limits) -> Result<reqwest::Client, RepositoryError> 
         }
         builder = builder.tls_certs_only(certificates);
     }
-    // Installed already, as a rule; this is for programs that only use a repository.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     builder
         .build()
         .map_err(|error| bad(format!("the object store cannot be used: {}", crate::objects::told(&error))))

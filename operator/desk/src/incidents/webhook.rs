@@ -1,12 +1,10 @@
 //! Calls a notification webhook. Its URL is a secret, so no error contains it.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use quorumail_crds::supportdesk::Webhook;
-use reqwest::{StatusCode, header::CONTENT_TYPE, redirect};
+use quorumail_http::is_public;
+use reqwest::{StatusCode, header::CONTENT_TYPE};
 use url::{Host, Url};
 
 /// For the name lookup, and again for the request.
@@ -38,17 +36,13 @@ pub(super) fn name(webhook: &Webhook) -> String {
 pub(super) async fn post(url: &str, json: String, reach: Reach) -> Result<(), Failure> {
     let url = Url::parse(url.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or_else(|| Failure::Permanent("the Secret holds no http or https URL".to_owned()))?;
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut client = reqwest::Client::builder()
-        .redirect(redirect::Policy::none())
-        .timeout(TIMEOUT)
-        .user_agent("Quorumail");
-    if reach == Reach::PublicOnly {
-        // The client connects to the addresses that were checked: neither it nor a proxy looks the name up again.
-        let addresses = public_addresses(&url).await?;
-        client = client.no_proxy().resolve_to_addrs(url.host_str().unwrap_or_default(), &addresses);
-    }
-    let client = client.build().map_err(transport)?;
+    let client = match reach {
+        Reach::Anywhere => quorumail_http::builder(),
+        Reach::PublicOnly => {
+            quorumail_http::pinned(url.host_str().unwrap_or_default(), &public_addresses(&url).await?)
+        }
+    };
+    let client = client.timeout(TIMEOUT).build().map_err(transport)?;
     let request = client.post(url).header(CONTENT_TYPE, "application/json").body(json);
     let status = request.send().await.map_err(transport)?.status();
     let answer = format!("the receiver answered {status}");
@@ -93,27 +87,6 @@ async fn public_addresses(url: &Url) -> Result<Vec<SocketAddr>, Failure> {
     Ok(addresses)
 }
 
-/// Whether the address lies outside this host, the cluster and private networks (RFC 6890).
-fn is_public(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(address) => !matches!(
-            address.octets(),
-            [0 | 10 | 127 | 224.., ..]
-                | [100, 64..=127, ..]
-                | [169, 254, ..]
-                | [172, 16..=31, ..]
-                | [192, 0, 0, _]
-                | [192, 168, ..]
-                | [198, 18..=19, ..]
-        ),
-        // Global unicast, without Teredo and 6to4, which embed an IPv4 address.
-        IpAddr::V6(address) => match address.segments() {
-            [0x2001, 0, ..] | [0x2002, ..] => false,
-            [first, ..] => (0x2000..=0x3fff).contains(&first),
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::{
@@ -145,18 +118,6 @@ mod tests {
             }
         });
         (port, calls)
-    }
-
-    #[test]
-    fn only_global_addresses_are_public() {
-        let private = "127.0.0.1 0.0.0.0 10.96.0.1 172.31.0.1 192.168.1.1 169.254.0.1 100.64.0.1 224.0.0.1 \
-                       :: ::1 fe80::1 fd00::1 ::ffff:10.0.0.1 64:ff9b::a00:1 2002:a00:1::";
-        for address in private.split(' ') {
-            assert!(!is_public(address.parse().unwrap()), "{address}");
-        }
-        for address in ["203.0.113.7", "172.32.0.1", "2001:db8::1", "::ffff:203.0.113.7"] {
-            assert!(is_public(address.parse().unwrap()), "{address}");
-        }
     }
 
     #[tokio::test]

@@ -3,10 +3,11 @@
 use std::{error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use quorumail_http::is_public;
 use quorumail_message::Domain;
-use reqwest::{Client, StatusCode, header::CONTENT_TYPE, redirect};
+use reqwest::{StatusCode, header::CONTENT_TYPE};
 
-use crate::{Resolver, TlsFailure, route::is_public};
+use crate::{Resolver, TlsFailure};
 
 /// RFC 8461 3.3 suggests this size, in bytes.
 const MAX_SIZE: usize = 64 * 1024;
@@ -70,8 +71,7 @@ impl HttpsPolicySource {
     async fn addresses(&self, host: &str, resolver: &dyn Resolver) -> Result<Vec<SocketAddr>, PolicyFailure> {
         let found = resolver.addresses(host).await;
         let found = found.map_err(|error| PolicyFailure::fetch(format!("{host}: {error}")))?;
-        let allowed =
-            found.into_iter().filter(|ip| self.allows_private_addresses || is_public(ip.to_canonical()));
+        let allowed = found.into_iter().filter(|ip| self.allows_private_addresses || is_public(*ip));
         let addresses: Vec<_> =
             allowed.take(MAX_ADDRESSES).map(|ip| SocketAddr::new(ip, self.port)).collect();
         if addresses.is_empty() {
@@ -90,12 +90,8 @@ impl PolicySource for HttpsPolicySource {
         // If the URL named another host, the client would look it up by itself.
         let url = url.ok().filter(|url| url.domain() == Some(&host));
         let url = url.ok_or_else(|| PolicyFailure::fetch(format!("{host} is not a valid host name")))?;
-        let client = Client::builder()
+        let client = quorumail_http::pinned(&host, &addresses)
             .tls_backend_preconfigured(self.tls.verifying_config())
-            .resolve_to_addrs(&host, &addresses)
-            .redirect(redirect::Policy::none())
-            .no_proxy()
-            .user_agent("Quorumail")
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(FETCH_TIMEOUT)
             .build()?;
@@ -109,13 +105,8 @@ impl PolicySource for HttpsPolicySource {
         if !media_type.trim().eq_ignore_ascii_case("text/plain") {
             return Err(PolicyFailure::invalid("its media type is not text/plain"));
         }
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await? {
-            if body.len() + chunk.len() > MAX_SIZE {
-                return Err(PolicyFailure::invalid("it is larger than 64 KiB"));
-            }
-            body.extend_from_slice(&chunk);
-        }
+        let body = quorumail_http::read_body(&mut response, MAX_SIZE).await?;
+        let body = body.ok_or_else(|| PolicyFailure::invalid("it is larger than 64 KiB"))?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 }
