@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use quorumail_message::percent;
 use reqwest::redirect::Policy;
 use serde::Deserialize;
 
@@ -68,7 +69,7 @@ impl Prometheus {
 
     /// At an instant, in Unix seconds.
     pub async fn at(&self, query: &str, time: i64) -> Result<Vec<Series>, PrometheusError> {
-        self.ask(&format!("query?time={time}&query={}", encoded(query))).await
+        self.ask(&format!("query?time={time}&query={}", percent::encode(query))).await
     }
 
     /// From one instant to another, every `step` seconds.
@@ -79,7 +80,7 @@ impl Prometheus {
         to: i64,
         step: i64,
     ) -> Result<Vec<Series>, PrometheusError> {
-        let query = encoded(query);
+        let query = percent::encode(query);
         self.ask(&format!("query_range?start={from}&end={to}&step={step}&query={query}")).await
     }
 
@@ -101,18 +102,6 @@ impl Prometheus {
         let body = quorumail_http::read_body(&mut answer, MAX_ANSWER).await?;
         body.ok_or_else(|| PrometheusError::Malformed("it is too large".to_owned()))
     }
-}
-
-/// RFC 3986 2.1: everything but what is unreserved.
-fn encoded(text: &str) -> String {
-    let mut out = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => out.push(byte.into()),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }
 
 #[derive(Deserialize)]
@@ -205,6 +194,6 @@ mod tests {
 
     #[test]
     fn queries_are_encoded() {
-        assert_eq!(encoded("sum(a{b=\"c d\"})"), "sum%28a%7Bb%3D%22c%20d%22%7D%29");
+        assert_eq!(percent::encode("sum(a{b=\"c d\"})"), "sum%28a%7Bb%3D%22c%20d%22%7D%29");
     }
 }

@@ -12,6 +12,7 @@ pub mod list;
 pub mod mime;
 pub mod mutf7;
 pub mod parameters;
+pub mod percent;
 pub mod received;
 pub mod status;
 pub mod transfer;

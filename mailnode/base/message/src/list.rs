@@ -166,15 +166,7 @@ pub fn uri(address: &Address) -> String {
 
 /// Percent-encodes all but unreserved characters (RFC 3986 2.3) and `@`.
 pub fn percent(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    crate::percent::encode(text).replace("%40", "@")
 }
 
 /// A display name as it stands in a field: quoted, or as encoded-words (RFC 2047) where it is not ASCII. Control characters go.

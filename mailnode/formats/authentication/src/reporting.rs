@@ -1,6 +1,6 @@
 //! Where a domain wants its DMARC aggregate reports (RFC 7489 6.3, 7.1) and TLS reports (RFC 8460 3).
 
-use quorumail_message::Address;
+use quorumail_message::{Address, percent};
 
 use crate::{
     Checker, dmarc,
@@ -156,12 +156,5 @@ fn parse_size(text: &str) -> Option<u64> {
 
 /// RFC 3986 2.1, for printable ASCII.
 fn percent_decode(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut decoded = parts.next()?.to_owned();
-    for part in parts {
-        let (hex, rest) = part.split_at_checked(2)?;
-        decoded.push(char::from(u8::from_str_radix(hex, 16).ok()?));
-        decoded.push_str(rest);
-    }
-    decoded.bytes().all(|byte| byte.is_ascii_graphic()).then_some(decoded)
+    percent::decode(text).filter(|decoded| decoded.bytes().all(|byte| byte.is_ascii_graphic()))
 }

@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
+use percent_encoding::percent_decode_str;
 use url::Url;
 
 /// Most references to the message's own images. Each becomes a URL that is longer than the reference.
@@ -48,8 +49,9 @@ impl Images {
         let (scheme, rest) = source.split_once(':')?;
         let url = match scheme.to_ascii_lowercase().as_str() {
             "cid" => {
-                let (url, is_used) =
-                    self.inline.get(rest).or_else(|| self.inline.get(&percent_decode(rest)))?;
+                // RFC 2392 2: a Content-ID is percent-encoded in its URL.
+                let decoded = percent_decode_str(rest).decode_utf8_lossy();
+                let (url, is_used) = self.inline.get(rest).or_else(|| self.inline.get(&*decoded))?;
                 is_used.store(true, Ordering::Relaxed);
                 let count = self.inline_references.fetch_add(1, Ordering::Relaxed);
                 (count < MAX_INLINE_REFERENCES).then(|| url.clone())?
@@ -72,17 +74,4 @@ fn data_url(content: &str) -> Option<String> {
     let data: String = data.split_ascii_whitespace().collect();
     let is_base64 = data.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte));
     (is_base64 && DATA_TYPES.contains(&subtype)).then(|| format!("data:image/{subtype};base64,{data}"))
-}
-
-/// RFC 2392 2: a Content-ID is percent-encoded in its URL.
-fn percent_decode(text: &str) -> String {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        match piece.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
-            Some(byte) => bytes.extend([byte].iter().chain(&piece.as_bytes()[2..])),
-            None => bytes.extend(b"%".iter().chain(piece.as_bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

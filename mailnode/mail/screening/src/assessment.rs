@@ -6,6 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use quorumail_message::headers;
 
 /// The header field that carries an assessment. It is removed from all mail that enters or leaves the cluster.
@@ -233,24 +234,12 @@ pub(crate) fn one_line(text: &str) -> String {
 
 /// Percent-encodes what is not printable ASCII or would end an item.
 fn escape(text: &str) -> String {
-    let escape_byte = |byte: u8| match byte {
-        b' '..=b'~' if !matches!(byte, b'%' | b';') => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    one_line(text).bytes().map(escape_byte).collect()
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b';');
+    utf8_percent_encode(&one_line(text), ESCAPED).to_string()
 }
 
 fn unescape(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)))
-        {
-            Some((byte, rest)) => bytes.extend([byte].iter().chain(rest.as_bytes())),
-            None => bytes.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    one_line(&String::from_utf8_lossy(&bytes))
+    one_line(&percent_decode_str(text).decode_utf8_lossy())
 }
 
 #[cfg(test)]

@@ -56,12 +56,7 @@ fn body_section(text: &str) -> Option<BodySection> {
 
 /// Decodes percent-encoded UTF-8.
 fn decode(text: &str) -> Option<String> {
-    let (mut bytes, mut decoded) = (text.bytes(), Vec::new());
-    while let Some(byte) = bytes.next() {
-        let mut digit = || char::from(bytes.next()?).to_digit(16);
-        decoded.push(if byte == b'%' { u8::try_from(digit()? * 16 + digit()?).ok()? } else { byte });
-    }
-    String::from_utf8(decoded).ok().filter(|text| !text.contains(char::is_control))
+    quorumail_message::percent::decode(text).filter(|text| !text.contains(char::is_control))
 }
 
 #[cfg(test)]

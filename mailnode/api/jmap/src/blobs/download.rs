@@ -3,7 +3,7 @@
 //! A blob is a stranger's file under our origin, and the URL names its type. So no browser may render it as a document:
 //! it is an attachment unless it is a raster image, its type is never guessed, and its policy allows nothing.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     extract::{Path, Query, State},
@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorumail_access::read_scope;
+use quorumail_message::percent;
 use serde::Deserialize;
 
 use super::{find, stream};
@@ -105,15 +106,7 @@ fn disposition(is_inline: bool, name: &str) -> String {
     let name = if name.trim_matches(['.', ' ']).is_empty() { "download" } else { name.as_str() };
     let ascii = name.replace(|c: char| !c.is_ascii() || matches!(c, '"' | '%' | ';'), "_");
     let kind = if is_inline { "inline" } else { "attachment" };
-    let mut value = format!("{kind}; filename=\"{ascii}\"; filename*=UTF-8''");
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            value.push(char::from(byte));
-        } else {
-            let _ = write!(value, "%{byte:02X}");
-        }
-    }
-    value
+    format!("{kind}; filename=\"{ascii}\"; filename*=UTF-8''{}", percent::encode(name))
 }
 
 #[cfg(test)]

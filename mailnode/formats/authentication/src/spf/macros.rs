@@ -1,6 +1,8 @@
 //! Macros in SPF records: syntax and expansion. RFC 7208 7.
 
-use std::{fmt::Write as _, net::IpAddr};
+use std::net::IpAddr;
+
+use quorumail_message::percent;
 
 use crate::lookup::MAX_NAME;
 
@@ -147,22 +149,8 @@ impl<'a> Macro<'a> {
             parts.reverse();
         }
         let value = parts[parts.len().saturating_sub(self.keep)..].join(".");
-        if self.letter.is_ascii_uppercase() { url_escape(&value) } else { value }
+        if self.letter.is_ascii_uppercase() { percent::encode(&value) } else { value }
     }
-}
-
-/// RFC 3986 2.3: everything but the unreserved characters.
-fn url_escape(text: &str) -> String {
-    let mut escaped = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            // Writing to a string does not fail.
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
 }
 
 /// The octets of an IPv4 address, or the nibbles of an IPv6 address.
