@@ -5,6 +5,7 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
+use quorumail_token::{Token, TokenError};
 
 use crate::{Desk, DeskError};
 
@@ -39,22 +40,21 @@ fn key(desk: &Desk, purpose: &str) -> [u8; 32] {
     desk.key(&format!("link {purpose}"))
 }
 
-/// `PAYLOAD.EXPIRY.MAC`. The MAC is hexadecimal, because mail programs cut a trailing `-` or `_` off a link.
 fn sign_with(key: &[u8; 32], payload: &str, expires: Timestamp) -> String {
-    let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(payload), expires.as_second());
-    format!("{signed}.{}", blake3::keyed_hash(key, signed.as_bytes()).to_hex())
+    quorumail_token::sign(key, &URL_SAFE_NO_PAD.encode(payload), expires.as_second())
 }
 
 fn verify_with(key: &[u8; 32], token: &str, now: Timestamp) -> Result<String, LinkError> {
-    let genuine = || {
-        let (signed, mac) = token.rsplit_once('.').filter(|(_, mac)| !mac.contains(char::is_uppercase))?;
-        // Hashes are compared in constant time.
-        let authentic = blake3::Hash::from_hex(mac).ok()? == blake3::keyed_hash(key, signed.as_bytes());
-        let (payload, expires) = signed.split_once('.').filter(|_| authentic)?;
-        Some((String::from_utf8(URL_SAFE_NO_PAD.decode(payload).ok()?).ok()?, expires.parse::<i64>().ok()?))
-    };
-    let (payload, expires) = genuine().ok_or(LinkError::Invalid)?;
-    if now.as_second() < expires { Ok(payload) } else { Err(LinkError::Expired) }
+    let token = Token::parse(token).ok_or(LinkError::Invalid)?;
+    let payload = token.verify(key, now.as_second()).map_err(|error| match error {
+        TokenError::Invalid => LinkError::Invalid,
+        TokenError::Expired => LinkError::Expired,
+    })?;
+    URL_SAFE_NO_PAD
+        .decode(payload)
+        .ok()
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .ok_or(LinkError::Invalid)
 }
 
 #[cfg(test)]
@@ -85,5 +85,12 @@ mod tests {
                 assert_eq!(verify_with(&KEY, &changed, at(0)), Err(LinkError::Invalid), "{changed}");
             }
         }
+    }
+
+    #[test]
+    fn tokens_are_interchangeable_with_release_0_2() {
+        let sample = "YXBwcm92YWwgMTI.100.ef6d2c4b819b3022d1f57e1e659bb65e0cdbc3e4075809eaca8dff9b14814cff";
+        assert_eq!(sign_with(&KEY, "approval 12", at(100)), sample);
+        assert_eq!(verify_with(&KEY, sample, at(99)).as_deref(), Ok("approval 12"));
     }
 }

@@ -1,16 +1,14 @@
 //! Tokens in the addresses of a list's mail: only who has the list's secret can make them, and nothing has to be
-//! remembered for them. BLAKE3, keyed, in base32 (RFC 4648 6) in lower case, since local parts are compared without case.
+//! remembered for them.
 
 use quorumail_message::{Address, list};
 use quorumail_store::{CommandId, ListRecord, MailboxId, QueueId, Timestamp};
+use quorumail_token::{base32, constant_time_eq};
 
-/// Characters of a token: 80 bits.
-const LENGTH: usize = 16;
 /// Characters of the hour in the token of a confirmation: 30 bits.
 const HOUR: usize = 6;
 /// For so many hours what was asked can be confirmed.
 const CONFIRM_HOURS: i64 = 72;
-const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 /// What a person confirms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,23 +28,8 @@ impl Asked {
     }
 }
 
-fn base32(bytes: &[u8], length: usize) -> String {
-    let bit = |at: usize| bytes.get(at / 8).map_or(0, |byte| (byte >> (7 - at % 8)) & 1);
-    let digit = |number: usize| (0..5).fold(0, |digit, at| (digit << 1) | bit(number * 5 + at));
-    (0..length).map(|number| char::from(ALPHABET[usize::from(digit(number))])).collect()
-}
-
 fn make(list: &ListRecord, purpose: &str, what: &str) -> String {
-    let mut hasher = blake3::Hasher::new_keyed(&list.secret.0);
-    // A NUL is in no address.
-    hasher.update(purpose.as_bytes()).update(&[0]).update(what.as_bytes());
-    base32(hasher.finalize().as_bytes(), LENGTH)
-}
-
-/// Without telling by its time how much of it is right.
-fn is(found: &str, right: &str) -> bool {
-    let (found, right) = (blake3::hash(found.as_bytes()), blake3::hash(right.as_bytes()));
-    found == right
+    quorumail_token::tag(&list.secret.0, purpose, what)
 }
 
 /// Names a member in the address that its bounces come back to.
@@ -64,11 +47,12 @@ pub fn bounced<'a>(
     match list::bounced(token)? {
         list::Bounced::Member(member, short) => {
             let right = make(list, "bounces", &member.key());
-            is(&short, &right[..list::BOUNCE_TOKEN]).then_some(member)
+            constant_time_eq(&short, &right[..list::BOUNCE_TOKEN]).then_some(member)
         }
         list::Bounced::Token(long) => {
             let known = list.members.iter().map(|member| &member.address).chain(others);
-            let mut meant = known.filter(|address| is(&long, &make(list, "bounces", &address.key())));
+            let mut meant =
+                known.filter(|address| constant_time_eq(&long, &make(list, "bounces", &address.key())));
             meant.next().cloned()
         }
     }
@@ -152,7 +136,7 @@ pub fn of_leaving(list: &ListRecord, member: &Address) -> String {
 
 /// Whether a link in a copy for this member has it.
 pub fn is_of_leaving(list: &ListRecord, member: &Address, token: &str) -> bool {
-    is(token, &of_leaving(list, member))
+    constant_time_eq(token, &of_leaving(list, member))
 }
 
 /// With which a moderator decides on who asked to become a member.
@@ -181,7 +165,10 @@ pub fn confirmed(list: &ListRecord, token: &str, who: &Address, now: Timestamp) 
     let asked = [Asked::Join, Asked::Leave].into_iter().find(|asked| token.starts_with(asked.letter()))?;
     let now = hour(now);
     let hours = now - CONFIRM_HOURS..=now + 1;
-    hours.into_iter().any(|hour| is(token, &confirmation_at(list, asked, who, hour))).then_some(asked)
+    hours
+        .into_iter()
+        .any(|hour| constant_time_eq(token, &confirmation_at(list, asked, who, hour)))
+        .then_some(asked)
 }
 
 #[cfg(test)]
@@ -284,5 +271,12 @@ mod tests {
         let found = token(bounces(&list, &long));
         assert_eq!(bounced(&list, &found, std::iter::once(&long)), Some(long.clone()));
         assert_eq!(bounced(&list, &found, std::iter::once(&alice)), None);
+    }
+
+    #[test]
+    fn unsubscribe_links_are_interchangeable_with_release_0_2() {
+        let alice = "alice@example.org".parse().unwrap();
+        assert_eq!(of_leaving(&list(), &alice), "zuq4olsv5ktm46lo");
+        assert!(is_of_leaving(&list(), &alice, "zuq4olsv5ktm46lo"));
     }
 }

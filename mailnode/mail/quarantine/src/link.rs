@@ -3,10 +3,11 @@
 //! A link's token is `MAILBOX-NUMBER.EXPIRY.MAC`. The MAC is keyed BLAKE3, with a random key for each mailbox that lives
 //! in the replicated store. Numbers are never reused, so a link that was used once finds no message again.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use quorumail_access::groups;
 use quorumail_store::{MailboxRecord, QuarantineKey, QuarantinedMessage, Timestamp};
+use quorumail_token::{Token, TokenError, compat};
 
 use crate::{MessageId, Quarantine, QuarantineError, Releaser};
 
@@ -14,8 +15,6 @@ pub use crate::text::Summary;
 
 /// Path below which the links are served.
 pub const PATH: &str = "/quarantine/release";
-/// Hexadecimal digits of a MAC: 128 bits.
-const MAC_DIGITS: usize = 32;
 
 /// Why a link does not release its message.
 #[derive(Debug, thiserror::Error)]
@@ -31,46 +30,21 @@ pub enum LinkError {
     Quarantine(#[from] QuarantineError),
 }
 
-/// The last segment of a link. Secret: it has no `Debug`.
-struct Token {
-    id: MessageId,
-    /// Unix seconds.
-    expiry: i64,
-    mac: String,
+fn sign(key: &QuarantineKey, id: MessageId, expiry: i64) -> String {
+    compat::sign_release(&key.0, &id.to_string(), expiry)
 }
 
-impl Token {
-    fn sign(key: &QuarantineKey, id: MessageId, expiry: i64) -> Self {
-        let mac = blake3::keyed_hash(&key.0, format!("release {id} {expiry}").as_bytes());
-        Self { id, expiry, mac: mac.to_hex()[..MAC_DIGITS].to_owned() }
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let (id, rest) = text.split_once('.')?;
-        let (expiry, mac) = rest.split_once('.').filter(|(_, mac)| mac.len() == MAC_DIGITS)?;
-        Some(Self { id: id.parse().ok()?, expiry: expiry.parse().ok()?, mac: mac.to_owned() })
-    }
-
-    fn verify(&self, key: &QuarantineKey, now: Timestamp) -> Result<(), LinkError> {
-        let expected = Self::sign(key, self.id, self.expiry);
-        // `blake3::Hash` compares in constant time.
-        if blake3::hash(self.mac.as_bytes()) != blake3::hash(expected.mac.as_bytes()) {
-            return Err(LinkError::Invalid);
-        }
-        if now.0.div_euclid(1000) > self.expiry { Err(LinkError::Expired) } else { Ok(()) }
-    }
-}
-
-impl fmt::Display for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.id, self.expiry, self.mac)
-    }
+fn check(token: &Token<'_>, key: &QuarantineKey, now: Timestamp) -> Result<(), LinkError> {
+    compat::verify_release(token, &key.0, now.0.div_euclid(1000)).map(|_| ()).map_err(|error| match error {
+        TokenError::Invalid => LinkError::Invalid,
+        TokenError::Expired => LinkError::Expired,
+    })
 }
 
 impl Quarantine {
     /// The URL that releases a message.
     pub(crate) fn link(&self, key: &QuarantineKey, message: &QuarantinedMessage) -> String {
-        let token = Token::sign(key, MessageId::of(message), self.expiry(message).0.div_euclid(1000));
+        let token = sign(key, MessageId::of(message), self.expiry(message).0.div_euclid(1000));
         format!("{}{PATH}/{token}", self.origin)
     }
 
@@ -90,10 +64,11 @@ impl Quarantine {
     async fn resolve(&self, token: &str) -> Result<(Arc<MailboxRecord>, QuarantinedMessage), LinkError> {
         let resolved = async {
             let token = Token::parse(token).ok_or(LinkError::Invalid)?;
-            let mailbox = self.mailbox(token.id).await?.ok_or(LinkError::Invalid)?;
+            let id: MessageId = token.unverified_payload().parse().map_err(|_| LinkError::Invalid)?;
+            let mailbox = self.mailbox(id).await?.ok_or(LinkError::Invalid)?;
             let state = self.state(&mailbox).await?.ok_or(LinkError::Invalid)?;
-            token.verify(&state.key, groups::now())?;
-            let (message, _) = self.message(&mailbox, token.id.number, 0).await?;
+            check(&token, &state.key, groups::now())?;
+            let (message, _) = self.message(&mailbox, id.number, 0).await?;
             if message.reason.needs_administrator() {
                 return Err(LinkError::from(QuarantineError::Dangerous));
             }
@@ -121,11 +96,11 @@ mod tests {
     const KEY: QuarantineKey = QuarantineKey([7; 32]);
 
     fn token() -> String {
-        Token::sign(&KEY, MessageId { mailbox: MailboxId(12), number: 7 }, 5000).to_string()
+        sign(&KEY, MessageId { mailbox: MailboxId(12), number: 7 }, 5000)
     }
 
     fn verify(text: &str, key: &QuarantineKey, now: i64) -> Result<(), LinkError> {
-        Token::parse(text).ok_or(LinkError::Invalid)?.verify(key, Timestamp(now))
+        check(&Token::parse(text).ok_or(LinkError::Invalid)?, key, Timestamp(now))
     }
 
     #[test]
@@ -145,5 +120,14 @@ mod tests {
                 assert!(matches!(verify(text, &KEY, 0), Err(LinkError::Invalid)), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn the_format_of_release_0_2_is_issued_and_the_common_one_is_accepted_too() {
+        assert_eq!(token(), "12-7.5000.069d60bdf92b904284c9f47534f78373");
+        let common = quorumail_token::sign(&KEY.0, "12-7", 5000);
+        assert!(verify(&common, &KEY, 0).is_ok());
+        assert!(matches!(verify(&common, &KEY, 5_000_000), Err(LinkError::Expired)));
+        assert!(matches!(verify(&common[..token().len()], &KEY, 0), Err(LinkError::Invalid)));
     }
 }
