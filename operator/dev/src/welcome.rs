@@ -3,10 +3,11 @@
 use std::{path::Path, sync::Arc};
 
 use jiff::Timestamp;
+use quorumail_compose::{Message, Part};
 use quorumail_core::mailnode_config::port;
 use quorumail_crds::Mailbox;
 use quorumail_desk::Desk;
-use quorumail_message::{Address, rfc5322_date};
+use quorumail_message::Address;
 use quorumail_smtp_client::{Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver};
 
 use crate::{apply::from_secret, layout::Place, resources::Resources, state};
@@ -42,7 +43,7 @@ pub(crate) async fn send(
     };
     let outgoing =
         Outgoing { reverse_path: None, recipients: std::slice::from_ref(&address), eight_bit: false };
-    let delivery = deliver(&target, outgoing, message(&address).as_bytes(), &options).await;
+    let delivery = deliver(&target, outgoing, &message(&address), &options).await;
     if let Some(Outcome::Deferred(answer) | Outcome::Failed(answer)) = delivery.outcomes.first() {
         return Err(format!("{address}: {}", answer.text));
     }
@@ -89,21 +90,17 @@ Mail to {address} becomes a ticket there.
     )
 }
 
-fn message(to: &Address) -> String {
+fn message(to: &Address) -> Vec<u8> {
     let now = Timestamp::now();
-    format!(
-        "From: Quorumail <{SENDER}>\r\n\
-         To: {to}\r\n\
-         Subject: Welcome to Quorumail\r\n\
-         Date: {date}\r\n\
-         Message-ID: <{id}.{SENDER}>\r\n\
-         Auto-Submitted: auto-generated\r\n\
-         \r\n\
-         This message arrived by SMTP and was on the disks of a majority of its replicas\r\n\
-         before it was acknowledged. You can read it through any node.\r\n",
-        date = rfc5322_date(now.as_millisecond()),
-        id = now.as_nanosecond(),
-    )
+    let text = "This message arrived by SMTP and was on the disks of a majority of its replicas\n\
+                before it was acknowledged. You can read it through any node.";
+    Message::default()
+        .from("Quorumail", SENDER)
+        .to([to])
+        .subject("Welcome to Quorumail")
+        .message_id(format!("{}.{SENDER}", now.as_nanosecond()))
+        .auto_generated()
+        .finish(now.as_millisecond(), Part::text(text))
 }
 
 fn instructions(address: &Address, password: &str, place: Place) -> String {

@@ -8,8 +8,9 @@
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
+use quorumail_compose::{Message, Part};
 use quorumail_imap_client::Imap;
-use quorumail_message::{Address, rfc5322_date};
+use quorumail_message::Address;
 use quorumail_smtp_client::{
     Credentials, Delivery, Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver,
 };
@@ -218,17 +219,18 @@ async fn one(probe: &Probe, way: Way, service: &Service) -> Result<Passed, Probe
 }
 
 fn message(way: Way, address: &Address, token: &str, now: Timestamp) -> Vec<u8> {
-    let date = rfc5322_date(now.as_millisecond());
     let author = match way {
         Way::Submission => address.to_string(),
         Way::Incoming => format!("probe@{OUTSIDE}"),
     };
-    let domain = address.domain();
-    format!(
-        "From: <{author}>\r\nTo: <{address}>\r\nSubject: Probe\r\nDate: {date}\r\nMessage-ID: <{token}@{domain}>\r\n\
-         Auto-Submitted: auto-generated\r\n{HEADER}: {token}\r\n\r\nSent and read again by a probe; it can be deleted.\r\n"
-    )
-    .into_bytes()
+    Message::default()
+        .from("", author)
+        .to([address])
+        .subject("Probe")
+        .message_id(format!("{token}@{}", address.domain()))
+        .auto_generated()
+        .field(HEADER, token)
+        .finish(now.as_millisecond(), Part::text("Sent and read again by a probe; it can be deleted."))
 }
 
 async fn send(probe: &Probe, way: Way, service: &Service, message: &[u8]) -> Result<(), ProbeError> {

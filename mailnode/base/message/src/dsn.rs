@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use quorumail_compose::{Message, Part};
 
 use crate::{
     Address, Domain, MailParameters, Returned, TlsOption,
@@ -73,7 +74,7 @@ pub struct FailedRecipient {
 pub struct Report<'a> {
     /// This host.
     pub reporting_mta: &'a Domain,
-    /// Unique; letters and digits. Becomes Message-ID and boundary.
+    /// Unique; letters and digits. Becomes the Message-ID.
     pub id: &'a str,
     /// The reverse-path of the message.
     pub to: &'a Address,
@@ -125,20 +126,16 @@ impl Report<'_> {
             (false, false) => "text/rfc822-headers",
             (false, true) => "message/global-headers",
         };
-        let boundary = self.boundary(&returned);
-        let mut out = Vec::with_capacity(returned.len() + 4096);
-        self.write_header(&mut out, &boundary, form);
-        self.write_text(&mut out, &boundary, form);
-        self.write_status(&mut out, &boundary, form);
-        let encoding = if returned.is_ascii() { "7bit" } else { "8bit" };
-        line(&mut out, &format!("--{boundary}"));
-        line(&mut out, &format!("Content-Type: {kind}"));
-        line(&mut out, &format!("Content-Transfer-Encoding: {encoding}"));
-        line(&mut out, "");
-        out.extend_from_slice(&returned);
-        line(&mut out, "");
-        line(&mut out, &format!("--{boundary}--"));
-        out.into()
+        let (mut text, mut status) = (String::new(), String::new());
+        self.write_text(&mut text, form);
+        self.write_status(&mut status, form);
+        let parts = [
+            Part::text(&text),
+            Part::verbatim(&format!("message/{}", form.status_type()), status.as_bytes()),
+            Part::verbatim(kind, returned),
+        ];
+        let body = Part::multipart(&format!("report; report-type={}", form.status_type()), parts);
+        self.header(form).finish(self.now_millis, body).into()
     }
 
     /// RFC 8689 5: REQUIRETLS overrides `RET=FULL`.
@@ -155,21 +152,9 @@ impl Report<'_> {
         self.original.starts_with(headers::delivered_to(self.to).as_bytes())
     }
 
-    /// A boundary that no line of what is returned begins with.
-    fn boundary(&self, returned: &[u8]) -> String {
-        let id: String = self.id.chars().filter(char::is_ascii_alphanumeric).take(40).collect();
-        let mut boundary = format!("=_report_{id}");
-        while returned.windows(boundary.len()).any(|window| window == boundary.as_bytes()) {
-            boundary.push('_');
-        }
-        boundary
-    }
-
-    fn write_header(&self, out: &mut Vec<u8>, boundary: &str, form: Form<'_>) {
+    fn header(&self, form: Form<'_>) -> Message {
         let host = self.reporting_mta;
         let id: String = self.id.chars().filter(char::is_ascii_alphanumeric).collect();
-        line(out, &format!("From: Mail Delivery System <MAILER-DAEMON@{host}>"));
-        line(out, &format!("To: <{}>", self.to));
         let what = if self.was_forwarded() { "A forwarded" } else { "Your" };
         let event = match form.action {
             Action::Failed => "could not be delivered",
@@ -177,19 +162,16 @@ impl Report<'_> {
             Action::Delivered => "was delivered",
             Action::Relayed => "was relayed",
         };
-        line(out, &format!("Subject: {what} message {event}"));
-        line(out, &format!("Date: {}", rfc5322_date(self.now_millis)));
-        line(out, &format!("Message-ID: <{id}@{host}>"));
+        let mut header = Message::default()
+            .field("From", format!("Mail Delivery System <MAILER-DAEMON@{host}>"))
+            .to([self.to])
+            .subject(format!("{what} message {event}"))
+            .message_id(format!("{id}@{host}"));
         if let Some(original) = self.original_message_id() {
-            line(out, &format!("References: {original}"));
+            header = header.field("References", original);
         }
         // RFC 3834 5: keeps vacation responders and list servers from answering.
-        line(out, "Auto-Submitted: auto-replied");
-        line(out, "MIME-Version: 1.0");
-        line(out, &format!("Content-Type: multipart/report; report-type={};", form.status_type()));
-        line(out, &format!("\tboundary=\"{boundary}\""));
-        line(out, "Content-Transfer-Encoding: 8bit");
-        line(out, "");
+        header.field("Auto-Submitted", "auto-replied").field("Content-Transfer-Encoding", "8bit")
     }
 
     /// The Message-ID of the original, when it is short and harmless enough to be repeated.
@@ -204,11 +186,7 @@ impl Report<'_> {
         fits.then(|| String::from_utf8_lossy(value).into_owned())
     }
 
-    fn write_text(&self, out: &mut Vec<u8>, boundary: &str, form: Form<'_>) {
-        line(out, &format!("--{boundary}"));
-        line(out, "Content-Type: text/plain; charset=utf-8");
-        line(out, "Content-Transfer-Encoding: 8bit");
-        line(out, "");
+    fn write_text(&self, out: &mut String, form: Form<'_>) {
         line(out, &format!("This is the mail system at {}.", self.reporting_mta));
         line(out, "");
         match form.action {
@@ -244,16 +222,9 @@ impl Report<'_> {
             }
             folded(out, "    ", &plain(&recipient.diagnostic), "    ");
         }
-        line(out, "");
     }
 
-    fn write_status(&self, out: &mut Vec<u8>, boundary: &str, form: Form<'_>) {
-        line(out, &format!("--{boundary}"));
-        line(out, &format!("Content-Type: message/{}", form.status_type()));
-        if form.is_global {
-            line(out, "Content-Transfer-Encoding: 8bit");
-        }
-        line(out, "");
+    fn write_status(&self, out: &mut String, form: Form<'_>) {
         if let Some(id) = decode_xtext(&form.parameters.envelope_id).filter(|id| !id.is_empty()) {
             line(out, &format!("Original-Envelope-Id: {id}"));
         }
@@ -282,7 +253,6 @@ impl Report<'_> {
                 line(out, &format!("Will-Retry-Until: {}", rfc5322_date(until_millis)));
             }
         }
-        line(out, "");
     }
 }
 
@@ -314,13 +284,13 @@ fn plain(text: &str) -> String {
     if kept.trim().is_empty() { "no reason was given".to_owned() } else { kept }
 }
 
-fn line(out: &mut Vec<u8>, text: &str) {
-    out.extend_from_slice(text.as_bytes());
-    out.extend_from_slice(b"\r\n");
+fn line(out: &mut String, text: &str) {
+    out.push_str(text);
+    out.push_str("\r\n");
 }
 
 /// `text` behind `first`, on as many lines as it needs; the further ones begin with `next`.
-fn folded(out: &mut Vec<u8>, first: &str, text: &str, next: &str) {
+fn folded(out: &mut String, first: &str, text: &str, next: &str) {
     let mut current = first.to_owned();
     let mut empty = true;
     for word in text.split_ascii_whitespace() {

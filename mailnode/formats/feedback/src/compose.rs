@@ -2,15 +2,13 @@
 
 use std::{collections::BTreeMap, io::Write as _};
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
 use flate2::{Compression, write::GzEncoder};
-use quorumail_message::{Address, rfc5322_date};
+use quorumail_compose::{Message, Part};
+use quorumail_message::Address;
 use serde_json::{Value, json};
 
 use crate::{AuthResult, Source, TlsFailure, text};
 
-/// Cannot occur in base64 or in the text part.
-const BOUNDARY: &str = "=_report";
 /// RFC 2045 6.8: the bytes that fill a line of base64.
 const LINE_BYTES: usize = 57;
 
@@ -74,7 +72,7 @@ pub struct TlsRow {
 pub struct Outgoing<'a> {
     metadata: Metadata<'a>,
     is_tls: bool,
-    base64: String,
+    compressed: Vec<u8>,
 }
 
 /// An element with text.
@@ -202,9 +200,7 @@ impl<'a> Outgoing<'a> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         let written = pieces.into_iter().try_for_each(|piece| encoder.write_all(piece.as_bytes()));
         let compressed = written.and_then(|()| encoder.finish()).expect("writing to a Vec cannot fail");
-        let base64 =
-            compressed.chunks(LINE_BYTES).map(|line| BASE64_STANDARD.encode(line) + "\r\n").collect();
-        Self { metadata, is_tls, base64 }
+        Self { metadata, is_tls, compressed }
     }
 
     /// Whether it is a TLS report.
@@ -214,37 +210,31 @@ impl<'a> Outgoing<'a> {
 
     /// Its size after compression and encoding, which a destination's limit applies to. RFC 7489 7.2.1.
     pub fn size(&self) -> u64 {
-        self.base64.len() as u64
+        let bytes = self.compressed.len();
+        (bytes.div_ceil(3) * 4 + bytes.div_ceil(LINE_BYTES) * 2) as u64
     }
 
     /// The message, unsigned, dated `now` (Unix milliseconds). RFC 7489 7.2.1.1, RFC 8460 5.3.
     pub fn message(&self, to: &[Address], now: i64) -> Vec<u8> {
         let Metadata { from, domain, id, period: (begin, end) } = self.metadata;
         let (submitter, domain) = (from.domain(), text::name(domain));
-        let (name, fields, content_type, extension) = if self.is_tls {
+        let mut header = Message::default()
+            .from("", from)
+            .to(to)
+            .message_id(format!("{id}@{submitter}"))
+            .subject(format!("Report Domain: {domain} Submitter: {submitter} Report-ID: <{id}@{submitter}>"))
+            .auto_generated();
+        let (name, subtype, media_type, extension) = if self.is_tls {
+            header = header.field("TLS-Report-Domain", &domain).field("TLS-Report-Submitter", submitter);
             // RFC 8460 3, RFC 8689 3: a report on a TLS failure must not be held up by that failure.
-            let fields = format!(
-                "TLS-Report-Domain: {domain}\r\nTLS-Report-Submitter: {submitter}\r\nTLS-Required: No\r\n\
-                 Content-Type: multipart/report; report-type=tlsrpt;"
-            );
-            ("TLS", fields, "application/tlsrpt+gzip", "json.gz")
+            header = header.field("TLS-Required", "No");
+            ("TLS", "report; report-type=tlsrpt", "application/tlsrpt+gzip", "json.gz")
         } else {
-            ("DMARC", "Content-Type: multipart/mixed;".to_owned(), "application/gzip", "xml.gz")
+            ("DMARC", "mixed", "application/gzip", "xml.gz")
         };
-        let to = to.iter().map(|address| format!("<{address}>")).collect::<Vec<_>>().join(",\r\n ");
-        format!(
-            "From: <{from}>\r\nTo: {to}\r\nDate: {date}\r\nMessage-ID: <{id}@{submitter}>\r\n\
-             Subject: Report Domain: {domain}\r\n Submitter: {submitter}\r\n Report-ID: <{id}@{submitter}>\r\n\
-             Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n{fields} boundary=\"{BOUNDARY}\"\r\n\r\n\
-             --{BOUNDARY}\r\nContent-Type: text/plain; charset=us-ascii\r\n\r\n\
-             This is an aggregate {name} report from {submitter} for {domain}.\r\n\r\n\
-             --{BOUNDARY}\r\nContent-Type: {content_type}\r\nContent-Transfer-Encoding: base64\r\n\
-             Content-Disposition: attachment;\r\n \
-             filename=\"{submitter}!{domain}!{begin}!{end}!{id}.{extension}\"\r\n\r\n\
-             {base64}--{BOUNDARY}--\r\n",
-            date = rfc5322_date(now),
-            base64 = self.base64,
-        )
-        .into_bytes()
+        let text = Part::text(&format!("This is an aggregate {name} report from {submitter} for {domain}."));
+        let file = Part::binary(media_type, &self.compressed)
+            .attached_as(format!("{submitter}!{domain}!{begin}!{end}!{id}.{extension}"));
+        header.finish(now, Part::multipart(subtype, [text, file]))
     }
 }

@@ -1,7 +1,7 @@
 //! Automatic replies: which messages get one, and what it looks like. RFC 5230, RFC 3834.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorumail_message::{Address, headers, mime, rfc5322_date, transfer::MAX_LINE};
+use quorumail_compose::{Message, Part, with_crlf};
+use quorumail_message::{Address, headers, mime};
 use quorumail_text::decode_header;
 
 use crate::{
@@ -25,8 +25,6 @@ const MAX_RECIPIENTS: usize = 1000;
 const MAX_PHRASE_BYTES: usize = 900;
 /// Ids in the References of a reply.
 const MAX_REFERENCES: usize = 20;
-/// Bytes in one encoded word, which keeps its line within the 76 characters of RFC 2047 2.
-const ENCODED_WORD_BYTES: usize = 39;
 
 /// A `vacation` action.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,13 +119,11 @@ impl Vacation {
             Some(subject) if !subject.is_empty() => format!("Auto: {}", decode_header(subject.as_bytes())),
             _ => "Automated reply".to_owned(),
         });
-        let mut reply = format!(
-            "Date: {}\r\nFrom: {}<{from}>\r\nTo: <{to}>\r\nSubject: {}\r\nMessage-ID: <{id}@{}>\r\n",
-            rfc5322_date(now_millis),
-            display_name(name),
-            unstructured(&subject),
-            from.domain(),
-        );
+        let mut reply = Message::default()
+            .from(truncated(name, MAX_PHRASE_BYTES / 3), from)
+            .to([to])
+            .subject(truncated(&subject, MAX_PHRASE_BYTES))
+            .message_id(format!("{id}@{}", from.domain()));
         if let Some(parent) = message_ids(&field("Message-ID").unwrap_or_default()).first() {
             let earlier = field("References").or_else(|| field("In-Reply-To")).unwrap_or_default();
             let mut references = message_ids(&earlier);
@@ -136,33 +132,25 @@ impl Vacation {
                 references.drain(1..references.len() + 2 - MAX_REFERENCES);
             }
             references.push(parent);
-            reply += &format!("In-Reply-To: {parent}\r\nReferences: {}\r\n", references.join("\r\n "));
+            reply = reply.field("In-Reply-To", parent).field("References", references.join(" "));
         }
-        reply += "Auto-Submitted: auto-replied\r\nX-Auto-Response-Suppress: All\r\nMIME-Version: 1.0\r\n";
-        reply += &self.entity();
-        reply.into_bytes()
+        reply
+            .field("Auto-Submitted", "auto-replied")
+            .field("X-Auto-Response-Suppress", "All")
+            .finish(now_millis, self.body())
     }
 
-    /// The content fields, the empty line and the body.
-    fn entity(&self) -> String {
-        let text = self.text.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "");
-        let text: String = text.lines().flat_map(|line| [line, "\r\n"]).collect();
+    fn body(&self) -> Part<'static> {
+        let text = with_crlf(&self.text);
         if self.mime {
             // Other fields could forge the author.
             let is_content = |name: &[u8]| name.to_ascii_lowercase().starts_with(b"content-");
             let fields = headers::fields(text.as_bytes()).filter(|field| is_content(field.name));
             let fields: String = fields.map(|field| String::from_utf8_lossy(field.raw)).collect();
             let body = &text[headers::header_section(text.as_bytes()).len()..];
-            return format!("{fields}\r\n{}", body.strip_prefix("\r\n").unwrap_or(body));
+            return Part::entity(format!("{fields}\r\n{}", body.strip_prefix("\r\n").unwrap_or(body)));
         }
-        let (encoding, body) = if text.is_ascii() && text.lines().all(|line| line.len() <= MAX_LINE) {
-            ("7bit", text)
-        } else {
-            ("base64", text.as_bytes().chunks(57).map(|chunk| STANDARD.encode(chunk) + "\r\n").collect())
-        };
-        format!(
-            "Content-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: {encoding}\r\n\r\n{body}"
-        )
+        if text.is_ascii() { Part::text(&text) } else { Part::encoded_text("text/plain", &text) }
     }
 }
 
@@ -194,32 +182,4 @@ fn message_ids(value: &str) -> Vec<&str> {
     let ids = value.split_inclusive('>').filter_map(|piece| Some(&piece[piece.rfind('<')?..]));
     let is_safe = |id: &&str| id.len() <= MAX_PHRASE_BYTES && id.bytes().all(|byte| byte.is_ascii_graphic());
     ids.filter(|id| id.ends_with('>')).filter(is_safe).collect()
-}
-
-fn one_line(text: &str) -> String {
-    truncated(text, MAX_PHRASE_BYTES).replace(char::is_control, " ").trim().to_owned()
-}
-
-/// Text as the value of a field, in encoded words if it is not ASCII. RFC 2047.
-fn unstructured(text: &str) -> String {
-    let text = one_line(text);
-    if text.is_ascii() {
-        return text;
-    }
-    let (mut words, mut rest) = (Vec::new(), text.as_str());
-    while !rest.is_empty() {
-        let word = truncated(rest, ENCODED_WORD_BYTES);
-        words.push(format!("=?utf-8?B?{}?=", STANDARD.encode(word)));
-        rest = &rest[word.len()..];
-    }
-    words.join("\r\n ")
-}
-
-/// With a space after it, unless it is empty.
-fn display_name(name: &str) -> String {
-    match one_line(truncated(name, MAX_PHRASE_BYTES / 3)) {
-        name if name.is_empty() => name,
-        name if name.is_ascii() => format!("\"{}\" ", name.replace('\\', "\\\\").replace('"', "\\\"")),
-        name => unstructured(&name) + " ",
-    }
 }

@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use quorumail_compose::{Message, Part};
 use quorumail_events::{Generated, Stored};
 use quorumail_message::{Address, Domain, rfc5322_date};
 use quorumail_store::{
@@ -238,7 +239,7 @@ impl Passwords {
 
     /// Appends a notice to the INBOX, past filters and forwarding. Returns whether it is there.
     ///
-    /// `id` names the message, `subject` is ASCII, and the lines of `text` end in CRLF.
+    /// `id` names the message.
     pub async fn notify(
         &self,
         record: &MailboxRecord,
@@ -248,15 +249,10 @@ impl Passwords {
         reply_to: Option<&Address>,
     ) -> bool {
         let (host, now, message_id) = (&self.hostname, groups::now(), QueueId(id));
-        let reply_to = reply_to.map(|address| format!("Reply-To: <{address}>\r\n")).unwrap_or_default();
-        let encoding = if text.is_ascii() { "" } else { "Content-Transfer-Encoding: 8bit\r\n" };
-        let message = format!(
-            "Return-Path: <>\r\nFrom: Mail account <postmaster@{host}>\r\nTo: <{}>\r\n{reply_to}Subject: {subject}\r\n\
-             Date: {}\r\nMessage-ID: <{message_id}@{host}>\r\nAuto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n\
-             Content-Type: text/plain; charset=utf-8\r\n{encoding}\r\n{text}",
-            record.address,
-            rfc5322_date(now.0),
-        );
+        let message = Message::notice("Mail account", host, &record.address, message_id)
+            .addresses("Reply-To", reply_to)
+            .subject(subject)
+            .finish(now.0, Part::text(text));
         let raised = |limit: u64, by: u64| if limit == 0 { 0 } else { limit.saturating_add(by) };
         let op = Op::Append {
             mailbox: record.id,

@@ -6,7 +6,7 @@ use std::{net::Ipv4Addr, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorumail_message::rfc5322_date;
+use quorumail_compose::{Message, Part};
 
 use crate::{
     Action, Error, Filters, Finding, OnFailure, Session,
@@ -112,12 +112,13 @@ fn eicar() -> String {
 fn gtube() -> Bytes {
     let pattern = ["XJS*C4JDBQADN1.NSBN3*2IDNEN", "GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL", "C.34X"].join("*");
     let now = Timestamp::now().as_millisecond();
-    let message = format!(
-        "From: <filter@probe.invalid>\r\nTo: <filter@probe.invalid>\r\nSubject: Filter probe\r\nDate: {}\r\n\
-         Message-ID: <{now}@probe.invalid>\r\nContent-Type: text/plain\r\n\r\n{pattern}\r\n",
-        rfc5322_date(now)
-    );
-    message.into()
+    Message::default()
+        .from("", "filter@probe.invalid")
+        .to(["filter@probe.invalid"])
+        .subject("Filter probe")
+        .message_id(format!("{now}@probe.invalid"))
+        .finish(now, Part::text(&pattern))
+        .into()
 }
 
 /// Names nobody, so that no real sender's reputation suffers (RFC 2606 2).

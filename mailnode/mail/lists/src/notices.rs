@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups};
+use quorumail_compose::{Message, Part};
 use quorumail_events::Generated;
-use quorumail_message::{Address, headers, list, rfc5322_date};
+use quorumail_message::{Address, headers, list};
 use quorumail_store::{CommandId, ListRecord, Op, QueueEntry, QueueId, QueueRecipient, Refusal, Timestamp};
 
 use crate::{ListFailure, Lists, TIMEOUT, derive, failed};
@@ -32,20 +33,16 @@ impl Lists {
         reply_to: Option<&Address>,
     ) -> Result<(), ListFailure> {
         let now = groups::now();
-        let from = list::part(&record.address, "owner", "");
-        let all = to.iter().map(|address| format!("<{address}>")).collect::<Vec<_>>().join(",\r\n ");
-        let reply_to = reply_to.map(|address| format!("Reply-To: <{address}>\r\n")).unwrap_or_default();
-        // RFC 6532: text and subject may have characters beyond ASCII only in what strangers wrote, which goes as 8BITMIME.
-        let header = format!(
-            "From: {} <{from}>\r\nTo: {all}\r\n{reply_to}Subject: {subject}\r\nDate: {}\r\nMessage-ID: <{id}@{}>\r\n\
-             Auto-Submitted: auto-generated\r\nX-Loop: {}\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
-             Content-Transfer-Encoding: 8bit\r\n\r\n",
-            list::phrase(record.address.local()),
-            rfc5322_date(now.0),
-            self.hostname,
-            record.address.key(),
-        );
-        let body: Bytes = [header.as_bytes(), text.as_bytes()].concat().into();
+        let body: Bytes = Message::default()
+            .from(record.address.local(), list::part(&record.address, "owner", ""))
+            .to(to)
+            .addresses("Reply-To", reply_to)
+            .subject(subject)
+            .message_id(format!("{id}@{}", self.hostname))
+            .auto_generated()
+            .field("X-Loop", record.address.key())
+            .finish(now.0, Part::text(text))
+            .into();
         let directory = self.groups.directory();
         let signed =
             self.signer.sign_as(&directory, record.address.domain(), &body, now.0.div_euclid(1000)).await;

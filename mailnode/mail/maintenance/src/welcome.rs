@@ -8,11 +8,11 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mail_builder::MessageBuilder;
 use quorumail_access::{
     data::MailboxData,
     groups::{self, Groups, INBOX},
 };
+use quorumail_compose::{Message, Part};
 use quorumail_config::Config;
 use quorumail_events::{Generated, Stored};
 use quorumail_message::Domain;
@@ -90,7 +90,7 @@ async fn send(groups: &Arc<Groups>, record: &MailboxRecord, letter: &Letter<'_>)
     let hash = blake3::derive_key("quorumail.io welcome message v1", mailbox.as_bytes());
     let id = u128::from_le_bytes(std::array::from_fn(|index| hash[index]));
     let now = groups::now();
-    let message = letter.compose(&record.address.to_string(), QueueId(id), now)?;
+    let message = letter.compose(&record.address.to_string(), QueueId(id), now);
     let append = Op::Append {
         mailbox: record.id,
         folder: INBOX.to_owned(),
@@ -115,7 +115,7 @@ struct Letter<'a> {
 }
 
 impl Letter<'_> {
-    fn compose(&self, to: &str, id: QueueId, now: Timestamp) -> std::io::Result<Bytes> {
+    fn compose(&self, to: &str, id: QueueId, now: Timestamp) -> Bytes {
         let Self { host, origin, text } = self;
         let own = if text.trim().is_empty() { String::new() } else { format!("{}\n\n", text.trim()) };
         let body = format!(
@@ -126,17 +126,8 @@ impl Letter<'_> {
              Learn to spot forged mail:\n{origin}/help/phishing\n\n\
              Nobody who runs this service will ever ask for your password.\n"
         );
-        let from = format!("postmaster@{host}");
-        MessageBuilder::new()
-            .from(("Mail system", from.as_str()))
-            .to(to)
-            .subject("Welcome to your mailbox")
-            .date(now.0 / 1000)
-            .message_id(format!("{id}@{host}"))
-            .header("Auto-Submitted", mail_builder::headers::raw::Raw::new("auto-generated"))
-            .text_body(body.lines().flat_map(|line| [line, "\r\n"]).collect::<String>())
-            .write_to_vec()
-            .map(Bytes::from)
+        let header = Message::notice("Mail system", host, to, id).subject("Welcome to your mailbox");
+        header.finish(now.0, Part::encoded_text("text/plain", &body)).into()
     }
 }
 

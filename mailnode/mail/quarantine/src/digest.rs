@@ -4,11 +4,11 @@
 //! each message is announced once, whichever nodes try.
 
 use askama::Template;
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use quorumail_access::groups::{self, INBOX};
+use quorumail_compose::{Message, Part};
 use quorumail_events::{Generated, Stored};
-use quorumail_message::{Domain, rfc5322_date};
+use quorumail_message::Domain;
 use quorumail_store::{
     Applied, MAX_QUARANTINE_BATCH, MailboxId, MailboxRecord, QuarantineChange, QuarantineState, QueueId,
     Refusal, Timestamp,
@@ -18,8 +18,6 @@ use crate::{Quarantine, QuarantineError, queries::location, text::Summary};
 
 /// Messages that one digest lists. The others are only counted.
 const MAX_LISTED: usize = 100;
-/// RFC 2045 6.8: bytes in a base64 line of 76 characters.
-const BASE64_LINE_BYTES: usize = 57;
 
 /// One message of a digest.
 struct Item {
@@ -58,27 +56,15 @@ impl Digest {
 
     /// A `multipart/alternative` message (RFC 2046 5.1.4), marked as automatic (RFC 3834 5).
     fn to_message(&self, host: &Domain, id: QueueId, now: Timestamp) -> Bytes {
-        let mut message = format!(
-            "Return-Path: <>\r\nFrom: Mail quarantine <postmaster@{host}>\r\nTo: <{}>\r\nSubject: {}\r\nDate: {}\r\n\
-             Message-ID: <{id}@{host}>\r\nAuto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n\
-             Content-Type: multipart/alternative; boundary=\"=_digest\"\r\n\r\n",
-            self.mailbox,
-            self.title(),
-            rfc5322_date(now.0),
-        );
-        for (subtype, text) in
-            [("plain", PlainText { digest: self }.render()), ("html", Html { digest: self }.render())]
-        {
-            let text = text.expect("the templates format only strings and numbers").replace('\n', "\r\n");
-            message += &format!(
-                "--=_digest\r\nContent-Type: text/{subtype}; charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n\r\n"
-            );
-            for line in text.as_bytes().chunks(BASE64_LINE_BYTES) {
-                STANDARD.encode_string(line, &mut message);
-                message += "\r\n";
-            }
-        }
-        (message + "--=_digest--\r\n").into()
+        let texts = [
+            ("text/plain", PlainText { digest: self }.render()),
+            ("text/html", Html { digest: self }.render()),
+        ];
+        let parts = texts.map(|(media_type, text)| {
+            Part::encoded_text(media_type, &text.expect("the templates format only strings and numbers"))
+        });
+        let header = Message::notice("Mail quarantine", host, &self.mailbox, id).subject(self.title());
+        header.finish(now.0, Part::multipart("alternative", parts)).into()
     }
 }
 

@@ -1,10 +1,7 @@
 //! Builds the desk's messages (RFC 5322, RFC 2045). No text that a user supplies can add a header field.
 
 use jiff::Timestamp;
-use mail_builder::{
-    MessageBuilder,
-    headers::{HeaderType, address::Address as Field, date::Date, raw::Raw, text::Text},
-};
+use quorumail_compose::{Message, Part};
 use quorumail_message::Address;
 
 use crate::{Desk, DeskError};
@@ -90,12 +87,10 @@ pub fn compose(desk: &Desk, mail: &Mail) -> Result<(String, Vec<u8>), DeskError>
 }
 
 fn build((name, from): (&str, &str), mail: &Mail, now: Timestamp) -> Result<(String, Vec<u8>), DeskError> {
-    let to = recipients(&mail.to)?.into_iter().map(|address| Field::new_address(None::<&str>, address));
-    let mut builder = MessageBuilder::new()
-        .from((one_line(name), from.to_owned()))
-        .to(Field::new_list(to.collect()))
-        .subject(one_line(&mail.subject))
-        .date(Date::new(now.as_second()));
+    let mut builder = Message::default()
+        .from(&one_line(name), from)
+        .to(recipients(&mail.to)?)
+        .subject(one_line(&mail.subject));
     let domain = from.rsplit('@').next().unwrap_or_default();
     let mut id = format!("{:032x}@{domain}", rand::random::<u128>());
     for (name, value) in &mail.headers {
@@ -108,33 +103,29 @@ fn build((name, from): (&str, &str), mail: &Mail, now: Timestamp) -> Result<(Str
         if lower == "message-id" {
             id = value.trim_matches(['<', '>']).to_owned();
         } else if !value.is_empty() {
-            let value: HeaderType<'_> =
-                if value.is_ascii() { Raw::new(value).into() } else { Text::new(value).into() };
-            builder = builder.header(name.as_str(), value);
+            builder = builder.text_field(name, value);
         }
     }
     if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte)) {
         return Err(DeskError::Invalid("the Message-ID is invalid".to_owned()));
     }
-    builder = builder.message_id(id.clone());
+    builder = builder.message_id(&id);
     if mail.kind == Kind::Automatic {
         // The second is the form that Exchange honours.
         for (name, value) in [("Auto-Submitted", "auto-generated"), ("X-Auto-Response-Suppress", "All")] {
             if !mail.headers.iter().any(|(given, _)| given.eq_ignore_ascii_case(name)) {
-                builder = builder.header(name, Raw::new(value));
+                builder = builder.field(name, value);
             }
         }
     }
-    builder = builder.text_body(body(&mail.text));
-    for Attachment { name, content_type, content } in &mail.attachments {
-        builder = builder.attachment(media_type(content_type), one_line(name), content.as_slice());
+    let mut body = Part::encoded_text("text/plain", &mail.text);
+    if !mail.attachments.is_empty() {
+        let files = mail.attachments.iter().map(|Attachment { name, content_type, content }| {
+            Part::binary(&media_type(content_type), content).attached_as(one_line(name))
+        });
+        body = Part::multipart("mixed", std::iter::once(body).chain(files));
     }
-    let mut bytes = Vec::new();
-    builder.serialize(&mut bytes);
-    if !bytes.ends_with(b"\r\n") {
-        bytes.extend_from_slice(b"\r\n");
-    }
-    Ok((id, bytes))
+    Ok((id, builder.finish(now.as_millisecond(), body)))
 }
 
 /// The words of a text, separated by single spaces.
@@ -145,12 +136,6 @@ fn words(text: &str) -> String {
 
 pub(super) fn one_line(text: &str) -> String {
     words(&text.chars().take(MAX_LINE_CHARS).collect::<String>())
-}
-
-/// With CRLF line ends and without NUL (RFC 2045 2.7).
-fn body(text: &str) -> String {
-    let text = text.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "");
-    text.lines().flat_map(|line| [line, "\r\n"]).collect()
 }
 
 /// Composite types must not be encoded (RFC 2045 6.4), so they are sent as plain data.

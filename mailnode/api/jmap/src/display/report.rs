@@ -17,7 +17,8 @@ use quorumail_access::{
     read_scope, support,
 };
 use quorumail_authentication::from;
-use quorumail_message::{Address, rfc5322_date};
+use quorumail_compose::{Message, Part};
+use quorumail_message::Address;
 use quorumail_store::{CommandId, Flag, Flags, Op, Refusal, SpecialUse, StoreFlags};
 use serde_json::json;
 
@@ -103,19 +104,19 @@ fn compose(reporter: &Address, desk: &Address, message_id: &str, message: &[u8])
     let author: String =
         author.chars().take(MAX_ADDRESS).map(|c| if is_plain(c) { c } else { '_' }).collect();
     let author = if author.is_empty() { "an unknown sender" } else { &author };
-    let (date, boundary) =
-        (rfc5322_date(groups::now().0), format!("report-{:032x}", groups::random_command().0));
-    let start = format!(
-        "Return-Path: <{reporter}>\r\nFrom: <{reporter}>\r\nTo: <{desk}>\r\nDate: {date}\r\n\
-         Subject: Phishing report: mail from {author}\r\nMessage-ID: <{message_id}>\r\nMIME-Version: 1.0\r\n\
-         Content-Type: multipart/mixed; boundary=\"{boundary}\"\r\n\r\n\
-         --{boundary}\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n\
-         {reporter} reported the attached message from {author} as phishing.\r\n\
-         Do not follow its links or open its attachments.\r\n\r\n\
-         --{boundary}\r\nContent-Type: message/rfc822\r\nContent-Transfer-Encoding: 8bit\r\n\
-         Content-Disposition: attachment; filename=\"reported.eml\"\r\n\r\n"
+    let text = format!(
+        "{reporter} reported the attached message from {author} as phishing.\n\
+         Do not follow its links or open its attachments."
     );
-    [start.as_bytes(), message, format!("\r\n--{boundary}--\r\n").as_bytes()].concat().into()
+    let parts = [Part::text(&text), Part::verbatim("message/rfc822", message).attached_as("reported.eml")];
+    Message::default()
+        .addresses("Return-Path", [reporter])
+        .from("", reporter)
+        .to([desk])
+        .subject(format!("Phishing report: mail from {author}"))
+        .message_id(message_id)
+        .finish(groups::now().0, Part::multipart("mixed", parts))
+        .into()
 }
 
 /// Whether the message is in Junk now. RFC 8621 4.1.1 defines the keywords.

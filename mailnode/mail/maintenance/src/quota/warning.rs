@@ -1,7 +1,8 @@
 //! The text of a quota warning.
 
 use bytes::Bytes;
-use quorumail_message::{Address, Domain, rfc5322_date};
+use quorumail_compose::{Message, Part};
+use quorumail_message::{Address, Domain};
 use quorumail_store::{QueueId, Quota, Timestamp, Usage};
 
 use super::level::{Limit, fullness};
@@ -41,14 +42,9 @@ pub(super) fn compose(
         100.. => ("full".to_owned(), "You cannot receive new mail or save sent mail until you make room."),
         _ => (format!("{percent}% full"), "Once it is full, you cannot receive new mail or save sent mail."),
     };
-    let message = format!(
-        "Return-Path: <>\nFrom: Mail system <postmaster@{host}>\nTo: <{to}>\nSubject: Your mailbox is {state}\n\
-         Date: {}\nMessage-ID: <{id}@{host}>\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
-         Content-Type: text/plain; charset=utf-8\n\n\
-         Your mailbox {to} is {state}.\n{used}\n\n{consequence}\n\n{ADVICE}",
-        rfc5322_date(now.0),
-    );
-    message.replace('\n', "\r\n").into()
+    let text = format!("Your mailbox {to} is {state}.\n{used}\n\n{consequence}\n\n{ADVICE}");
+    let header = Message::notice("Mail system", host, to, id).subject(format!("Your mailbox is {state}"));
+    header.finish(now.0, Part::text(&text)).into()
 }
 
 /// In the units that mail clients show: 1 KB is 1,024 bytes.
