@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorumail_access::auth::{self, Authenticator, Purpose};
 use quorumail_events::{Client, Refused};
 use quorumail_message::{Address, MailParameters};
-use quorumail_pipeline::{Accepted, Inbound, Origin, Pipeline, Rejection};
+use quorumail_pipeline::{AcceptRequest, Accepted, Inbound, Origin, Pipeline, Rejection};
 use quorumail_smtp::{AuthFailure, Backend, Envelope, Identity, Refusal, Reject, Service};
 use tokio_util::sync::CancellationToken;
 
@@ -121,7 +121,8 @@ impl Backend for SmtpAdapter {
             recipients: envelope.recipients,
             eight_bit: envelope.eight_bit,
         };
-        self.pipeline.accept_with(envelope, parameters, body).await.map(reply_text).map_err(reject)
+        let request = AcceptRequest::new(envelope, parameters, body);
+        self.pipeline.accept_request(request).await.map(reply_text).map_err(reject)
     }
 
     fn refused(&self, refusal: Refusal) {

@@ -17,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorumail_access::groups::{self, CommandFailure};
 use quorumail_authentication::{self as authentication, results, suspect};
 use quorumail_message::{Address, MailParameters, Received, headers};
@@ -41,40 +42,45 @@ use crate::{
 /// For a majority to have a message on disk. RFC 5321 4.5.3.2.6: a client waits at least ten minutes for the answer.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(25);
 
-impl Pipeline {
-    /// Accepts a message, and returns only once a majority has it on disk. `body` has CRLF line ends; the trace fields
-    /// (RFC 5321 4.4) are added here. The sender and the recipients must have passed [`Pipeline::check_sender`] and
-    /// [`Pipeline::check_recipient`].
-    pub async fn accept(&self, envelope: Envelope, body: Bytes) -> Result<Accepted, Rejection> {
-        self.accept_with(envelope, MailParameters::default(), body).await
-    }
+/// A message for [`Pipeline::accept_request`].
+#[derive(Debug)]
+pub struct AcceptRequest {
+    /// Assigned before the checks, so that their events belong to the message even if it is refused.
+    pub(crate) id: QueueId,
+    pub(crate) handling: Handling,
+    pub(crate) envelope: Envelope,
+    pub(crate) parameters: MailParameters,
+    pub(crate) body: Bytes,
+}
 
-    /// As [`Pipeline::accept`], with the parameters of MAIL and RCPT, which need [`Pipeline::keeps_parameters`].
-    pub async fn accept_with(
-        &self,
-        envelope: Envelope,
-        parameters: MailParameters,
-        body: Bytes,
-    ) -> Result<Accepted, Rejection> {
-        // Before the checks, so that their events belong to the message even if it is refused.
-        let id = groups::random_queue_id();
-        let mut arrival = Arrival::new(id, &envelope, &body);
-        let result =
-            self.check_and_store(id, Handling::Plain, envelope, parameters, body, &mut arrival).await;
-        arrival.record(&result);
-        result
+impl AcceptRequest {
+    /// `body` has CRLF line ends. The sender and the recipients must have passed [`Pipeline::check_sender`] and
+    /// [`Pipeline::check_recipient`]. Parameters other than the defaults need [`Pipeline::keeps_parameters`].
+    pub fn new(envelope: Envelope, parameters: MailParameters, body: Bytes) -> Self {
+        Self { id: groups::random_queue_id(), handling: Handling::Plain, envelope, parameters, body }
+    }
+}
+
+impl Pipeline {
+    /// Accepts a message, adds the trace fields (RFC 5321 4.4), and returns only once a majority has it on disk.
+    ///
+    /// The future is boxed so that dependent crates do not compile its deeply nested type again.
+    pub fn accept_request(&self, request: AcceptRequest) -> BoxFuture<'_, Result<Accepted, Rejection>> {
+        Box::pin(async move {
+            let mut arrival = Arrival::new(request.id, &request.envelope, &request.body);
+            let result = self.check_and_store(request, &mut arrival).await;
+            arrival.record(&result);
+            result
+        })
     }
 
     /// Runs every check on a message and stores it.
-    pub(crate) async fn check_and_store(
+    async fn check_and_store(
         &self,
-        id: QueueId,
-        handling: Handling,
-        mut envelope: Envelope,
-        mut parameters: MailParameters,
-        mut body: Bytes,
+        request: AcceptRequest,
         arrival: &mut Arrival,
     ) -> Result<Accepted, Rejection> {
+        let AcceptRequest { id, handling, mut envelope, mut parameters, mut body } = request;
         if self.disk.is_nearly_full() {
             // RFC 3463 3.4: mail system full.
             return Err(reject(452, "4.3.1", "insufficient system storage, try again later"));
@@ -105,7 +111,8 @@ impl Pipeline {
         let results = results + &self.admit(&envelope, &assessed)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);
         let report = self.report_candidate(id, &envelope, dmarc_failed, &body);
-        let accepted = self.store(id, handling, envelope, &parameters, results, dmarc_failed, body).await?;
+        let request = AcceptRequest { id, handling, envelope, parameters, body };
+        let accepted = self.store(request, results, dmarc_failed).await?;
         if let Some(report) = report {
             self.reports.inbox.offer(report);
         }
@@ -115,31 +122,26 @@ impl Pipeline {
     /// Makes a checked message durable: with lists, in its only mailbox, or in the queue.
     async fn store(
         &self,
-        id: QueueId,
-        handling: Handling,
-        mut envelope: Envelope,
-        parameters: &MailParameters,
+        mut request: AcceptRequest,
         results: String,
         dmarc_failed: bool,
-        body: Bytes,
     ) -> Result<Accepted, Rejection> {
+        let AcceptRequest { id, handling, ref mut envelope, ref parameters, ref body } = request;
         let directory = self.groups.directory();
         self.replace_recipients(&directory, &mut envelope.recipients);
-        if let Some(reason) = self.exceeded_sending_limit(&envelope).await {
-            return self
-                .enqueue(id, handling, &envelope, parameters, &directory, &results, &body, Some(reason))
-                .await;
+        if let Some(reason) = self.exceeded_sending_limit(envelope).await {
+            return self.enqueue(&request, &directory, &results, Some(reason)).await;
         }
         let (checks, is_delayed) = ((results.as_str(), dmarc_failed), handling.due().is_some());
-        let taken = self.to_lists(&mut envelope, parameters, &directory, checks, &body, is_delayed).await?;
+        let taken = self.to_lists(envelope, parameters, &directory, checks, body, is_delayed).await?;
         if let Some(taken) = taken {
-            self.report_listed(&directory, taken, &envelope, parameters, &body).await;
+            self.report_listed(&directory, taken, envelope, parameters, body).await;
             return match envelope.recipients.as_slice() {
                 [] => Ok(Accepted::Listed(taken)),
                 // From here on, a permanent failure is reported by a DSN.
                 _ => {
                     mail_log::record_post(taken, id);
-                    self.enqueue(id, handling, &envelope, parameters, &directory, &results, &body, None).await
+                    self.enqueue(&request, &directory, &results, None).await
                 }
             };
         }
@@ -155,15 +157,14 @@ impl Pipeline {
         if let [mailbox] = mailboxes.as_slice()
             && all_here
             && handling.may_deliver_directly()
-            && !wants_success_report(&envelope, parameters)
+            && !wants_success_report(envelope, parameters)
             && !crate::probe::is_submitted(envelope.reverse_path.as_ref(), &mailbox.address)
             && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none()
-            && let Some(accepted) =
-                self.deliver_directly(id, handling, &envelope, parameters, mailbox, &results, &body).await?
+            && let Some(accepted) = self.deliver_directly(&request, mailbox, &results).await?
         {
             return Ok(accepted);
         }
-        self.enqueue(id, handling, &envelope, parameters, &directory, &results, &body, None).await
+        self.enqueue(&request, &directory, &results, None).await
     }
 
     /// Checks mail from another system. Returns the header fields with the results (empty without a check), and
@@ -215,15 +216,8 @@ impl Pipeline {
     }
 
     /// The message as it is kept: with `above`, signatures and what this node adds at its top.
-    async fn complete(
-        &self,
-        id: QueueId,
-        envelope: &Envelope,
-        parameters: &MailParameters,
-        above: &str,
-        body: &Bytes,
-        at: Timestamp,
-    ) -> Bytes {
+    async fn complete(&self, request: &AcceptRequest, above: &str, at: Timestamp) -> Bytes {
+        let &AcceptRequest { id, ref envelope, ref parameters, ref body, .. } = request;
         let trace = self.trace(id, envelope, parameters, body, at);
         if envelope.user.is_none() {
             // Nothing is signed, and the message is copied once.
@@ -250,18 +244,15 @@ impl Pipeline {
     /// Delivers the message to its only recipient, bypassing the queue. `None`: its Sieve script needs the queue.
     async fn deliver_directly(
         &self,
-        id: QueueId,
-        handling: Handling,
-        envelope: &Envelope,
-        parameters: &MailParameters,
+        request: &AcceptRequest,
         mailbox: &MailboxRecord,
         results: &str,
-        body: &Bytes,
     ) -> Result<Option<Accepted>, Rejection> {
+        let &AcceptRequest { id, handling, ref envelope, .. } = request;
         let at = groups::now();
         let mut top = local::delivery_fields(envelope.reverse_path.as_ref(), &envelope.recipients, mailbox);
         top.push_str(results);
-        let body = self.complete(id, envelope, parameters, &top, body, at).await;
+        let body = self.complete(request, &top, at).await;
         let too_large = mailbox.quota.bytes != 0 && body.len() as u64 > mailbox.quota.bytes;
         let assessed = Assessed::accepted(envelope.reverse_path.as_ref(), &body);
         let decision = self.verdicts.for_mailbox(&self.groups.directory(), mailbox, &assessed);
@@ -311,17 +302,14 @@ impl Pipeline {
     /// Queues the message: for delivery, or as held if there is a reason to `hold` it.
     async fn enqueue(
         &self,
-        id: QueueId,
-        handling: Handling,
-        envelope: &Envelope,
-        parameters: &MailParameters,
+        request: &AcceptRequest,
         directory: &Directory,
         results: &str,
-        body: &Bytes,
         hold: Option<String>,
     ) -> Result<Accepted, Rejection> {
+        let &AcceptRequest { id, handling, ref envelope, ref parameters, .. } = request;
         let now = groups::now();
-        let body = self.complete(id, envelope, parameters, results, body, now).await;
+        let body = self.complete(request, results, now).await;
         // The sender's delay does not count towards the queue's age or the time to give up.
         let arrived = handling.due().unwrap_or(now);
         let recipients = envelope.recipients.iter().map(|address| QueueRecipient {

@@ -12,6 +12,7 @@ mod addresses;
 mod admission;
 mod assess;
 mod block_lists;
+mod compat;
 mod envelope;
 mod filtering;
 mod forgery;
@@ -48,6 +49,7 @@ use quorumail_message::Domain;
 
 use crate::metrics::AuthenticationMetrics;
 pub use crate::{
+    accept::AcceptRequest,
     envelope::{Accepted, Envelope, Origin},
     limits::{Inbound, Limits},
     rejection::Rejection,

@@ -14,8 +14,7 @@ use quorumail_message::{Address, MailParameters};
 use quorumail_store::{Applied, CommandId, MailboxRecord, Op, QueueId, RecordCommit, Refusal, Timestamp};
 
 use crate::{
-    Accepted, Envelope, Pipeline, Rejection,
-    mail_log::Arrival,
+    AcceptRequest, Accepted, Envelope, Pipeline, Rejection,
     rejection::unavailable,
     send_as::{check_from, may_send_as},
     sieve::derive,
@@ -83,7 +82,7 @@ fn due(release: Timestamp) -> Timestamp {
 }
 
 impl Pipeline {
-    /// As [`Pipeline::accept_with`], for a message of `account`. Needs format level 3.
+    /// As [`Pipeline::accept_request`], for a message of `account`. Needs format level 3.
     pub async fn submit(
         &self,
         account: &MailboxRecord,
@@ -94,10 +93,7 @@ impl Pipeline {
         let group = self.groups.home_of(account);
         let handling = release.map_or(Handling::Repeatable(group), |at| Handling::Delayed(group, at));
         parameters.submitter = release.map(|_| account.address.clone());
-        let mut arrival = Arrival::new(id, &envelope, &body);
-        let result = self.check_and_store(id, handling, envelope, parameters, body, &mut arrival).await;
-        arrival.record(&result);
-        result
+        self.accept_request(AcceptRequest { id, handling, envelope, parameters, body }).await
     }
 
     /// Removes a delayed message from the queue and applies `commit` to the account's data.

@@ -7,7 +7,7 @@ use quorumail_consensus::GroupId;
 use quorumail_message::{Address, MailParameters, headers};
 use quorumail_store::QueueId;
 
-use crate::{Accepted, Envelope, Origin, Pipeline, Rejection, mail_log::Arrival, submission::Handling};
+use crate::{AcceptRequest, Accepted, Envelope, Origin, Pipeline, Rejection, submission::Handling};
 
 impl Pipeline {
     /// Accepts a message as if `account` had submitted it: it is checked, filtered, signed and counted as any other.
@@ -35,10 +35,7 @@ impl Pipeline {
             recipients,
             eight_bit: !body.is_ascii(),
         };
-        let mut arrival = Arrival::new(id, &envelope, &body);
-        let result =
-            self.check_and_store(id, Handling::Once(group), envelope, parameters, body, &mut arrival).await;
-        arrival.record(&result);
-        result
+        let handling = Handling::Once(group);
+        self.accept_request(AcceptRequest { id, handling, envelope, parameters, body }).await
     }
 }
