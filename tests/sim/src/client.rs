@@ -10,8 +10,8 @@ use quorumail_consensus::{FIRST_LEVEL, GroupId, ProposeError};
 use quorumail_message::{Address, Domain};
 use quorumail_store::{
     Applied, Command, CommandId, DomainRecord, FolderId, FolderInfo, MailboxId, MailboxRecord, MessageMeta,
-    ModSeq, Octets, Op, Outcome, PartitionId, Permissions, Query, QueueClass, QueueEntry, QueueId,
-    QueueRecipient, Quota, Refusal, Reply, StoreFlags, Timestamp, Uid, decode_outcome,
+    ModSeq, Octets, Op, Outcome, PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota,
+    Refusal, Reply, StoreFlags, Timestamp, Uid, decode_outcome,
 };
 use tokio::time::sleep;
 
@@ -649,24 +649,8 @@ impl Client {
         let outcome = self.propose(directory, Op::PutDomain(record), Bytes::new()).await?;
         outcome.map_err(|refusal| refusal.to_string())?;
         let record = MailboxRecord {
-            id: MailboxId(0),
-            address: address(&format!("{name}@example.org")),
-            partition: PartitionId(0),
-            display_name: String::new(),
-            aliases: Vec::new(),
-            password_hash: String::new(),
-            quota: Quota::default(),
-            suspended: false,
-            permissions: Permissions { send: true, receive: true, login: true },
-            recipients_per_hour: 0,
-            retention: Default::default(),
-            user_forwarding: None,
-            sieve: String::new(),
-            auto_reply: None,
-            send_as: Vec::new(),
-            shares: Vec::new(),
-            filters: Default::default(),
             revision: self.next.to_string(),
+            ..MailboxRecord::new(address(&format!("{name}@example.org")))
         };
         let op = Op::PutMailbox { record, partitions: self.world.shape.partitions };
         match self.propose(directory, op, Bytes::new()).await? {

@@ -91,6 +91,30 @@ impl MailboxRecord {
     /// The `recipients_per_hour` of a mailbox that is exempt from the cluster's sending limit.
     pub const UNLIMITED: u32 = quorumail_types::UNLIMITED_RECIPIENTS;
 
+    /// A mailbox with all permissions and no other settings. The store assigns its id and partition when it is put.
+    pub fn new(address: Address) -> Self {
+        Self {
+            id: MailboxId(0),
+            address,
+            partition: PartitionId(0),
+            display_name: String::new(),
+            aliases: Vec::new(),
+            password_hash: String::new(),
+            quota: Quota::default(),
+            suspended: false,
+            permissions: Permissions { send: true, receive: true, login: true },
+            revision: String::new(),
+            send_as: Vec::new(),
+            filters: FilterPolicy::default(),
+            recipients_per_hour: 0,
+            shares: Vec::new(),
+            sieve: String::new(),
+            auto_reply: None,
+            retention: crate::Retention::default(),
+            user_forwarding: None,
+        }
+    }
+
     /// Whether the administrator has forbidden the user's forwarding and Sieve `redirect`.
     pub fn forbids_user_forwarding(&self) -> bool {
         self.user_forwarding == Some(false)

@@ -182,26 +182,7 @@ fn content(size: usize) -> Bytes {
 }
 
 fn account(id: MailboxId) -> MailboxRecord {
-    MailboxRecord {
-        id,
-        address: format!("user{id}@x.org").parse().unwrap(),
-        partition: PartitionId(0),
-        display_name: String::new(),
-        aliases: Vec::new(),
-        password_hash: String::new(),
-        quota: Quota::default(),
-        suspended: false,
-        permissions: Permissions { send: true, receive: true, login: true },
-        revision: String::new(),
-        send_as: Vec::new(),
-        filters: Default::default(),
-        recipients_per_hour: 0,
-        shares: Vec::new(),
-        sieve: String::new(),
-        auto_reply: None,
-        retention: Default::default(),
-        user_forwarding: None,
-    }
+    MailboxRecord { id, ..MailboxRecord::new(format!("user{id}@x.org").parse().unwrap()) }
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use quorumail_journal::Position;
 use quorumail_store::{
     Applied, Bodies, BodyId, BodyRef, Command, CommandId, DomainRecord, FolderId, LogCommand, MailboxId,
-    MailboxRecord, ModSeq, Op, PartitionId, Permissions, Query, QueueClass, QueueEntry, QueueId,
-    QueueRecipient, Quota, Reply, Resolution, Store, Timestamp, Uid, decode_outcome,
+    MailboxRecord, ModSeq, Op, Query, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, Reply,
+    Resolution, Store, Timestamp, Uid, decode_outcome,
 };
 
 struct NoBodies;
@@ -87,24 +87,11 @@ fn directory(store: &Store) -> Result<(), Box<dyn std::error::Error>> {
     store.apply(0, vec![propose(1, Op::PutDomain(domain))], b"")?;
     let record = |n: u64| -> Result<_, Box<dyn std::error::Error>> {
         Ok(MailboxRecord {
-            id: MailboxId(0),
-            address: format!("mailbox{n}@example.org").parse()?,
-            partition: PartitionId(0),
             display_name: format!("Mailbox number {n}"),
             aliases: vec![format!("alias{n}@example.org").parse()?],
             password_hash: "$argon2id$v=19$m=19456,t=2,p=1$".repeat(3),
-            quota: Quota::default(),
-            suspended: false,
-            permissions: Permissions { send: true, receive: true, login: true },
-            recipients_per_hour: 0,
-            retention: Default::default(),
-            user_forwarding: None,
-            sieve: String::new(),
-            auto_reply: None,
-            send_as: Vec::new(),
-            shares: Vec::new(),
-            filters: Default::default(),
             revision: format!("{n:032}"),
+            ..MailboxRecord::new(format!("mailbox{n}@example.org").parse()?)
         })
     };
     let started = Instant::now();

@@ -443,7 +443,7 @@ mod tests {
     use std::{fmt::Debug, str::FromStr};
 
     use quorumail_proto::admin::{DomainEntry, MailboxEntry};
-    use quorumail_store::{MailboxId, PartitionId, Permissions, Quota};
+    use quorumail_store::{MailboxId, PartitionId};
 
     use super::*;
     use crate::restore::{RestoreProgress, scope::Part};
@@ -459,23 +459,9 @@ mod tests {
         };
         let mailbox = MailboxRecord {
             id: MailboxId(1),
-            address: "M@x.org".parse().unwrap(),
             partition: PartitionId(1),
-            display_name: String::new(),
-            aliases: Vec::new(),
-            password_hash: String::new(),
-            quota: Quota::default(),
-            suspended: false,
-            permissions: Permissions { send: true, receive: true, login: true },
-            recipients_per_hour: 0,
-            retention: Default::default(),
-            user_forwarding: None,
-            sieve: String::new(),
-            auto_reply: None,
-            send_as: Vec::new(),
-            shares: Vec::new(),
-            filters: Default::default(),
             revision: revision.to_owned(),
+            ..MailboxRecord::new("M@x.org".parse().unwrap())
         };
         let part = Part {
             mailbox: mailbox.id,

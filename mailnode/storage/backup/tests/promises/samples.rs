@@ -45,7 +45,6 @@ fn of_every_kind_at(level: u32) -> Node {
     };
     let alice = MailboxRecord {
         id: MAILBOX,
-        address: address("alice@example.org"),
         partition: PartitionId(GROUP),
         display_name: "Alice".to_owned(),
         aliases: vec![address("a@example.org")],
@@ -53,15 +52,8 @@ fn of_every_kind_at(level: u32) -> Node {
         quota,
         suspended: true,
         permissions: Permissions { send: true, receive: false, login: true },
-        recipients_per_hour: 0,
-        retention: Default::default(),
-        user_forwarding: None,
-        sieve: String::new(),
-        auto_reply: None,
-        send_as: Vec::new(),
-        shares: Vec::new(),
-        filters: Default::default(),
         revision: "2".to_owned(),
+        ..MailboxRecord::new(address("alice@example.org"))
     };
     let forwarding = Forwarding { to: vec![address("friend@example.com")], keep_copy: true };
     let list = ListRecord {

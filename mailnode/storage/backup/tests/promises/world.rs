@@ -216,24 +216,9 @@ pub fn domain(name: &str) -> Op {
 pub fn mailbox(text: &str) -> Op {
     Op::PutMailbox {
         record: MailboxRecord {
-            id: MailboxId(0),
-            address: text.parse().unwrap(),
-            partition: PartitionId(0),
-            display_name: String::new(),
-            aliases: Vec::new(),
             password_hash: "hash".to_owned(),
-            quota: NO_QUOTA,
-            suspended: false,
-            permissions: Permissions { send: true, receive: true, login: true },
-            recipients_per_hour: 0,
-            retention: Default::default(),
-            user_forwarding: None,
-            sieve: String::new(),
-            auto_reply: None,
-            send_as: Vec::new(),
-            shares: Vec::new(),
-            filters: Default::default(),
             revision: "1".to_owned(),
+            ..MailboxRecord::new(text.parse().unwrap())
         },
         partitions: 1,
     }

@@ -48,26 +48,7 @@ fn put_domain(domain: &str) -> Op {
 }
 
 fn put_mailbox(text: &str, alias: &str) -> Op {
-    let record = MailboxRecord {
-        id: MailboxId(0),
-        address: address(text),
-        partition: PartitionId(0),
-        display_name: String::new(),
-        aliases: vec![address(alias)],
-        password_hash: String::new(),
-        quota: NO_QUOTA,
-        suspended: false,
-        permissions: Permissions { send: true, receive: true, login: true },
-        recipients_per_hour: 0,
-        retention: Default::default(),
-        user_forwarding: None,
-        sieve: String::new(),
-        auto_reply: None,
-        send_as: Vec::new(),
-        shares: Vec::new(),
-        filters: Default::default(),
-        revision: String::new(),
-    };
+    let record = MailboxRecord { aliases: vec![address(alias)], ..MailboxRecord::new(address(text)) };
     Op::PutMailbox { record, partitions: 4 }
 }
 

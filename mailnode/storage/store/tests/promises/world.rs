@@ -400,24 +400,9 @@ pub fn domain(name: &str, aliases: &[&str], catch_all: Option<&str>) -> Op {
 pub fn mailbox(text: &str, aliases: &[&str]) -> Op {
     Op::PutMailbox {
         record: MailboxRecord {
-            id: MailboxId(0),
-            address: address(text),
-            partition: PartitionId(0),
-            display_name: String::new(),
             aliases: aliases.iter().map(|alias| address(alias)).collect(),
-            password_hash: String::new(),
-            quota: NO_QUOTA,
-            suspended: false,
-            permissions: Permissions { send: true, receive: true, login: true },
-            recipients_per_hour: 0,
-            retention: Default::default(),
-            user_forwarding: None,
-            sieve: String::new(),
-            auto_reply: None,
-            send_as: Vec::new(),
-            shares: Vec::new(),
-            filters: Default::default(),
             revision: "1".to_owned(),
+            ..MailboxRecord::new(address(text))
         },
         partitions: 4,
     }
