@@ -266,7 +266,26 @@ impl Groups {
             let reason = format!("SMTP parameters need format level {TAGGED_LEVEL}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         }
-        let command = command.encode_at(level);
+        self.send_encoded(group, command.encode_at(level), within).await
+    }
+
+    /// Proposes a change of the directory, with the [extension](Command::encode_extended) of the mailbox that it puts.
+    pub async fn propose_extended(
+        &self,
+        op: Op,
+        extension: &[u8],
+        within: Duration,
+    ) -> Result<Applied, CommandFailure> {
+        let command = self.command(random_command(), op, Bytes::new());
+        self.send_encoded(DIRECTORY, command.encode_extended(self.consensus.level(), extension), within).await
+    }
+
+    async fn send_encoded(
+        &self,
+        group: GroupId,
+        command: Bytes,
+        within: Duration,
+    ) -> Result<Applied, CommandFailure> {
         let answer = self.consensus.propose(group, command, within).await;
         read_scope::expire(group);
         let answer = answer.map_err(unavailable)?;

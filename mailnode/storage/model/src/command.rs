@@ -59,6 +59,17 @@ impl Command {
         self.frame(TAGGED_COMMAND_FORMAT, &tagged::encode_head(self))
     }
 
+    /// Like [`Command::encode_at`], with an [extension](tagged::Lossless::extension) of the mailbox that the command
+    /// puts. It is omitted from other commands and below [`TAGGED_LEVEL`].
+    pub fn encode_extended(&self, level: u32, extension: &[u8]) -> Bytes {
+        let puts_mailbox = matches!(self.op, Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. });
+        if extension.is_empty() || !puts_mailbox || level < TAGGED_LEVEL {
+            return self.encode_at(level);
+        }
+        let head = tagged::extend_head(&tagged::encode_head(self), extension);
+        self.frame(TAGGED_COMMAND_FORMAT, &head.expect("the head was just encoded"))
+    }
+
     fn frame(&self, format: u8, head: &[u8]) -> Bytes {
         let head_len = u32::try_from(head.len()).expect("a command head is far below 4 GiB");
         [&[format][..], &head_len.to_le_bytes(), head, &self.body].concat().into()

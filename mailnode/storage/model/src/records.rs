@@ -35,6 +35,8 @@ pub enum StsMode {
 }
 
 /// An account: an address, its credentials and limits. Lives in the directory; its mail lives in `partition`.
+///
+/// Its fields are final. Further settings are stored in its [extension](crate::tagged::Lossless::extension).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailboxRecord {
     /// Never used again for another mailbox.

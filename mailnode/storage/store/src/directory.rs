@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
@@ -98,6 +99,8 @@ struct Maps {
     sts: HashMap<Domain, StsMode>,
     mailboxes: HashMap<MailboxId, Arc<MailboxRecord>>,
     deleted: HashMap<MailboxId, DeletedMailbox>,
+    /// Only of mailboxes that have one, also of deleted ones.
+    extensions: HashMap<MailboxId, Bytes>,
     /// Only of mailboxes whose mail is sent on.
     forwardings: HashMap<MailboxId, Arc<Forwarding>>,
     /// Only those in force, also of deleted mailboxes.
@@ -262,6 +265,11 @@ impl Directory {
     /// Where the mail of a mailbox is sent on to; none: it is not.
     pub fn forwarding(&self, mailbox: MailboxId) -> Option<Arc<Forwarding>> {
         self.0.read().forwardings.get(&mailbox).cloned()
+    }
+
+    /// The [extension](crate::tagged::Lossless::extension) of a live or deleted mailbox; empty if it has none.
+    pub fn extension(&self, mailbox: MailboxId) -> Bytes {
+        self.0.read().extensions.get(&mailbox).cloned().unwrap_or_default()
     }
 
     /// The forwarding and sender lists of a mailbox's user; `None` if the user never set any.
@@ -554,6 +562,10 @@ impl Maps {
     }
 
     fn set_mailbox(&mut self, id: MailboxId, entry: Option<StoredMailbox>) {
+        match entry.as_ref().and_then(|entry| entry.record.extension()) {
+            Some(extension) => self.extensions.insert(id, Bytes::copy_from_slice(extension)),
+            None => self.extensions.remove(&id),
+        };
         self.deleted.remove(&id);
         self.without_logins.remove(&id);
         if let Some(old) = self.mailboxes.remove(&id) {

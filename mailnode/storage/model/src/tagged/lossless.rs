@@ -13,10 +13,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::{
     Message,
     field::Field,
-    schema::{self, FORWARDING, KEYS, RECORD},
-    wire::{Fields, RawField},
+    schema::{self, EXTENSION, FORWARDING, KEYS, OP, RECORD},
+    wire::{Fields, RawField, WireType, write_field},
 };
-use crate::{CommandError, DkimKey, Forwarding, TAGGED_COMMAND_FORMAT, command};
+use crate::{CommandError, DkimKey, Forwarding, MailboxRecord, TAGGED_COMMAND_FORMAT, command};
 
 /// A record together with the tagged bytes that it was read from, if any. Encoding it gives those bytes back.
 #[derive(Clone)]
@@ -49,6 +49,37 @@ impl<T: Message> Lossless<T> {
         self.tagged =
             Some(merge(original, &before, &after).expect("all three were decoded or encoded before"));
     }
+}
+
+impl Lossless<MailboxRecord> {
+    /// The encoded settings that the record has no fields for, from
+    /// [`Command::encode_extended`](crate::Command::encode_extended). The store does not interpret them.
+    pub fn extension(&self) -> Option<&[u8]> {
+        Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
+    }
+}
+
+/// Adds an extension to the record in a command's head.
+pub(crate) fn extend_head(head: &[u8], extension: &[u8]) -> Result<Vec<u8>, CommandError> {
+    let (kind, _) = Fields::parse(head)?.nested(OP)?.variant()?;
+    extend(head, &[OP, kind, RECORD], extension)
+}
+
+/// Adds an extension to the nested message that the tags in `path` lead to.
+fn extend(message: &[u8], path: &[u32], extension: &[u8]) -> Result<Vec<u8>, CommandError> {
+    let mut out = Vec::new();
+    for field in Fields::parse(message)?.0 {
+        if path.first() == Some(&field.tag) {
+            let payload = extend(field.payload, &path[1..], extension)?;
+            RawField { tag: field.tag, wire_type: field.wire_type, payload: &payload }.write(&mut out);
+        } else {
+            field.write(&mut out);
+        }
+    }
+    if path.is_empty() {
+        write_field(EXTENSION, WireType::LengthDelimited, &mut out, |out| out.extend_from_slice(extension));
+    }
+    Ok(out)
 }
 
 /// Applies the difference between `before` and `after`, which hold only known fields, to `original`.

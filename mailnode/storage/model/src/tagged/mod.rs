@@ -11,6 +11,7 @@ mod macros;
 mod schema;
 mod wire;
 
+pub(crate) use lossless::extend_head;
 pub use lossless::{Lossless, RecordSource};
 pub(crate) use schema::{decode_head, encode_head};
 

@@ -28,13 +28,16 @@ use crate::{
 // Fields of a command's head.
 const ID: u32 = 1;
 const AT: u32 = 2;
-const OP: u32 = 3;
+pub(super) const OP: u32 = 3;
 
 // Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as
 // well.
 pub(super) const RECORD: u32 = 1;
 pub(super) const KEYS: u32 = 2;
 pub(super) const FORWARDING: u32 = 3;
+
+/// The last field of an encoded `MailboxRecord`, which the struct does not have.
+pub(super) const EXTENSION: u32 = 64;
 
 // Directory records. Replicas store them with their unknown fields.
 messages! {

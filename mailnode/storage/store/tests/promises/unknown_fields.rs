@@ -183,6 +183,33 @@ fn unknown_fields_survive_snapshots_and_backups() {
 }
 
 #[test]
+fn the_extension_of_a_mailbox_survives_deletion_and_backups_until_the_next_put() {
+    let (mut node, loaded, id) = (in_memory(), in_memory(), MailboxId(1));
+    run(&mut node, TAGGED_LEVEL, domain("example.org", &[], None));
+    let op = mailbox("alice@example.org", &[]);
+    let put = Command { id: CommandId(100), at: Timestamp(1), op, body: Bytes::new() };
+    assert_eq!(put.encode_extended(TAGGED_LEVEL, b""), put.encode_at(TAGGED_LEVEL));
+    assert_eq!(put.encode_extended(TAGGED_LEVEL - 1, b"later"), put.encode());
+    let extended = put.encode_extended(TAGGED_LEVEL, b"later");
+    assert_eq!(Command::decode(&extended).unwrap(), put);
+    commit(&mut node, 0, TAGGED_LEVEL, extended).unwrap().unwrap();
+    assert_eq!(node.store.directory().extension(id), "later");
+    assert!(tagged_values(&node.store)[1].ends_with(&field(64, b"later".to_vec())));
+
+    let delete = Op::DeleteMailbox { address: address("alice@example.org"), purge_at: Timestamp(4) };
+    run(&mut node, TAGGED_LEVEL, delete);
+    let mut loader = loaded.store.load(0);
+    for StatePair { key, value, .. } in directory_pairs(&node.store) {
+        loader.put(&key, &value).unwrap();
+    }
+    loader.finish(b"position").unwrap();
+    assert_eq!(loaded.store.directory().extension(id), "later");
+
+    run(&mut node, TAGGED_LEVEL, put.op);
+    assert!(node.store.directory().extension(id).is_empty());
+}
+
+#[test]
 fn an_unknown_operation_or_enum_value_stops_the_replica_and_changes_nothing() {
     let mut node = in_memory();
     put_later_records(&mut node, TAGGED_LEVEL);
