@@ -7,12 +7,10 @@ use quorumail_proto::admin::{
     self, ListDeletedMailboxesRequest, ListDeletedRequest, ListDeletedResponse, UndeleteRequest,
     UndeleteResponse,
 };
-use quorumail_store::{
-    Applied, DeletedMailbox, DeletedMessage, MAX_UNDELETED, MailboxRecord, Op, Query, Reply,
-};
+use quorumail_store::{Applied, DeletedMailbox, DeletedMessage, MAX_UNDELETED, Op, Query, Reply};
 use tonic::Status;
 
-use crate::{TIMEOUT, failed, mailbox, unreadable};
+use crate::{TIMEOUT, directory::settings, failed, mailbox, unreadable};
 
 /// Octets of a message that are looked at for sender and subject.
 const HEADER_BYTES: u32 = 8 * 1024;
@@ -80,7 +78,7 @@ pub(crate) async fn mailboxes(
         let mut found: Vec<_> = directory.deleted();
         found.retain(has_it);
         let whole = |one: DeletedMailbox| {
-            let was = Some(as_it_was(&one.record));
+            let was = Some(settings(&directory, &one.record));
             admin::DeletedMailbox { was, ..told(one) }
         };
         return Ok(found.into_iter().map(whole).collect());
@@ -100,30 +98,6 @@ pub(crate) async fn mailboxes(
     let mut deleted: Vec<_> = mailboxes.chain(lists).collect();
     deleted.sort_by_key(|one| one.purge_at);
     Ok(deleted)
-}
-
-/// A mailbox's settings, without its password hash, revision and forwarding.
-pub(crate) fn as_it_was(record: &MailboxRecord) -> admin::Mailbox {
-    admin::Mailbox {
-        address: record.address.to_string(),
-        display_name: record.display_name.clone(),
-        aliases: record.aliases.iter().map(ToString::to_string).collect(),
-        quota_bytes: record.quota.bytes,
-        quota_messages: record.quota.messages,
-        suspended: record.suspended,
-        may_send: record.permissions.send,
-        may_receive: record.permissions.receive,
-        may_login: record.permissions.login,
-        recipients_per_hour: record.recipients_per_hour,
-        retention: crate::retention::to_proto(record.retention),
-        user_forwarding: record.user_forwarding,
-        sieve: record.sieve.clone(),
-        auto_reply: record.auto_reply.as_ref().map(crate::sieve::auto_reply_to_proto),
-        shares: record.shares.iter().map(crate::shares::to_proto).collect(),
-        send_as: record.send_as.iter().map(ToString::to_string).collect(),
-        filters: crate::filter_policy::to_proto(&record.filters),
-        ..Default::default()
-    }
 }
 
 fn told(message: DeletedMessage) -> admin::DeletedMessage {

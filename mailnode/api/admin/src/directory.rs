@@ -14,19 +14,25 @@ use quorumail_access::{
 use quorumail_authentication::{Algorithm, SigningKey};
 use quorumail_consensus::GroupId;
 use quorumail_message::{Address, AddressError, Domain, list::MAX_LIST_LOCAL};
-use quorumail_proto::admin::{
-    self, DirectoryChange, DirectoryEntry, DirectoryResult, DomainEntry, ListEntry, MailboxEntry,
-    directory_change::Change, directory_entry::Entry, directory_result::Code,
+use quorumail_proto::{
+    MailboxSettings,
+    admin::{
+        self, DirectoryChange, DirectoryEntry, DirectoryResult, DomainEntry, ListEntry, MailboxEntry,
+        directory_change::Change, directory_entry::Entry, directory_result::Code,
+    },
+};
+use quorumail_settings::{
+    filter_policy,
+    levels::{hold_back, listed_revision},
 };
 use quorumail_store::{
-    Applied, Directory, DkimAlgorithm, DkimKey, DomainRecord, FORWARDING_LEVEL, FilterPolicy, Forwarding,
-    ListId, ListMember, ListRecord, ListRole, ListSecret, MailboxId, MailboxRecord, Op, PartitionId,
-    Permissions, Posting, Query, Quota, RESTORING_LEVEL, RETIRING_LEVEL, Refusal, Reply, Revision, StsMode,
-    Subscription, TAGGED_LEVEL, Timestamp,
+    Applied, Directory, DkimAlgorithm, DkimKey, DomainRecord, FORWARDING_LEVEL, FilterPolicy, ListId,
+    ListMember, ListRecord, ListRole, ListSecret, MailboxId, MailboxRecord, Op, PartitionId, Posting, Query,
+    RESTORING_LEVEL, RETIRING_LEVEL, Refusal, Reply, StsMode, Subscription, TAGGED_LEVEL, Timestamp,
 };
 use tonic::Status;
 
-use crate::{TIMEOUT, failed, filter_policy, unreadable};
+use crate::{TIMEOUT, failed, unreadable};
 
 /// Changes on their way at a time. They share disk writes, so that many accounts take little longer than one.
 const AT_ONCE: usize = 64;
@@ -36,6 +42,8 @@ const USAGE_BATCH: usize = 1000;
 /// A change that was understood.
 struct Planned {
     op: Op,
+    /// The settings of a mailbox that go into the extension of its record.
+    remainder: MailboxSettings,
     /// Names it touches: changes that share one are made one after the other.
     touches: Vec<String>,
     /// Whether it changes domains, on which changes of mailboxes depend.
@@ -73,80 +81,49 @@ pub(crate) async fn apply(groups: &Groups, changes: Vec<DirectoryChange>) -> Vec
 /// Makes changes that do not depend on each other.
 async fn make(groups: &Groups, round: Vec<(usize, Planned)>, results: &mut [Option<DirectoryResult>]) {
     let mut made = futures::stream::iter(round)
-        .map(|(index, planned)| async move { (index, make_one(groups, planned.op).await) })
+        .map(|(index, planned)| async move { (index, make_one(groups, planned).await) })
         .buffer_unordered(AT_ONCE);
     while let Some((index, result)) = made.next().await {
         results[index] = Some(result);
     }
 }
 
-async fn make_one(groups: &Groups, op: Op) -> DirectoryResult {
+async fn make_one(groups: &Groups, Planned { op, mut remainder, .. }: Planned) -> DirectoryResult {
     let level = groups.consensus.level();
     if matches!(op, Op::RetireList { .. }) && level < RETIRING_LEVEL {
-        let text = "a mailing list can be deleted only after every mailnode runs this version; \
-                    `quorumail status` shows which one does not";
-        return result(Code::NotYet, text.to_owned(), 0);
+        return not_yet("a mailing list can be deleted", 0);
     }
-    let (op, lacks) = at_level(op, level);
-    let made = propose(groups, op).await;
+    let (op, lacks) = at_level(op, &mut remainder, level);
+    let made = propose(groups, op, &remainder.to_extension()).await;
     match lacks {
-        Some(reason) if made.code() == Code::Ok => result(Code::NotYet, reason.to_owned(), made.partition),
+        Some(start) if made.code() == Code::Ok => not_yet(start, made.partition),
         _ => made,
     }
 }
 
-/// The part of a change that every node supports at this format level, and a message about the part that has to wait.
-fn at_level(mut op: Op, level: u32) -> (Op, Option<&'static str>) {
-    let mut lacks = None;
-    if let Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } = &mut op
-        && level < TAGGED_LEVEL
-        && !record.send_as.is_empty()
-    {
-        record.send_as.clear();
-        // The revision differs from the desired one, so the operator sends the change again.
-        record.revision.push('-');
-        lacks = Some(
-            "permissions.sendAs takes effect only after every mailnode runs this version; `quorumail status` shows \
-             which one does not",
-        );
-    }
-    if let Op::PutMailbox { record: MailboxRecord { filters, revision, .. }, .. }
-    | Op::PutForwardingMailbox { record: MailboxRecord { filters, revision, .. }, .. }
-    | Op::PutSigningDomain { record: DomainRecord { filters, revision, .. }, .. } = &mut op
-        && level < TAGGED_LEVEL
-        && !filters.is_empty()
-    {
-        *filters = FilterPolicy::default();
-        revision.push('-');
-        lacks = Some(
-            "filters take effect only after every mailnode runs this version; `quorumail status` shows which one \
-             does not",
-        );
-    }
-    if let Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } = &mut op
-        && level < TAGGED_LEVEL
-        && std::mem::take(&mut record.recipients_per_hour) != 0
-        && lacks.is_none()
-    {
-        record.revision.push('-');
-        lacks = Some(
-            "sendingLimits take effect only after every mailnode runs this version; `quorumail status` shows which one \
-             does not",
-        );
-    }
-    if let Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } = &mut op {
-        lacks = lacks.or(crate::sieve::remove_below_level(record, level));
-        lacks = lacks.or(crate::shares::remove_below_level(record, level));
-        lacks = lacks.or(crate::retention::remove_below_level(record, level));
-        lacks = lacks.or(crate::user_forwarding::remove_below_level(record, level));
-    }
+fn not_yet(start: &str, partition: u32) -> DirectoryResult {
+    let end = "only after every mailnode runs this version; `quorumail status` shows which one does not";
+    result(Code::NotYet, format!("{start} {end}"), partition)
+}
+
+/// The part of a change that every node supports at this format level, and the start of a message about the rest. The
+/// revision of a partial change differs from the desired one, so the operator sends the change again.
+fn at_level(mut op: Op, remainder: &mut MailboxSettings, level: u32) -> (Op, Option<&'static str>) {
+    let lacks = match &mut op {
+        Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } => {
+            hold_back(record, remainder, level)
+        }
+        Op::PutSigningDomain { record, .. } if level < TAGGED_LEVEL && !record.filters.is_empty() => {
+            record.filters = FilterPolicy::default();
+            record.revision.push('-');
+            Some("filters take effect")
+        }
+        _ => None,
+    };
     match op {
-        Op::PutForwardingMailbox { record, partitions, .. } if level < FORWARDING_LEVEL => {
-            // Its mail stays there meanwhile. By its revision nobody takes it for what was wanted.
-            let record = MailboxRecord { revision: format!("{}-", record.revision), ..record };
-            let lacks = "forwarding starts only after every mailnode runs this version; \
-                         `quorumail status` shows which one does not";
-            (Op::PutMailbox { record, partitions }, Some(lacks))
+        Op::PutForwardingMailbox { mut record, partitions, .. } if level < FORWARDING_LEVEL => {
+            record.revision.push('-');
+            (Op::PutMailbox { record, partitions }, Some("forwarding starts"))
         }
         op => (op, lacks),
     }
@@ -175,14 +152,14 @@ pub(crate) async fn expect(groups: &Groups, seconds: u64) -> Result<(), Status> 
     told.await.map(drop).map_err(failed)
 }
 
-async fn propose(groups: &Groups, op: Op) -> DirectoryResult {
+async fn propose(groups: &Groups, op: Op, extension: &[u8]) -> DirectoryResult {
     let opens: Option<fn(MailboxId) -> Op> = match op {
         Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. } => Some(Op::OpenMailbox),
         Op::PutArchivedList { archive: true, .. } => Some(|id| Op::OpenArchive(ListId(id.0))),
         _ => None,
     };
     let deletes = matches!(op, Op::DeleteDomain(_) | Op::DeleteMailbox { .. } | Op::RetireList { .. });
-    match groups.propose(DIRECTORY, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
+    match groups.propose_extended(op, extension, TIMEOUT).await {
         Ok(Applied::Mailbox { id, partition }) => match opens {
             Some(op) => open(groups, op(id), partition).await,
             None => result(Code::Ok, String::new(), partition.0),
@@ -222,6 +199,7 @@ fn result(code: Code, message: String, partition: u32) -> DirectoryResult {
 }
 
 fn plan(change: DirectoryChange, now: Timestamp, partitions: u32) -> Result<Planned, String> {
+    let remainder = MailboxSettings::default();
     match change.change.ok_or("the change is empty")? {
         Change::PutDomain(put) => {
             let sts = match put.sts_mode() {
@@ -242,42 +220,40 @@ fn plan(change: DirectoryChange, now: Timestamp, partitions: u32) -> Result<Plan
             let keys = put.dkim_keys.into_iter().map(dkim_key).collect::<Result<Vec<_>, _>>()?;
             let names = std::iter::once(&record.domain).chain(&record.aliases);
             let touches = names.map(|name| name.as_str().to_owned()).collect();
-            Ok(Planned { op: Op::PutSigningDomain { record, keys, sts }, touches, domains: true })
+            Ok(Planned { op: Op::PutSigningDomain { record, keys, sts }, remainder, touches, domains: true })
         }
         Change::DeleteDomain(delete) => {
             let domain = domain(&delete.domain)?;
             let touches = vec![domain.as_str().to_owned()];
-            Ok(Planned { op: Op::DeleteDomain(domain), touches, domains: true })
+            Ok(Planned { op: Op::DeleteDomain(domain), remainder, touches, domains: true })
         }
         Change::PutMailbox(put) => {
-            let to = put.forward_to.iter().map(|to| address(to)).collect::<Result<Vec<_>, _>>()?;
-            let forwarding = Forwarding { to, keep_copy: put.keep_forwarded };
-            let record = mailbox(put)?;
+            let (record, forwarding, remainder) = quorumail_settings::split(put)?;
             let touches = std::iter::once(&record.address).chain(&record.aliases).map(Address::key).collect();
-            let op = match forwarding.to.as_slice() {
-                [] => Op::PutMailbox { record, partitions },
-                _ => Op::PutForwardingMailbox { record, partitions, forwarding },
+            let op = match forwarding {
+                None => Op::PutMailbox { record, partitions },
+                Some(forwarding) => Op::PutForwardingMailbox { record, partitions, forwarding },
             };
-            Ok(Planned { op, touches, domains: false })
+            Ok(Planned { op, remainder, touches, domains: false })
         }
         Change::PutList(put) => {
             let archive = put.archive;
             let record = mailing_list(put)?;
             let touches = vec![record.address.key()];
             let op = Op::PutArchivedList { record, partitions, archive };
-            Ok(Planned { op, touches, domains: false })
+            Ok(Planned { op, remainder, touches, domains: false })
         }
         Change::DeleteList(delete) => {
             let address = address(&delete.address)?;
             let touches = vec![address.key()];
             let purge_at = purge_at(now, delete.keep_seconds);
-            Ok(Planned { op: Op::RetireList { address, purge_at }, touches, domains: false })
+            Ok(Planned { op: Op::RetireList { address, purge_at }, remainder, touches, domains: false })
         }
         Change::DeleteMailbox(delete) => {
             let address = address(&delete.address)?;
             let touches = vec![address.key()];
             let purge_at = purge_at(now, delete.keep_seconds);
-            Ok(Planned { op: Op::DeleteMailbox { address, purge_at }, touches, domains: false })
+            Ok(Planned { op: Op::DeleteMailbox { address, purge_at }, remainder, touches, domains: false })
         }
     }
 }
@@ -340,30 +316,6 @@ fn list_member(member: admin::ListMember) -> Result<ListMember, String> {
     Ok(ListMember { address: address(&member.address)?, role })
 }
 
-fn mailbox(put: admin::Mailbox) -> Result<MailboxRecord, String> {
-    Ok(MailboxRecord {
-        // Both are chosen by the state machine.
-        id: MailboxId(0),
-        partition: PartitionId(0),
-        address: address(&put.address)?,
-        display_name: put.display_name,
-        aliases: put.aliases.iter().map(|alias| address(alias)).collect::<Result<_, _>>()?,
-        password_hash: put.password_hash,
-        quota: Quota { bytes: put.quota_bytes, messages: put.quota_messages },
-        suspended: put.suspended,
-        permissions: Permissions { send: put.may_send, receive: put.may_receive, login: put.may_login },
-        recipients_per_hour: put.recipients_per_hour,
-        retention: crate::retention::from_proto(put.retention),
-        user_forwarding: put.user_forwarding,
-        sieve: crate::sieve::checked_script(put.sieve)?,
-        auto_reply: put.auto_reply.map(crate::sieve::auto_reply).transpose()?,
-        send_as: put.send_as.iter().map(|sender| address(sender)).collect::<Result<_, _>>()?,
-        shares: put.shares.into_iter().map(crate::shares::from_proto).collect::<Result<_, _>>()?,
-        filters: filter_policy::from_proto(put.filters)?,
-        revision: put.revision,
-    })
-}
-
 /// A key is tried before it is kept: one that cannot sign would be found out with the first message only.
 fn dkim_key(key: admin::DkimKey) -> Result<DkimKey, String> {
     let (algorithm, signs) = match key.algorithm() {
@@ -385,22 +337,10 @@ fn domain(text: &str) -> Result<Domain, String> {
     text.parse().map_err(|error: AddressError| format!("{text:?}: {error}"))
 }
 
-/// The revision of a mailbox. If an older node dropped its `send_as`, `filters` or sending limit, it is altered so that
-/// the operator puts it again.
-fn listed_revision(record: &MailboxRecord) -> String {
-    let fingerprint = Revision::parse(&record.revision).fingerprint;
-    if (fingerprint.ends_with(Revision::SEND_AS_SUFFIX) && record.send_as.is_empty())
-        || (fingerprint.contains(Revision::SENDING_LIMIT_MARK) && record.recipients_per_hour == 0)
-        || crate::sieve::was_dropped(fingerprint, record)
-        || crate::shares::were_dropped(fingerprint, record)
-        || crate::retention::was_dropped(fingerprint, record)
-        || crate::user_forwarding::was_dropped(fingerprint, record)
-        || filter_policy::was_dropped(&record.revision, &record.filters)
-    {
-        format!("{}-", record.revision)
-    } else {
-        record.revision.clone()
-    }
+/// The settings of a live or deleted mailbox, without its password hash and revision.
+pub(crate) fn settings(directory: &Directory, record: &MailboxRecord) -> MailboxSettings {
+    let forwarding = directory.forwarding(record.id);
+    quorumail_settings::join(record, forwarding.as_deref(), &directory.extension(record.id))
 }
 
 /// Everything in the directory, domains first.
@@ -422,7 +362,7 @@ pub(crate) fn list(directory: &Directory) -> Vec<DirectoryEntry> {
     let entries = mailboxes.iter().map(|record| {
         Entry::Mailbox(MailboxEntry {
             address: record.address.to_string(),
-            revision: listed_revision(record),
+            revision: listed_revision(record, &directory.extension(record.id)),
             partition: record.partition.0,
             aliases: record.aliases.iter().map(ToString::to_string).collect(),
             lists_aliases: true,
@@ -479,7 +419,13 @@ pub(crate) async fn usage(
 
 #[cfg(test)]
 mod tests {
+    use quorumail_store::Forwarding;
+
     use super::*;
+
+    fn at_level(op: Op, level: u32) -> (Op, Option<&'static str>) {
+        super::at_level(op, &mut MailboxSettings::default(), level)
+    }
 
     fn put(address: &str, aliases: &[&str]) -> DirectoryChange {
         let aliases = aliases.iter().map(|alias| (*alias).to_owned()).collect();
@@ -570,9 +516,9 @@ mod tests {
     fn a_mailbox_whose_send_as_an_older_node_dropped_is_listed_as_outdated() {
         let is_current = |revision: &str, send_as: Vec<String>| {
             let (address, revision) = ("alice@example.org".to_owned(), revision.to_owned());
-            let record =
-                mailbox(admin::Mailbox { address, revision, send_as, ..Default::default() }).unwrap();
-            listed_revision(&record) == record.revision
+            let put = admin::Mailbox { address, revision, send_as, ..Default::default() };
+            let (record, ..) = quorumail_settings::split(put).unwrap();
+            listed_revision(&record, &[]) == record.revision
         };
         assert!(is_current("r1-0@tenant", Vec::new()));
         assert!(is_current("r1-0+send-as@tenant", vec!["team@example.org".to_owned()]));

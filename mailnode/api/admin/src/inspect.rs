@@ -9,15 +9,15 @@ use quorumail_access::{
 };
 use quorumail_message::Address;
 use quorumail_proto::admin::{
-    self, AddressState, GetAddressesRequest, GetAddressesResponse,
+    AddressState, GetAddressesRequest, GetAddressesResponse,
     address_state::Kind,
     inspect_server::{Inspect, InspectServer},
     mailing_list,
 };
-use quorumail_store::{Directory, MailboxRecord, Posting, Resolution};
+use quorumail_store::{Directory, Posting, Resolution};
 use tonic::{Request, Response, Status};
 
-use crate::{deleted_mail::as_it_was, unreadable};
+use crate::{directory::settings, unreadable};
 
 /// Addresses in one request.
 const MAX_ADDRESSES: usize = 1000;
@@ -82,19 +82,6 @@ impl Inspect for InspectService {
             addresses: addresses.iter().map(|address| self.state(&directory, address)).collect(),
             expects_accounts: directory.lacks_accounts(groups::now()),
         }))
-    }
-}
-
-fn settings(directory: &Directory, record: &MailboxRecord) -> admin::Mailbox {
-    let forwarding = directory.forwarding(record.id);
-    admin::Mailbox {
-        forward_to: forwarding
-            .iter()
-            .flat_map(|forwarding| &forwarding.to)
-            .map(ToString::to_string)
-            .collect(),
-        keep_forwarded: forwarding.is_some_and(|forwarding| forwarding.keep_copy),
-        ..as_it_was(record)
     }
 }
 

@@ -10,7 +10,6 @@ mod deleted_mail;
 pub mod desk;
 mod directory;
 mod export;
-mod filter_policy;
 pub mod growth;
 mod import;
 pub mod inspect;
@@ -23,14 +22,10 @@ mod ordered_import;
 pub mod quarantine;
 mod queue;
 pub mod reports;
-mod retention;
-mod shares;
 pub mod sharing;
-mod sieve;
 pub mod sso;
 mod status;
 pub mod trace;
-mod user_forwarding;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! The gRPC contracts of a mailnode: [`admin`] (operator, CLI and `quorumail dev` to mailnode) and [`peer`]
-//! (mailnode to mailnode). Only the generated code lives here; what the calls mean is told in the `.proto` files.
+//! (mailnode to mailnode). The `.proto` files document the calls.
 #![allow(missing_docs, unreachable_pub, clippy::all)]
 
 /// Operator, CLI and `quorumail dev` to mailnode; port 9443.
@@ -18,3 +18,6 @@ pub mod trace {
 }
 
 mod secret;
+mod settings;
+
+pub use settings::MailboxSettings;

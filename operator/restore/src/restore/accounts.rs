@@ -12,12 +12,17 @@ use quorumail_client::{
 };
 use quorumail_core::directory::BATCH;
 use quorumail_message::{Address, Domain};
-use quorumail_proto::admin::{
-    self, DirectoryChange, directory_change::Change, directory_result::Code, list_member::Role, mailing_list,
+use quorumail_proto::{
+    MailboxSettings,
+    admin::{
+        self, DirectoryChange, directory_change::Change, directory_result::Code, list_member::Role,
+        mailing_list,
+    },
 };
+use quorumail_settings::filter_policy;
 use quorumail_store::{
-    DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Forwarding, ListMember, ListRecord, ListRole,
-    MailboxRecord, Posting, Share, StsMode, Subscription,
+    DkimAlgorithm, DkimKey, DomainRecord, ListMember, ListRecord, ListRole, MailboxRecord, Posting, StsMode,
+    Subscription,
 };
 
 use super::{
@@ -103,10 +108,9 @@ async fn make_missing(
     }
     let made = put(admin, domains, &mut refused, tally).await?;
     tally.add(|restored| restored.domains += made);
-    let mailboxes = missing.into_iter().map(|record| {
-        let forwarding = parts.forwardings.get(&record.id).map(AsRef::as_ref);
-        put_mailbox(record, revision(request, &record.revision), forwarding, request.locked)
-    });
+    let mailboxes = missing
+        .into_iter()
+        .map(|record| put_mailbox(parts, record, revision(request, &record.revision), request.locked));
     let made = put(admin, mailboxes.collect(), &mut refused, tally).await?;
     tally.add(|restored| restored.accounts += made);
     for list in lists {
@@ -320,7 +324,7 @@ fn put_domain(
         aliases: record.aliases.iter().map(ToString::to_string).collect(),
         catch_all: record.catch_all.as_ref().map(ToString::to_string).unwrap_or_default(),
         revision,
-        filters: filter_policy(&record.filters),
+        filters: filter_policy::to_proto(&record.filters),
         dkim_keys: keys.iter().map(dkim_key).collect(),
         sts_mode: match sts {
             None => admin::StsMode::None,
@@ -330,16 +334,6 @@ fn put_domain(
         .into(),
     };
     DirectoryChange { change: Some(Change::PutDomain(domain)) }
-}
-
-fn filter_policy(policy: &FilterPolicy) -> Option<admin::FilterPolicy> {
-    let FilterPolicy { junk, quarantine, reject, allow, deny } = policy.clone();
-    (!policy.is_empty()).then_some(admin::FilterPolicy { junk, quarantine, reject, allow, deny })
-}
-
-fn share(share: &Share) -> admin::Share {
-    let Share { grantee, folder, rights, send_as, selected } = share.clone();
-    admin::Share { grantee: grantee.to_string(), folder, rights: rights.to_string(), send_as, selected }
 }
 
 fn dkim_key(key: &DkimKey) -> admin::DkimKey {
@@ -394,47 +388,23 @@ fn put_list(record: &ListRecord, revision: String, archive: bool, locked: bool) 
     DirectoryChange { change: Some(Change::PutList(list)) }
 }
 
-/// One that is locked sends nothing on.
-fn put_mailbox(
-    record: &MailboxRecord,
-    revision: String,
-    forwarding: Option<&Forwarding>,
-    locked: bool,
-) -> DirectoryChange {
-    let limit = |limit: u64| if locked { 0 } else { limit };
-    let forwarding = forwarding.filter(|_| !locked);
-    let mailbox = admin::Mailbox {
-        address: record.address.to_string(),
-        display_name: record.display_name.clone(),
-        aliases: record.aliases.iter().map(ToString::to_string).collect(),
-        password_hash: record.password_hash.clone(),
-        quota_bytes: limit(record.quota.bytes),
-        quota_messages: limit(record.quota.messages),
-        suspended: record.suspended,
-        may_send: record.permissions.send && !locked,
-        may_receive: record.permissions.receive && !locked,
-        may_login: record.permissions.login && !locked,
-        recipients_per_hour: record.recipients_per_hour,
-        user_forwarding: record.user_forwarding,
-        retention: (!locked && !record.retention.is_off()).then_some(admin::Retention {
-            trash_seconds: record.retention.trash_seconds,
-            junk_seconds: record.retention.junk_seconds,
-            archive_seconds: record.retention.archive_seconds,
-        }),
-        sieve: if locked { String::new() } else { record.sieve.clone() },
-        auto_reply: record.auto_reply.as_ref().filter(|_| !locked).map(|reply| admin::AutoReply {
-            subject: reply.subject.clone(),
-            text: reply.text.clone(),
-            start: reply.start.map(|start| start.0),
-            end: reply.end.map(|end| end.0),
-        }),
-        shares: record.shares.iter().filter(|_| !locked).map(share).collect(),
-        send_as: record.send_as.iter().filter(|_| !locked).map(ToString::to_string).collect(),
-        revision,
-        filters: filter_policy(&record.filters).filter(|_| !locked),
-        forward_to: forwarding.into_iter().flat_map(|to| &to.to).map(ToString::to_string).collect(),
-        keep_forwarded: forwarding.is_some_and(|to| to.keep_copy),
-    };
+/// A locked mailbox has no permissions, and no setting that could send, share, refuse or delete its mail.
+fn put_mailbox(parts: &Parts, record: &MailboxRecord, revision: String, locked: bool) -> DirectoryChange {
+    let forwarding = parts.forwardings.get(&record.id).map(AsRef::as_ref);
+    let extension = parts.extensions.get(&record.id).cloned().unwrap_or_default();
+    let mut settings = quorumail_settings::join(record, forwarding, &extension);
+    if locked {
+        settings = MailboxSettings {
+            address: settings.address,
+            display_name: settings.display_name,
+            aliases: settings.aliases,
+            suspended: settings.suspended,
+            recipients_per_hour: settings.recipients_per_hour,
+            user_forwarding: settings.user_forwarding,
+            ..Default::default()
+        };
+    }
+    let mailbox = MailboxSettings { password_hash: record.password_hash.clone(), revision, ..settings };
     DirectoryChange { change: Some(Change::PutMailbox(mailbox)) }
 }
 
@@ -476,6 +446,7 @@ mod tests {
             sts: BTreeMap::new(),
             mailboxes: vec![part],
             forwardings: BTreeMap::new(),
+            extensions: BTreeMap::new(),
             lists: Vec::new(),
         }
     }

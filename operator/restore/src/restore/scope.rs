@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use quorumail_backup::{BackupId, Manifest};
 use quorumail_client::probe_mailbox::is_made_by_probe;
 use quorumail_message::Domain;
@@ -116,6 +117,8 @@ pub(super) struct Parts {
     pub(super) mailboxes: Vec<Part>,
     /// Where the mail of these goes besides.
     pub(super) forwardings: BTreeMap<MailboxId, Arc<Forwarding>>,
+    /// The extensions of their records.
+    pub(super) extensions: BTreeMap<MailboxId, Bytes>,
     /// Mailing lists.
     pub(super) lists: Vec<Arc<ListRecord>>,
 }
@@ -188,6 +191,7 @@ pub(super) fn parts(
     }
     let forwardings =
         mailboxes.iter().filter_map(|record| Some((record.id, directory.forwarding(record.id)?))).collect();
+    let extensions = mailboxes.iter().map(|record| (record.id, directory.extension(record.id))).collect();
     let part = |record: Arc<MailboxRecord>| {
         let to = request.into.clone().unwrap_or_else(|| record.address.to_string());
         Part {
@@ -221,6 +225,7 @@ pub(super) fn parts(
         keys: keys.collect(),
         sts: sts.collect(),
         forwardings,
+        extensions,
         domains,
         mailboxes: mailboxes.into_iter().map(part).chain(archives).collect(),
         lists,

@@ -1,13 +1,14 @@
 //! Converts the spam settings of domains and mailboxes between the admin API and the directory.
 
 use quorumail_message::{Address, Domain};
+use quorumail_model::{FilterPolicy, Revision};
 use quorumail_proto::admin;
-use quorumail_store::{FilterPolicy, Revision};
 
 /// Most entries of one sender list.
 const MAX_SENDERS: usize = 1000;
 
-pub(crate) fn from_proto(policy: Option<admin::FilterPolicy>) -> Result<FilterPolicy, String> {
+/// Validates the settings. The error is a message for the administrator.
+pub fn from_proto(policy: Option<admin::FilterPolicy>) -> Result<FilterPolicy, String> {
     let admin::FilterPolicy { junk, quarantine, reject, allow, deny } = policy.unwrap_or_default();
     Ok(FilterPolicy {
         junk,
@@ -18,13 +19,14 @@ pub(crate) fn from_proto(policy: Option<admin::FilterPolicy>) -> Result<FilterPo
     })
 }
 
-pub(crate) fn to_proto(policy: &FilterPolicy) -> Option<admin::FilterPolicy> {
+/// `None` if the policy overrides nothing.
+pub fn to_proto(policy: &FilterPolicy) -> Option<admin::FilterPolicy> {
     let FilterPolicy { junk, quarantine, reject, allow, deny } = policy.clone();
     (!policy.is_empty()).then_some(admin::FilterPolicy { junk, quarantine, reject, allow, deny })
 }
 
 /// Whether an older node stored the record without the settings that its revision announces.
-pub(crate) fn was_dropped(revision: &str, policy: &FilterPolicy) -> bool {
+pub fn was_dropped(revision: &str, policy: &FilterPolicy) -> bool {
     policy.is_empty() && Revision::parse(revision).fingerprint.contains(Revision::FILTERS_MARK)
 }
 
