@@ -20,6 +20,8 @@ pub struct Owner {
     namespace: Option<String>,
     /// The names of a domain that this owner has not proven to own.
     unverified: Vec<String>,
+    /// See [`Owner::extension`].
+    extension: Vec<u8>,
 }
 
 impl fmt::Debug for Owner {
@@ -28,6 +30,9 @@ impl fmt::Debug for Owner {
         tuple.field(&self.namespace);
         if !self.unverified.is_empty() {
             tuple.field(&self.unverified);
+        }
+        if !self.extension.is_empty() {
+            tuple.field(&self.extension);
         }
         tuple.finish()
     }
@@ -42,13 +47,25 @@ impl PartialEq for Owner {
 impl Owner {
     /// The owner in `namespace`; `None` stands for the MailCluster's own namespace.
     pub fn new(namespace: Option<String>) -> Self {
-        Self { namespace, unverified: Vec::new() }
+        Self { namespace, ..Self::default() }
     }
 
     /// The same owner, of a domain whose names `unverified` it has not proven to own.
     #[must_use]
     pub fn with_unverified(self, unverified: Vec<String>) -> Self {
         Self { unverified, ..self }
+    }
+
+    /// The same owner, of a mailbox with this [extension](Self::extension).
+    #[must_use]
+    pub fn with_extension(self, extension: Vec<u8>) -> Self {
+        Self { extension, ..self }
+    }
+
+    /// The encoded [settings](quorumail_proto::MailboxSettings) that a `DesiredMailbox` has no fields for. They are kept
+    /// here because the owner is the only part of that released struct that can grow without breaking callers.
+    pub fn extension(&self) -> &[u8] {
+        &self.extension
     }
 
     /// Whether the ownership of this name of the domain is verified.
@@ -80,6 +97,7 @@ impl Owner {
         is_owned.then(|| Self {
             namespace: namespace.filter(|namespace| !namespace.is_empty()).map(str::to_owned),
             unverified: unverified.into_iter().map(str::to_owned).collect(),
+            extension: Vec::new(),
         })
     }
 

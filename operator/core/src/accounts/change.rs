@@ -119,16 +119,7 @@ impl Rights {
 
     /// Those that a plan would put.
     pub(super) fn of_desired(mailbox: &DesiredMailbox) -> Self {
-        Self {
-            send: mailbox.may_send,
-            receive: mailbox.may_receive,
-            login: mailbox.may_login,
-            send_as: lower(&mailbox.send_as),
-            aliases: lower(&mailbox.aliases),
-            forward_to: lower(&mailbox.forward_to),
-            shares: mailbox.shares.clone(),
-            user_forwarding: UserForwarding::of(mailbox.user_forwarding),
-        }
+        Self::of_directory(&mailbox.settings())
     }
 
     fn of_directory(mailbox: &admin::Mailbox) -> Self {

@@ -18,7 +18,10 @@ use quorumail_crds::{
 
 use super::{lists::judge_lists, shares, unresolved};
 use crate::{
-    directory::{Credential, Desired, DesiredDomain, DesiredMailbox, DkimKey, Listing},
+    directory::{
+        Credential, Desired, DesiredDomain, DesiredMailbox, DkimKey, Listing,
+        settings::{self, Defaults},
+    },
     tenancy::{Tenancy, taken},
     verification::Verification,
 };
@@ -58,12 +61,8 @@ pub struct Plan {
     pub lacking: BTreeMap<String, Observed>,
     /// Of tenants' MailDomains, by uid. Filled by [`verify`](crate::verification::verify).
     pub verifications: BTreeMap<String, Verification>,
-    /// Limits of mailboxes that have none of their own, by domain.
-    default_quotas: BTreeMap<String, Quota>,
-    /// Retention of mailboxes that have none of their own, by domain.
-    default_retentions: BTreeMap<String, quorumail_crds::retention::Retention>,
-    /// `allowUserForwarding` of mailboxes that have none of their own, by domain.
-    default_user_forwarding: BTreeMap<String, bool>,
+    /// The settings that mailboxes inherit, by domain.
+    defaults: BTreeMap<String, Defaults>,
     /// Who has each domain and alias of a domain.
     domains: Claims,
     /// Who has each address of a mailbox or a mailing list.
@@ -73,7 +72,7 @@ pub struct Plan {
 impl Plan {
     /// The limits of the domain of an address.
     pub fn default_quota(&self, address: &str) -> Option<&Quota> {
-        self.default_quotas.get(domain_of(address))
+        self.defaults.get(domain_of(address))?.quota.as_ref()
     }
 
     /// Leaves the domains of other namespaces as the mailnodes have them: for an operator that does not see what is asked for there.
@@ -306,14 +305,8 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
             });
         }
         // Also where it does without an alias: its mailboxes must not be without limits.
-        if let Some(quota) = domain.spec.default_quota.as_ref().filter(|_| is_its_own) {
-            plan.default_quotas.insert(wanted.domain.clone(), quota.clone());
-        }
-        if let Some(retention) = domain.spec.default_retention.as_ref().filter(|_| is_its_own) {
-            plan.default_retentions.insert(wanted.domain.clone(), retention.clone());
-        }
-        if let Some(is_allowed) = domain.spec.allow_user_forwarding.filter(|_| is_its_own) {
-            plan.default_user_forwarding.insert(wanted.domain.clone(), is_allowed);
+        if is_its_own {
+            plan.defaults.insert(wanted.domain.clone(), Defaults::of(&domain.spec));
         }
         // Its keys cannot be told for now: it goes on with those that the mailnodes have.
         let is_unsigned = signing.is_none() && seen.listing.domains.contains_key(&wanted.domain);
@@ -557,13 +550,9 @@ fn judge_mailbox(
             return Verdict::Blocked(Observed::no(kind::READY, reason::PENDING, text));
         }
     };
-    let quota = plan.default_quota(&address);
-    let mut wanted = DesiredMailbox::new(&mailbox.spec, owner.clone(), credential, quota);
-    wanted.user_forwarding =
-        wanted.user_forwarding.or(plan.default_user_forwarding.get(domain_of(&address)).copied());
-    if mailbox.spec.retention.is_none() {
-        wanted.retention = crate::retention::to_proto(plan.default_retentions.get(domain_of(&address)));
-    }
+    let defaults = plan.defaults.get(domain_of(&address));
+    let settings = settings::from_spec(&mailbox.spec, defaults.unwrap_or(&Defaults::default()));
+    let mut wanted = DesiredMailbox::from_settings(settings, owner.clone(), credential);
     let mut lacks = None;
     wanted.aliases.retain(|alias| {
         let domain = domain_of(alias);

@@ -1,3 +1,13 @@
+use std::collections::BTreeSet;
+
+use argon2::Argon2;
+use quorumail_client::ownership::Owner;
+use quorumail_crds::MailboxSpec;
+use quorumail_proto::{
+    MailboxSettings,
+    admin::{self, directory_change::Change},
+};
+
 use super::*;
 
 const SHA512_CRYPT: &str = "$6$hUqr4xybvxRgEDYA$WQBuXjosWTZ1NjF0fioHoQA3bx3qayDYHH6efPWCQXh2N5A6ahkZhW/KlEtXi5SJ9dr84syLay3BKCTo31AXE0";
@@ -135,6 +145,18 @@ fn a_forwarding_is_put_when_it_comes_when_it_changes_and_when_it_goes() {
 }
 
 #[test]
+fn a_setting_without_a_field_is_kept_and_changes_the_revision() {
+    let [unset, one, other] = ["", "a", "b"].map(|value| {
+        // `DesiredMailbox` has no such field.
+        let settings = MailboxSettings { revision: value.into(), ..mailbox("a@x.org", "secret").settings() };
+        let desired = DesiredMailbox::from_settings(settings.clone(), Owner::default(), Credential::None);
+        assert_eq!(desired.settings(), settings);
+        key().mailbox(&desired)
+    });
+    assert!(!unset.contains('+') && one.ends_with("+ext(3)") && one != other, "{unset} {one} {other}");
+}
+
+#[test]
 fn removals_come_first_and_domains_after_their_mailboxes() {
     let before = listing(&desired(&["old.org"], &["a@old.org"]));
     let mut wanted = desired(&["x.org"], &[]);
@@ -241,7 +263,7 @@ fn hashes_in_known_formats_are_passed_on() {
         "$argon2id$v=19$m=65536,t=3,p=1$jPgxJQEB9ByVzR9y6FDJZA$VJPknHd1NgU16/mBx32rAlhQzvtsXqq2GOz08/HU8nM";
     let bcrypt = format!("$2b$12${}", "a".repeat(53));
     for hash in [argon2, SHA512_CRYPT, bcrypt.as_str()] {
-        assert_eq!(Credential::from_secret(hash.as_bytes()), Ok(Credential::Hash(Hidden(hash.to_owned()))));
+        assert_eq!(Credential::from_secret(hash.as_bytes()), Ok(Credential::Hash(hash.to_owned().into())));
     }
     for password in ["$6", "$2b$short", "$100 bill", "{plain}"] {
         assert!(

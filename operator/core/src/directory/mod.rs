@@ -1,0 +1,22 @@
+//! Computes the changes that bring the mailnodes' directory to the state that the resources describe.
+//!
+//! Pure, except for the salt of a password hash. [`Desired`] is compared with a [`Listing`] by revision, an opaque
+//! fingerprint that is stored with every entry. Equal revisions need no change, so a resynchronisation hashes no
+//! password twice.
+
+mod credential;
+mod desired;
+mod revision;
+pub mod settings;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use credential::hash_of_random;
+pub use credential::{
+    Credential, CredentialError, HASHERS, Hasher, Hidden, MAX_CREDENTIAL, rest, with_hasher,
+};
+pub use desired::{Desired, DesiredDomain, DesiredList, DesiredMailbox, DkimKey};
+pub use quorumail_client::admin::Listing;
+pub use revision::FingerprintKey;
+pub use steps::{BATCH, Orphans, Step, batches, diff};

@@ -1,0 +1,222 @@
+//! The steps from a listing of the directory to the desired state, and their form in the admin API.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use quorumail_client::ownership::{REVISION_PREFIX, domain_of};
+use quorumail_crds::maildomain::MtaStsMode;
+use quorumail_proto::{
+    MailboxSettings,
+    admin::{self, DirectoryChange, directory_change::Change},
+};
+
+use super::{Desired, DesiredDomain, DesiredList, DesiredMailbox, DkimKey, FingerprintKey, Hasher, Listing};
+
+/// Changes that are sent in one call.
+pub const BATCH: usize = 200;
+/// A mailbox with more shares is sent alone, so that a batch stays within the size of a request.
+const MAX_BATCHED_SHARES: usize = 20;
+/// So does a mailbox whose Sieve script and automatic reply are longer.
+const MAX_BATCHED_TEXT_BYTES: usize = 16 << 10;
+
+/// What to do with entries that were put from resources which are not there any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Orphans {
+    /// Removes domains that have no mailbox; mailboxes stay. The operator's choice: deletion of a Mailbox comes through
+    /// its finalizer, and a missing object alone never takes an account away.
+    RemoveEmptyDomains,
+    /// Removes all; what mailboxes and lists have is kept for this many seconds. For `quorumail dev`, where files are all there is.
+    RemoveAll {
+        /// Seconds for which it is kept.
+        keep_seconds: u64,
+    },
+}
+
+/// One thing to tell the mailnodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Makes or changes a domain.
+    PutDomain(DesiredDomain),
+    /// Makes or changes a mailbox.
+    PutMailbox(Box<DesiredMailbox>),
+    /// Removes a mailbox.
+    DeleteMailbox {
+        /// Its address.
+        address: String,
+        /// Seconds for which its mail is kept.
+        keep_seconds: u64,
+    },
+    /// Makes or changes a mailing list.
+    PutList(Box<DesiredList>),
+    /// Removes a mailing list.
+    DeleteList {
+        /// Its address.
+        address: String,
+        /// Seconds for which all that it has is kept.
+        keep_seconds: u64,
+    },
+    /// Removes a domain.
+    DeleteDomain(String),
+}
+
+impl Step {
+    /// The domain or address that it is about.
+    pub fn subject(&self) -> &str {
+        match self {
+            Self::PutDomain(domain) => &domain.domain,
+            Self::PutMailbox(mailbox) => &mailbox.address,
+            Self::DeleteMailbox { address, .. } | Self::DeleteList { address, .. } => address,
+            Self::PutList(list) => &list.address,
+            Self::DeleteDomain(domain) => domain,
+        }
+    }
+
+    /// What is sent. Hashes the password where there is one: call it off the async threads.
+    pub fn to_change(
+        &self,
+        key: &FingerprintKey,
+        hasher: &mut Hasher,
+    ) -> Result<DirectoryChange, argon2::Error> {
+        self.to_update(key, hasher, &HashMap::new())
+    }
+
+    /// The addresses of the mailboxes that these steps put.
+    pub fn mailboxes(steps: &[Self]) -> Vec<String> {
+        let puts = steps.iter().filter(|step| matches!(step, Self::PutMailbox(_)));
+        puts.map(|step| step.subject().to_owned()).collect()
+    }
+
+    /// As [`Self::to_change`], given the `hashes` that the mailnodes hold by address. An unchanged password keeps its
+    /// hash, because another hash ends a password that the user or the support desk has set.
+    pub fn to_update(
+        &self,
+        key: &FingerprintKey,
+        hasher: &mut Hasher,
+        hashes: &HashMap<String, String>,
+    ) -> Result<DirectoryChange, argon2::Error> {
+        let change = match self {
+            Self::PutDomain(domain) => Change::PutDomain(admin::Domain {
+                domain: domain.domain.clone(),
+                aliases: domain.aliases.clone(),
+                catch_all: domain.catch_all.clone().unwrap_or_default(),
+                revision: key.domain(domain),
+                filters: domain.filters.clone(),
+                dkim_keys: domain.keys.iter().map(DkimKey::to_proto).collect(),
+                sts_mode: match domain.sts {
+                    None => admin::StsMode::None,
+                    Some(MtaStsMode::Testing) => admin::StsMode::Testing,
+                    Some(MtaStsMode::Enforce) => admin::StsMode::Enforce,
+                }
+                .into(),
+            }),
+            Self::PutMailbox(mailbox) => Change::PutMailbox(MailboxSettings {
+                password_hash: mailbox
+                    .credential
+                    .rehashed(hashes.get(&mailbox.address).map(String::as_str), hasher)?,
+                revision: key.mailbox(mailbox),
+                ..mailbox.settings()
+            }),
+            Self::DeleteMailbox { address, keep_seconds } => Change::DeleteMailbox(admin::DeleteMailbox {
+                address: address.clone(),
+                keep_seconds: *keep_seconds,
+            }),
+            Self::PutList(list) => Change::PutList(list.to_proto(key.list(list))),
+            Self::DeleteList { address, keep_seconds } => Change::DeleteList(admin::DeleteList {
+                address: address.clone(),
+                keep_seconds: *keep_seconds,
+            }),
+            Self::DeleteDomain(domain) => {
+                Change::DeleteDomain(admin::DeleteDomain { domain: domain.clone() })
+            }
+        };
+        Ok(DirectoryChange { change: Some(change) })
+    }
+}
+
+/// What has to be said so that the directory holds what is desired, in the order in which it has to be said: removals
+/// free names that others may take, and a domain comes before its mailboxes.
+pub fn diff(desired: &Desired, listing: &Listing, key: &FingerprintKey, orphans: Orphans) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let mut going = BTreeMap::new();
+    for (address, keep_seconds) in &desired.remove_mailboxes {
+        if listing.mailboxes.contains_key(address) && !desired.mailboxes.contains_key(address) {
+            going.insert(address, *keep_seconds);
+        }
+    }
+    if let Orphans::RemoveAll { keep_seconds } = orphans {
+        for (address, entry) in &listing.mailboxes {
+            if entry.revision.starts_with(REVISION_PREFIX) && !desired.mailboxes.contains_key(address) {
+                going.entry(address).or_insert(keep_seconds);
+            }
+        }
+    }
+    let orphaned = |revision: &str| match orphans {
+        Orphans::RemoveAll { keep_seconds } if revision.starts_with(REVISION_PREFIX) => Some(keep_seconds),
+        _ => None,
+    };
+    let going_lists: BTreeMap<&String, u64> = listing
+        .lists
+        .iter()
+        .filter(|(address, _)| !desired.lists.contains_key(*address))
+        .filter_map(|(address, entry)| {
+            let named = desired.remove_lists.get(address).copied();
+            Some((address, named.or_else(|| orphaned(&entry.revision))?))
+        })
+        .collect();
+    let staying = listing.mailboxes.keys().filter(|address| !going.contains_key(address));
+    let lists = listing.lists.keys().filter(|address| !going_lists.contains_key(address));
+    let staying = staying.chain(lists).chain(desired.lists.keys());
+    let in_use: BTreeSet<&str> =
+        staying.chain(desired.mailboxes.keys()).map(|address| domain_of(address)).collect();
+    let gone = |domain: &String, revision: &str| {
+        let orphan = revision.starts_with(REVISION_PREFIX) && !in_use.contains(domain.as_str());
+        let named = desired.domains.contains_key(domain) || desired.leave_domains.contains(domain);
+        !named && (desired.remove_domains.contains(domain) || orphan)
+    };
+    let going_domains: Vec<_> = listing
+        .domains
+        .iter()
+        .filter(|(domain, entry)| gone(domain, &entry.revision))
+        .map(|(d, _)| d.clone())
+        .collect();
+
+    let of_going = |address: &&String| going_domains.iter().any(|domain| domain_of(address) == domain);
+    for address in listing.probes.iter().filter(of_going) {
+        steps.push(Step::DeleteMailbox { address: address.clone(), keep_seconds: 0 });
+    }
+    for (address, keep_seconds) in going {
+        steps.push(Step::DeleteMailbox { address: address.clone(), keep_seconds });
+    }
+    for (address, keep_seconds) in going_lists {
+        steps.push(Step::DeleteList { address: address.clone(), keep_seconds });
+    }
+    steps.extend(going_domains.into_iter().map(Step::DeleteDomain));
+    for (name, domain) in &desired.domains {
+        if listing.domains.get(name).is_none_or(|entry| entry.revision != key.domain(domain)) {
+            steps.push(Step::PutDomain(domain.clone()));
+        }
+    }
+    for (address, mailbox) in &desired.mailboxes {
+        if listing.mailboxes.get(address).is_none_or(|entry| entry.revision != key.mailbox(mailbox)) {
+            steps.push(Step::PutMailbox(Box::new(mailbox.clone())));
+        }
+    }
+    for (address, list) in &desired.lists {
+        if listing.lists.get(address).is_none_or(|entry| entry.revision != key.list(list)) {
+            steps.push(Step::PutList(Box::new(list.clone())));
+        }
+    }
+    steps
+}
+
+/// Batches of steps for one call each: a list may be as large as many mailboxes, and goes alone.
+pub fn batches(steps: &[Step]) -> Vec<&[Step]> {
+    let alone = |step: &Step| match step {
+        Step::PutMailbox(mailbox) => {
+            let texts = mailbox.sieve.len() + mailbox.auto_reply.as_ref().map_or(0, |reply| reply.text.len());
+            mailbox.shares.len() > MAX_BATCHED_SHARES || texts > MAX_BATCHED_TEXT_BYTES
+        }
+        step => matches!(step, Step::PutList(_)),
+    };
+    let runs = steps.chunk_by(|a, b| !alone(a) && !alone(b));
+    runs.flat_map(|run| run.chunks(BATCH)).collect()
+}
