@@ -1,9 +1,9 @@
 //! Rebuilds the Mailbox resource of a deleted mailbox. Applying it within the grace period recovers all its mail.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use quorumail_crds::{Size, mailbox::Quota};
+use quorumail_core::directory::settings::{default_spec, to_spec};
+use quorumail_crds::mailbox::Quota;
 use quorumail_proto::admin;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Characters of a name; a Mailbox may have 240.
 const MAX_NAME: usize = 200;
@@ -16,55 +16,12 @@ pub fn unknown(address: &str) -> admin::Mailbox {
 
 /// The Mailbox for `was`, without fields that equal their defaults or the `default` quota of its domain.
 pub fn resource(was: &admin::Mailbox, name: &str, cluster: Option<Value>, default: Option<&Quota>) -> Value {
-    let mut spec = Map::from_iter([("address".to_owned(), was.address.to_lowercase().into())]);
-    let mut say = |field: &str, value: Value, is_said: bool| {
-        if is_said {
-            spec.insert(field.to_owned(), value);
-        }
-    };
-    say("clusterRef", json!(cluster), cluster.is_some());
-    say("displayName", json!(was.display_name), !was.display_name.is_empty());
-    let aliases: Vec<_> = was.aliases.iter().map(|alias| alias.to_lowercase()).collect();
-    say("aliases", json!(aliases), !aliases.is_empty());
-    let mut quota = Map::new();
-    if was.quota_bytes > 0 {
-        quota.insert("storage".to_owned(), was.quota_bytes.to_string().into());
+    let (mut spec, defaults) = (json!(to_spec(was.clone(), default)), json!(default_spec()));
+    spec["clusterRef"] = json!(cluster);
+    if let Some(fields) = spec.as_object_mut() {
+        fields.retain(|field, value| *value != defaults[field]);
     }
-    if was.quota_messages > 0 {
-        quota.insert("messages".to_owned(), was.quota_messages.into());
-    }
-    let storage = default.and_then(|default| default.storage.as_ref()).map_or(0, Size::bytes);
-    let messages = default.and_then(|default| default.messages).map_or(0, u64::from);
-    say("quota", quota.into(), (was.quota_bytes, was.quota_messages) != (storage, messages));
-    let filters = was.filters.as_ref().map(quorumail_core::filter_policy::from_proto);
-    say("filters", json!(filters), filters.is_some());
-    let retention = was.retention.as_ref().map(quorumail_core::retention::from_proto);
-    say("retention", json!(retention), retention.is_some());
-    say("allowUserForwarding", json!(was.user_forwarding), was.user_forwarding.is_some());
-    say("sieve", json!(was.sieve), !was.sieve.is_empty());
-    say("autoReply", json!(was.auto_reply.as_ref().map(auto_reply)), was.auto_reply.is_some());
-    say("suspended", true.into(), was.suspended);
-    let limits = match was.recipients_per_hour {
-        u32::MAX => json!({}),
-        limit => json!({ "recipientsPerHour": limit }),
-    };
-    say("sendingLimits", limits, was.recipients_per_hour != 0);
-    let mut may = json!({ "send": was.may_send, "receive": was.may_receive, "login": was.may_login });
-    if !was.send_as.is_empty() {
-        may["sendAs"] = was.send_as.iter().map(|address| address.to_lowercase()).collect();
-    }
-    say("permissions", may, !(was.may_send && was.may_receive && was.may_login && was.send_as.is_empty()));
     json!({ "apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "metadata": { "name": name }, "spec": spec })
-}
-
-fn auto_reply(was: &admin::AutoReply) -> quorumail_crds::mailbox::AutoReply {
-    let time = |millis: Option<i64>| jiff::Timestamp::from_millisecond(millis?).ok().map(Time);
-    quorumail_crds::mailbox::AutoReply {
-        subject: Some(was.subject.clone()).filter(|subject| !subject.is_empty()),
-        text: was.text.clone(),
-        start: time(was.start),
-        end: time(was.end),
-    }
 }
 
 /// A name for the Mailbox of this address, and an alternative in case it is taken.
@@ -115,6 +72,29 @@ mod tests {
         assert_eq!(resource(&dave, "dave", None, None)["spec"], plain);
         assert_eq!(resource(&of_domain, "dave", None, Some(&default))["spec"], plain);
         assert_eq!(resource(&dave, "dave", None, Some(&default))["spec"]["quota"], json!({}), "no limit");
+    }
+
+    #[test]
+    fn shares_come_back_unless_a_selector_chose_the_grantee() {
+        let share = |grantee: &str, rights: &str| admin::Share {
+            grantee: grantee.to_owned(),
+            rights: rights.to_owned(),
+            ..Default::default()
+        };
+        let shares = vec![
+            share("B@x.org", "lr"),
+            admin::Share { folder: "Projects".to_owned(), ..share("c@x.org", "lrs") },
+            admin::Share { send_as: true, ..share("d@x.org", "") },
+            admin::Share { selected: true, ..share("e@x.org", "lr") },
+            share("f@x.org", "r"),
+        ];
+        let expected = json!([
+            { "address": "b@x.org", "role": "Reader", "sendAs": false },
+            { "address": "c@x.org", "folder": "Projects", "rights": "lrs", "sendAs": false },
+            { "address": "d@x.org", "sendAs": true },
+        ]);
+        let was = admin::Mailbox { shares, ..unknown("a@x.org") };
+        assert_eq!(resource(&was, "a", None, None)["spec"]["shares"], expected);
     }
 
     #[test]
