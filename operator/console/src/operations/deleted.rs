@@ -155,8 +155,8 @@ pub(super) async fn restore_mailbox(staff: Staff, Form(fields): Form<Fields>) ->
     if !is_confirmed(&fields) {
         let confirm = Confirm {
             title: format!("Restore {address}?"),
-            text: "The mailbox comes back with its mail, aliases and rights, but without its forwarding. Reset its \
-                   password afterwards, so that its user can log in."
+            text: "The mailbox comes back with its mail, aliases and rights, but without its forwarding and \
+                   shares that use a label selector. Reset its password afterwards, so that its user can log in."
                 .to_owned(),
             button: "Restore mailbox",
             action: "/restore/mailbox".to_owned(),
