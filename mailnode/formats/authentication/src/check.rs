@@ -5,12 +5,12 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
 use hickory_resolver::TokioResolver;
+use quorumail_opaque::Opaque;
 
 use crate::{
     dkim,
@@ -43,7 +43,7 @@ pub struct Incoming {
 /// Checks messages. Cheap to clone.
 #[derive(Clone)]
 pub struct Checker {
-    resolver: Arc<TokioResolver>,
+    resolver: Opaque<TokioResolver>,
     timeout: Duration,
 }
 
@@ -52,7 +52,7 @@ impl Checker {
     /// and the DMARC policy; a single lookup gets half of it. The host name is not used: SPF needs it only in
     /// explanations.
     pub fn new(servers: &[SocketAddr], _host: &str, within: Duration) -> Result<Self, SetUpError> {
-        Ok(Self { resolver: Arc::new(dns::resolver(servers, true)?), timeout: within })
+        Ok(Self { resolver: Opaque::new(dns::resolver(servers, true)?), timeout: within })
     }
 
     /// Checks a message. Takes at most the time limit, plus one lookup if a subdomain has to be aligned.

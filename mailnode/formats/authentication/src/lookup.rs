@@ -1,6 +1,6 @@
 //! The DNS lookups of a check, each with a time limit of its own, so that one slow name server delays no other lookup.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use hickory_resolver::{
     TokioResolver,
@@ -10,6 +10,7 @@ use hickory_resolver::{
         rr::{Name, RData, RecordType},
     },
 };
+use quorumail_opaque::Opaque;
 use tokio::time::Instant;
 
 /// RFC 1035 2.3.4: the longest name, as text without the final dot.
@@ -52,16 +53,16 @@ pub(crate) trait Lookup: Sync {
 /// A resolver with time limits.
 #[derive(Clone)]
 pub(crate) struct TimedResolver {
-    resolver: Arc<TokioResolver>,
+    resolver: Opaque<TokioResolver>,
     lookup_timeout: Duration,
     deadline: Instant,
 }
 
 impl TimedResolver {
     /// No lookup ends later than `timeout` from now, and none takes more than half of that.
-    pub(crate) fn new(resolver: &Arc<TokioResolver>, timeout: Duration) -> Self {
+    pub(crate) fn new(resolver: &Opaque<TokioResolver>, timeout: Duration) -> Self {
         Self {
-            resolver: Arc::clone(resolver),
+            resolver: Opaque::clone(resolver),
             lookup_timeout: timeout / 2,
             deadline: Instant::now() + timeout,
         }

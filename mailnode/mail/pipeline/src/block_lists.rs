@@ -5,6 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 use hickory_resolver::TokioResolver;
 use quorumail_authentication::dns::{self, SetUpError};
 use quorumail_events::Filtered;
+use quorumail_opaque::Opaque;
 use quorumail_screening::{
     Assessment,
     dnsbl::{self, List, Lookup},
@@ -18,7 +19,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct BlockLists {
     /// With a cache of its own, from which the names that SPF and DKIM look up cannot evict anything.
-    resolver: TokioResolver,
+    resolver: Opaque<TokioResolver>,
     lists: Vec<WeightedList>,
 }
 
@@ -39,7 +40,10 @@ impl BlockLists {
             name: list.name.clone().unwrap_or_else(|| dnsbl::public_name(&list.zone)),
             weight: list.weight,
         };
-        Ok(Self { resolver: dns::resolver(servers, true)?, lists: lists.iter().map(weighted).collect() })
+        Ok(Self {
+            resolver: Opaque::new(dns::resolver(servers, true)?),
+            lists: lists.iter().map(weighted).collect(),
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use openraft::SnapshotPolicy;
 use quorumail_journal::Journal;
 use quorumail_journal::mutation::{self, Mutation};
+use quorumail_opaque::Opaque;
 use quorumail_proto::peer::peer_server::PeerServer;
 use tokio::sync::watch;
 use tonic::service::Interceptor;
@@ -46,7 +47,7 @@ const MAX_APPEND_ENTRIES: u64 = 1024;
 
 /// Consensus of this node. Clones share it.
 #[derive(Clone)]
-pub struct Consensus(pub(crate) Arc<Components>);
+pub struct Consensus(pub(crate) Opaque<Arc<Components>>);
 
 impl Consensus {
     /// Starts all groups that this node holds, on the runtime of the caller, which must have several threads.
@@ -78,7 +79,7 @@ impl Consensus {
             node.replicas.start_groups(recovered).await?;
             node.growth.publish().map_err(StartError::Config)?;
             background::spawn(&node, incarnation);
-            Ok(Consensus(node))
+            Ok(Consensus(Opaque::new(node)))
         })
     }
 
@@ -86,7 +87,7 @@ impl Consensus {
     pub fn peer_service(
         &self,
     ) -> InterceptedService<PeerServer<PeerService>, impl Interceptor + Clone + use<>> {
-        let (this, service) = (self.0.core.config.node, PeerServer::new(PeerService(self.0.clone())));
+        let (this, service) = (self.0.core.config.node, PeerServer::new(PeerService(Arc::clone(&self.0))));
         let service =
             service.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES);
         InterceptedService::new(service, move |call| check_node(this, call))
@@ -95,7 +96,7 @@ impl Consensus {
     /// Serves a peer stream in a new task, until the peer closes it or this node stops. The caller must have
     /// authenticated the peer as a node of this cluster. A stream that is meant for another node is refused.
     pub fn accept_stream(&self, connection: Box<dyn PeerConnection>) {
-        tokio::spawn(service::serve_stream(self.0.clone(), connection));
+        tokio::spawn(service::serve_stream(Arc::clone(&self.0), connection));
     }
 
     /// Proposes a command to a group, wherever its leader is, and returns the state machine's answer once a majority
@@ -275,7 +276,7 @@ impl Consensus {
     pub fn step_aside(&self, within: Duration, aside: Duration) -> BoxFuture<'_, usize> {
         Box::pin(async move {
             if let Some(turn) = self.0.core.availability.begin_aside() {
-                let node = self.0.clone();
+                let node = Arc::clone(&self.0);
                 // Not left to the caller, who may go away before the time is over.
                 self.0.core.run(async move {
                     tokio::time::sleep(within + aside).await;
@@ -292,7 +293,7 @@ impl Consensus {
     pub fn set_writes(&self, writes: Writes) {
         let before = self.0.core.availability.set_writes(writes);
         if before == Writes::All && writes != Writes::All {
-            let node = self.0.clone();
+            let node = Arc::clone(&self.0);
             self.0.core.tasks.spawn(async move {
                 let stop = node.core.stop.clone();
                 tokio::select! {

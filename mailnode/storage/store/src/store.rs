@@ -19,6 +19,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorumail_journal::Position;
+use quorumail_opaque::Opaque;
 use tokio::sync::broadcast;
 
 use crate::{
@@ -125,7 +126,7 @@ pub(crate) struct Inner {
 
 /// The replicated state of all groups of a node. Cheap to clone; all calls may block on disk.
 #[derive(Clone)]
-pub struct Store(pub(crate) Arc<Inner>);
+pub struct Store(pub(crate) Opaque<Inner>);
 
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -155,7 +156,7 @@ impl Store {
     }
 
     fn start(index: Index, bodies: Arc<dyn Bodies>) -> Result<Self, StoreError> {
-        let store = Self(Arc::new(Inner {
+        let store = Self(Opaque::new(Inner {
             index,
             bodies,
             digests: OnceLock::new(),
