@@ -1,0 +1,68 @@
+"""`quorumail dev` without a checkout, as after `cargo install` or from the archive of `make dist`."""
+
+import contextlib
+import re
+import shutil
+import subprocess
+
+import pytest
+
+import mail
+from dev import BIN, free_offset
+from test_domain_auth import Dns
+
+INSTRUCTIONS = r"(?m)^    curl .*\n"
+
+
+@pytest.fixture
+def directory(tmp_path):
+    (tmp_path / "empty").mkdir()
+    return tmp_path / "empty"
+
+
+@contextlib.contextmanager
+def dev(directory, until, *arguments, program=BIN / "quorumail", path=""):
+    """Runs it in `directory`, and yields the match of the pattern `until` in its output."""
+    log = directory.parent / "dev.log"
+    with contextlib.closing(Dns({})) as dns, open(log, "w") as output:
+        command = [program, "dev", "--nodes", "1", "--base-port", str(free_offset()), "--dns-server", dns.address]
+        process = subprocess.Popen([*command, *arguments], cwd=directory, env={"PATH": path}, stdout=output,
+                                   stderr=output)
+        try:
+            mail.wait_for(lambda: process.poll() is not None or re.search(until, log.read_text()), within=90)
+            assert process.poll() is None, log.read_text()
+            yield re.search(until, log.read_text())
+        finally:
+            process.terminate()
+            process.wait(60)
+
+
+def test_the_sample_runs_in_an_empty_directory_and_leaves_it_empty(directory):
+    with dev(directory, INSTRUCTIONS) as curl:
+        assert b"Subject: Welcome to Quorumail" in subprocess.check_output(["sh", "-c", curl[0]], timeout=30)
+    assert list(directory.iterdir()) == []
+
+
+def test_an_edited_sample_is_kept_with_the_data(directory):
+    with dev(directory, INSTRUCTIONS, "--sample", "--data", "."):
+        pass
+    sample = directory / "sample.yaml"
+    sample.write_text(sample.read_text().replace("correct horse", "edited horse"))
+    with dev(directory, INSTRUCTIONS, "--sample", "--data", ".") as curl:
+        assert "edited horse" in curl[0]
+
+
+def test_a_cluster_starts_empty_with_data_or_in_a_directory_with_files(directory):
+    for arguments in [["--data", "data"], []]:
+        with dev(directory, r"(?s)--dev (\S+) status.*\nready\n", *arguments) as state:
+            usage = [BIN / "quorumail", "--dev", state[1], "mailbox", "usage", "-o", "json"]
+            assert subprocess.check_output(usage, cwd=directory, timeout=60).strip() == b"[]"
+
+
+def test_a_mailnode_that_is_installed_elsewhere_is_found_in_the_path(directory, tmp_path):
+    alone = shutil.copy(BIN / "quorumail", tmp_path)
+    refused = subprocess.run([alone, "dev"], cwd=BIN, env={"PATH": "."}, capture_output=True, text=True, timeout=30)
+    assert refused.returncode == 2 and "quorumail-server" in refused.stderr, refused
+    with dev(directory, r"(?m)^ready$", "--data", ".", program=alone, path=str(BIN)):
+        pass
+    (tmp_path / "quorumail").unlink()
