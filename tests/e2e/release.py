@@ -1,48 +1,82 @@
-"""The programs of the released version, built once from its commit and cached."""
+"""The released versions, and their programs, which are built once from their commits and cached.
+
+Run this file to build all of them. A test that needs the programs is marked `long`.
+"""
 
 import fcntl
 import os
 import shutil
 import subprocess
 import tempfile
+import tomllib
+from dataclasses import dataclass
 from pathlib import Path
 
 from dev import ROOT
 
-COMMIT = "64be207"
-# The highest format level that the release supports.
-LEVEL = 2
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "quorumail" / "releases"
+# Shared by the releases, and removed once all are built.
+TARGET = CACHE / "target"
 PROGRAMS = ["mailnode", "quorumail"]
 
 
-def programs() -> Path:
-    """Returns the directory with the release's `mailnode` and `quorumail`. The first call builds them."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "quorumail" / "releases"
-    cache.mkdir(parents=True, exist_ok=True)
-    directory = cache / COMMIT
-    with open(cache / f"{COMMIT}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not all((directory / name).exists() for name in PROGRAMS):
-            with tempfile.TemporaryDirectory(dir=cache) as scratch:
-                built = build(Path(scratch))
-                directory.mkdir(exist_ok=True)
+@dataclass(frozen=True)
+class Release:
+    version: str
+    commit: str
+    # The highest format level that it supports.
+    level: int
+
+    def __str__(self) -> str:
+        return self.version
+
+    def is_built(self) -> bool:
+        return all((CACHE / self.commit / name).exists() for name in PROGRAMS)
+
+    def programs(self) -> Path:
+        """Returns the directory with the release's `mailnode` and `quorumail`. The first call builds them."""
+        directory = CACHE / self.commit
+        directory.mkdir(parents=True, exist_ok=True)
+        with open(CACHE / "build.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not self.is_built():
+                with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+                    build(self.commit, Path(scratch))
                 for name in PROGRAMS:
-                    shutil.move(built / name, directory / name)
-    return directory
+                    shutil.move(TARGET / "debug" / name, directory / name)
+                if all(release.is_built() for release in RELEASES):
+                    shutil.rmtree(TARGET)
+        return directory
+
+    def launcher(self) -> list[str]:
+        """The `by` argument that makes a `Dev` run the release's `quorumail` instead of today's."""
+        return ["sh", "-c", 'shift; exec "$0" "$@"', str(self.programs() / "quorumail")]
 
 
-def build(scratch: Path) -> Path:
-    """Builds the release in an empty directory and returns where its programs are."""
-    source = subprocess.run(["git", "archive", COMMIT], cwd=ROOT, capture_output=True, check=False)
+VERSIONS = tomllib.loads((ROOT / "releases.toml").read_text())
+# Oldest first.
+RELEASES = [Release(version, **fields) for version, fields in VERSIONS.items() if "commit" in fields]
+CURRENT_LEVEL = max(fields["level"] for fields in VERSIONS.values())
+
+
+def build(commit: str, scratch: Path) -> None:
+    """Extracts a commit into an empty directory and builds it into TARGET."""
+    source = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if source.returncode != 0:
         reason = source.stderr.decode().strip()
-        raise RuntimeError(f"cannot read commit {COMMIT} ({reason}); in a shallow clone, run `git fetch --unshallow`")
-    subprocess.run(["tar", "-x"], cwd=scratch, input=source.stdout, check=True)
+        raise RuntimeError(f"cannot read commit {commit} ({reason}); in a shallow clone, run `git fetch --unshallow`")
+    # With the commit's file times, cargo would take another release's crates for up to date.
+    subprocess.run(["tar", "-x", "--touch"], cwd=scratch, input=source.stdout, check=True)
+    # Today's `dev` profile is the quickest to build, and only builds with equal profiles share dependencies.
+    manifest, marker = scratch / "Cargo.toml", "\n[profile.dev]\n"
+    profiles = (ROOT / "Cargo.toml").read_text().split(marker)[1]
+    manifest.write_text(manifest.read_text().split(marker)[0] + marker + profiles)
+    settings = {"CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "0", "CARGO_PROFILE_DEV_DEBUG": "false"}
     command = ["cargo", "build", "--locked", "-p", "quorumail-server", "-p", "quorumail-operator"]
-    subprocess.run(command, cwd=scratch, env={**os.environ, "CARGO_TARGET_DIR": str(scratch / "target")}, check=True)
-    return scratch / "target" / "debug"
+    subprocess.run([*command, *(f"--bin={name}" for name in PROGRAMS)], cwd=scratch, env=os.environ | settings,
+                   check=True)
 
 
-def launcher() -> list[str]:
-    """The `by` argument that makes a `Dev` run the release's `quorumail` instead of today's."""
-    return ["sh", "-c", 'shift; exec "$0" "$@"', str(programs() / "quorumail")]
+if __name__ == "__main__":
+    for each in RELEASES:
+        print(each.programs())

@@ -1,26 +1,22 @@
-"""A data directory and a backup repository written by the released version, and what clients saw in them.
+"""A data directory and a backup repository written by each released version, and what clients saw in them.
 
-`python3 tests/e2e/released_data.py` regenerates the files in `samples/`; test_released_data.py reads them. Nothing in
-them may expire: they hold no certificates, held posts or deleted mailboxes, and the queued message is on hold.
+write_released_data.py writes the files in `samples/`, and test_released_data.py reads them. This is the part that all
+samples have, and none of it expires. released_features.py adds the records of format level 3.
 """
 
 import hashlib
 import json
-import os
+import smtplib
 import subprocess
-import sys
-import tarfile
-import tempfile
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import mail
-import release
 from dev import BIN, Dev, people
+from release import Release
 from repository import Directory
 
-SAMPLES = Path(__file__).parent / "samples" / release.COMMIT
+SAMPLES = Path(__file__).parent / "samples"
 PASSWORD = "a password"
 USERS = ["alice", "bob", "carol"]
 ARCHIVE = "#lists/team@example.org"
@@ -32,10 +28,16 @@ def resource(kind: str, name: str, **spec: Any) -> str:
     return json.dumps({"apiVersion": "quorumail.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec})
 
 
-def cluster(relay_port: int) -> str:
+def cluster(release: Release, relay_port: int, partitions: int = 2) -> str:
     """A MailCluster of one node that relays to a port on loopback."""
-    smtp = {"relay": {"host": "127.0.0.1", "port": relay_port}}
-    return resource("MailCluster", "dev", nodes=1, partitions=2, smtp=smtp)
+    spec: dict[str, Any] = {"smtp": {"relay": {"host": "127.0.0.1", "port": relay_port}}}
+    if release.level >= 3:
+        spec["filters"] = {
+            "blockedAttachments": {"extensions": ["bin"], "action": "Quarantine"},
+            "greylisting": {"exemptNetworks": ["127.0.0.1/32"]},
+            "quarantine": {"digest": {"enabled": False}},
+        }
+    return resource("MailCluster", "dev", nodes=1, partitions=partitions, **spec)
 
 
 def accounts() -> str:
@@ -121,8 +123,10 @@ def fill(dev: Dev) -> None:
     assert client.uid("STORE", "2", "+FLAGS", r"(\Deleted)")[0] == client.expunge()[0] == "OK"
     client.logout()
     mail.wait_for(lambda: ask(dev, "queue", "list") == [], what="an empty queue")
-    mail.submit(dev.node(0)["submission"], "alice@example.org", PASSWORD,
-                mail.message("alice@example.org", FRIEND, "queued", size=200, token="queued"))
+    with smtplib.SMTP(*mail.split(dev.node(0)["submission"]), "client.example", 30) as smtp:
+        smtp.login("alice@example.org", PASSWORD)
+        smtp.send_message(mail.message("alice@example.org", FRIEND, "queued", size=200, token="queued"),
+                          mail_options=["ENVID=sample", "RET=HDRS"] if smtp.has_extn("DSN") else [])
     [entry] = ask(dev, "queue", "list")
     ask(dev, "queue", "hold", entry["id"])
 
@@ -138,69 +142,12 @@ def repository(directory: Path) -> Directory:
     return Directory(directory)
 
 
-def back_up(dev: Dev, place: Directory) -> dict[str, Any]:
-    """Takes a backup, then appends a message that only the log archive has."""
-    backup = place.backup(dev)
-    facts = {"backup": backup["id"], "mailboxesInBackup": mailboxes(dev)}
-    place.run("backup", "archive", "start", "--max-lag", "2", dev=dev)
-    client = login(dev, "alice")
-    assert client.append("INBOX", r"(\Flagged)", None, note(9))[0] == "OK"
-    client.logout()
-    appended = datetime.now(UTC)
-
-    def is_archived() -> bool:
-        through = ask(dev, "backup", "archive", "status")["through"]
-        return bool(through) and datetime.fromisoformat(through) > appended
-
-    mail.wait_for(is_archived, within=60, every=0.5, what="a complete archive")
-    ask(dev, "backup", "archive", "stop")
-    return facts
-
-
-def pack(directory: Path, name: str) -> None:
-    def anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        entry.uid = entry.gid = entry.mtime = 0
-        entry.uname = entry.gname = ""
-        return entry
-
-    with tarfile.open(SAMPLES / f"{name}.tar.xz", "w:xz", format=tarfile.GNU_FORMAT) as archive:
-        archive.add(directory, arcname=name, filter=anonymous)
-
-
-def unpack(name: str, parent: Path) -> None:
+def unpack(release: Release, name: str, parent: Path) -> None:
     """Extracts the sample `data` or `repository` as a directory of that name."""
-    subprocess.run(["tar", "-xf", SAMPLES / f"{name}.tar.xz", "--touch", "--no-same-owner", "-C", parent], check=True)
+    archive = SAMPLES / release.commit / f"{name}.tar.xz"
+    subprocess.run(["tar", "-xf", archive, "--touch", "--no-same-owner", "-C", parent], check=True)
 
 
-def expected() -> dict[str, Any]:
+def expected(release: Release) -> dict[str, Any]:
     """What the released version showed when the samples were written."""
-    return json.loads((SAMPLES / "expected.json").read_text())
-
-
-def generate(scratch: Path) -> None:
-    place = repository(scratch / "backups")
-    # Nothing listens on port 1, so outgoing mail stays in the queue.
-    with Dev(scratch / "dev", {"accounts.yaml": accounts(), "cluster.yaml": cluster(1)}, nodes=None) as dev:
-        fill(dev)
-        facts = back_up(dev, place)
-        facts["mailboxes"] = mailboxes(dev)
-        assert len(ask(dev, "queue", "list", "--class", "held")) == 1
-        records = ask(dev, "domain", "dns")
-        facts["dkim"] = {row["name"]: row["value"] for row in records if "._domainkey." in row["name"]}
-    SAMPLES.mkdir(parents=True, exist_ok=True)
-    pack(scratch / "dev" / "data" / "node-0" / "data", "data")
-    pack(place.objects, "repository")
-    (SAMPLES / "expected.json").write_text(json.dumps(facts, indent=1, sort_keys=True) + "\n")
-
-
-def main() -> None:
-    programs = release.programs().resolve()
-    if programs != BIN:
-        # The test helpers read QUORUMAIL_BIN when they are imported.
-        os.execve(sys.executable, [sys.executable, __file__], {**os.environ, "QUORUMAIL_BIN": str(programs)})
-    with tempfile.TemporaryDirectory() as scratch:
-        generate(Path(scratch))
-
-
-if __name__ == "__main__":
-    main()
+    return json.loads((SAMPLES / release.commit / "expected.json").read_text())

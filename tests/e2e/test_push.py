@@ -5,10 +5,12 @@ import os
 import signal
 import time
 
+import pytest
+
 import mail
-import release
 from dev import BIN, Dev, people
 from imap_wire import Wire, metric
+from release import RELEASES
 from test_rolling_upgrade import Rollout
 
 NODES = range(5)
@@ -71,7 +73,9 @@ def test_changes_are_pushed_also_after_the_leader_hangs_or_dies(tmp_path):
         deliver(4)
 
 
+@pytest.mark.long
 def test_a_node_polls_while_the_leader_runs_the_release(tmp_path):
+    release = RELEASES[0]
     old = release.programs()
     rollout = Rollout(tmp_path / "programs", old)
     for number in NODES:

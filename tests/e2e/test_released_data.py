@@ -1,20 +1,46 @@
-"""Today's programs open the data directory and the backup repository that the released version wrote."""
+"""Today's programs open the data directory and the backup repository that each released version wrote."""
 
 import contextlib
 import shutil
 import subprocess
+import time
 import urllib.request
+from pathlib import Path
 
 import pytest
 import yaml
 
 import mail
-import release
 import released_data as sample
-from dev import BIN, Dev
+import released_features as features
+from console import DESK
+from dev import BIN, Dev, people
+from release import CURRENT_LEVEL, RELEASES
 from released_data import PASSWORD, ask
-from test_domain_auth import verify_all
+from test_domain_auth import Dns, verify_all
+from test_lists import FAKETIME
 from test_remote import sink
+
+pytestmark = pytest.mark.parametrize("release", RELEASES, ids=str)
+
+
+@pytest.fixture
+def expected(release):
+    return sample.expected(release)
+
+
+@pytest.fixture
+def clock_offset(expected, monkeypatch):
+    """Sets the clock of all programs to shortly after the sample was written, if it has records that expire."""
+    if "written" not in expected:
+        return 0
+    assert FAKETIME, "libfaketime is not installed"
+    # In whole steps of one-time codes.
+    offset = (expected["written"] + 120 - int(time.time())) // 30 * 30
+    monkeypatch.setenv("LD_PRELOAD", str(FAKETIME.with_name("libfaketimeMT.so.1")))
+    monkeypatch.setenv("FAKETIME", f"{offset:+}")
+    monkeypatch.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+    return offset
 
 
 @pytest.fixture
@@ -43,27 +69,34 @@ def mailnode(dev):
     finally:
         process.kill()
         process.wait()
+        for leftover in Path("/dev/shm").glob(f"*faketime_*_{process.pid}"):
+            leftover.unlink()
 
 
 @pytest.fixture
-def empty(tmp_path, relay):
+def empty(tmp_path, relay, release, clock_offset):
     """A stopped cluster of one node without accounts, with fresh certificates and free ports."""
-    with Dev(tmp_path / "dev", {"cluster.yaml": sample.cluster(relay[1])}, nodes=None) as dev:
-        pass
-    return dev
+    files = {"cluster.yaml": sample.cluster(release, relay[1])}
+    if release.level >= 3:
+        # The CLI finds a desk through the state directory of `quorumail dev`.
+        files["desk.yaml"] = f"{people(['support'])}---\n{sample.resource('SupportDesk', 'support', address=DESK)}"
+    with contextlib.closing(Dns({})) as dns:
+        with Dev(tmp_path / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev:
+            pass
+        shutil.rmtree(dev.directory / "data" / "node-0" / "data")
+        yield dev
 
 
 @pytest.fixture
-def place(tmp_path):
+def place(tmp_path, release):
     place = sample.repository(tmp_path / "backups")
-    sample.unpack("repository", place.directory)
+    sample.unpack(release, "repository", place.directory)
     return place
 
 
-def install_sample(dev):
+def install_sample(release, dev):
     node = dev.directory / "data" / "node-0"
-    shutil.rmtree(node / "data")
-    sample.unpack("data", node)
+    sample.unpack(release, "data", node)
     config = yaml.safe_load((node / "mailnode.yaml").read_text())
     config["cluster"] = yaml.safe_load((node / "data" / "identity.yaml").read_text())["cluster"]
     # A higher generation replaces the addresses in the sample. Its deleted mail must not expire.
@@ -72,11 +105,15 @@ def install_sample(dev):
     return node / "data"
 
 
-def wait_for_raised_level(dev):
-    mail.wait_for(lambda: dev.status()["formatLevel"] > release.LEVEL, every=0.5, what="a raised format level")
+def wait_for_current_level(dev):
+    mail.wait_for(lambda: dev.status()["formatLevel"] == CURRENT_LEVEL, every=0.5, what="today's format level")
 
 
-def check_accounts_and_queue(dev, relayed):
+def check_same(found, expected):
+    assert features.comparable(found, expected) == expected
+
+
+def check_accounts_and_queue(dev, relayed, expected):
     """Routing, suspension, the queued message and the DKIM keys are those of the sample."""
     sample.check_routing(dev)
     assert not mail.opens(dev.node(0)["imaps"], "dora@example.org", PASSWORD)
@@ -87,18 +124,25 @@ def check_accounts_and_queue(dev, relayed):
     message = mail.message("alice@example.org", sample.FRIEND, "signed")
     mail.submit(dev.node(0)["submission"], "alice@example.org", PASSWORD, message)
     mail.wait_for(lambda: len(relayed) == 2, what="a new message at the relay")
-    assert verify_all(relayed[1].content, sample.expected()["dkim"]) == [True, True]
+    assert verify_all(relayed[1].content, expected["dkim"]) == [True, True]
 
 
 @pytest.mark.parametrize("index", ["kept", "rebuilt from the journal"])
-def test_a_data_directory_of_the_release_opens_whole(empty, relay, index):
-    data = install_sample(empty)
+def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_offset, empty, relay, index):
+    data = install_sample(release, empty)
     if index != "kept":
         shutil.rmtree(data / "index")
     with mailnode(empty):
-        wait_for_raised_level(empty)
-        assert sample.mailboxes(empty) == sample.expected()["mailboxes"]
-        check_accounts_and_queue(empty, relay[0])
+        wait_for_current_level(empty)
+        assert sample.mailboxes(empty) == expected["mailboxes"]
+        if release.level >= 3:
+            assert expected["keyKinds"]["absent"] == []
+            check_same(features.backed_up(empty), expected["backedUp"])
+            check_same(features.on_disk(empty, expected["kept"]), expected["onDisk"])
+        check_accounts_and_queue(empty, relay[0], expected)
+        if release.level >= 3:
+            features.check_settings(empty, expected["kept"], clock_offset)
+            features.check_limits(empty)
         ask(empty, "mailbox", "undelete", "alice@example.org", "--all")
         client = sample.login(empty, "alice")
         assert mail.tokens(client, "Projects/2026") == {f"note-{number}": 1 for number in range(5)}
@@ -110,24 +154,29 @@ def test_a_data_directory_of_the_release_opens_whole(empty, relay, index):
 
 
 @pytest.mark.parametrize(("until", "state"), [([], "mailboxesInBackup"), (["--until", "latest"], "mailboxes")])
-def test_a_backup_and_an_archive_of_the_release_restore_whole(empty, relay, place, until, state):
+def test_a_backup_and_an_archive_of_the_release_restore_whole(
+    release, expected, clock_offset, empty, relay, place, until, state
+):
     assert place.run("backup", "verify", "--depth", "full")["damage"] == []
     with mailnode(empty):
-        wait_for_raised_level(empty)
+        wait_for_current_level(empty)
         assert place.run("restore", "--all", "--verify", *until, dev=empty)["problems"] == []
-        assert sample.mailboxes(empty) == sample.expected()[state]
-        check_accounts_and_queue(empty, relay[0])
+        assert sample.mailboxes(empty) == expected[state]
+        if release.level >= 3:
+            check_same(features.backed_up(empty), expected["backedUp"])
+            features.check_settings(empty, expected["kept"], clock_offset)
+        check_accounts_and_queue(empty, relay[0], expected)
 
 
-def test_a_repository_of_the_release_takes_new_backups(empty, place, tmp_path):
-    install_sample(empty)
+def test_a_repository_of_the_release_takes_new_backups(release, expected, empty, place, tmp_path):
+    install_sample(release, empty)
     with mailnode(empty):
-        wait_for_raised_level(empty)
+        wait_for_current_level(empty)
         new = place.backup(empty)["id"]
-    assert {backup["id"] for backup in place.list()} == {new, sample.expected()["backup"]}
+    assert {backup["id"] for backup in place.list()} == {new, expected["backup"]}
     assert place.run("backup", "verify", "--depth", "full")["damage"] == []
     old, restored = (
         place.run("restore", "--all", "--backup", backup, "--to-maildir", str(tmp_path / backup))
-        for backup in [sample.expected()["backup"], new]
+        for backup in [expected["backup"], new]
     )
     assert (restored["problems"], restored["messages"]) == ([], old["messages"] + 1)

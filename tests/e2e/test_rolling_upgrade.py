@@ -1,4 +1,4 @@
-"""A cluster of the released version is updated node by node, under load and with a rollback."""
+"""A cluster of each released version is updated node by node, under load and with a rollback."""
 
 import contextlib
 import json
@@ -9,9 +9,11 @@ import subprocess
 import threading
 import urllib.request
 
+import pytest
+
 import mail
-import release
 from dev import BIN, Dev, people
+from release import RELEASES
 from repository import Directory
 
 PASSWORD = "a password"
@@ -111,8 +113,7 @@ def check_mail(dev, ledger, password):
         assert problems() == ([], [], []), "lost, duplicated, never sent"
 
 
-def run_released(*command, **environment):
-    program, *arguments = command
+def run_released(release, program, *arguments, **environment):
     return subprocess.run([release.programs() / program, *arguments], env={**os.environ, **environment},
                           capture_output=True, text=True, timeout=60, check=False)
 
@@ -125,12 +126,14 @@ def move_alice(dev):
     return subprocess.run([*command, *move], capture_output=True, text=True, timeout=180, check=False)
 
 
-def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path):
+@pytest.mark.long
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path, release):
     old, names, password = release.programs(), list(USERS), "another password"
     rollout, place = Rollout(tmp_path / "programs", old), Directory(tmp_path / "backups")
     with Dev(tmp_path / "dev", {"people.yaml": people(names)}, by=release.launcher(),
              extra=["--mailnode", str(rollout.selector)]) as dev:
-        mail.wait_for(lambda: gauge(dev, "format_level") == [release.LEVEL] * 3, what="the level of the release")
+        mail.wait_for(lambda: gauge(dev, "format_level") == [release.level] * 3, what="the level of the release")
         with load(dev) as ledger:
             wait_for_more_mail(ledger)
             # Node 0 is rolled back after it has stored mail and accounts with the new program.
@@ -139,9 +142,13 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
                 names.append(f"user{step}")
                 set_accounts(dev, names)
                 wait_for_more_mail(ledger)
-                assert gauge(dev, "format_level") == [release.LEVEL] * 3
-                refused = move_alice(dev)
-                assert refused.returncode == 1 and "needs format level 3" in refused.stderr, refused
+                assert gauge(dev, "format_level") == [release.level] * 3
+                moved = move_alice(dev)
+                if release.level >= 3:
+                    assert moved.returncode == 0 and json.loads(moved.stdout)["state"] == "moved", moved
+                    wait_for_transports(dev, node, {"stream"})
+                    continue
+                assert moved.returncode == 1 and "needs format level 3" in moved.stderr, moved
                 if programs == BIN:
                     # The first updated node has only released peers; the later ones have one peer of each version.
                     wait_for_transports(dev, node, {"grpc", "stream"} if step else {"grpc"})
@@ -163,18 +170,24 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
                       what="the deletion of a mailbox")
         after = place.backup(dev)["id"]
 
-    refused = run_released("mailnode", "--config", dev.directory / "data" / "node-0" / "mailnode.yaml")
-    assert refused.returncode != 0 and f"format level {level}" in refused.stdout + refused.stderr, refused
-
     def restore_with_release(backup):
-        return run_released("quorumail", "restore", "--all", "--backup", backup, "--to-maildir", tmp_path / backup,
-                            *place.flags, QUORUMAIL_BACKUP_KEY_FILE=str(place.key))
+        return run_released(release, "quorumail", "restore", "--all", "--backup", backup, "--to-maildir",
+                            tmp_path / backup, *place.flags, QUORUMAIL_BACKUP_KEY_FILE=str(place.key))
 
-    restored, refused = restore_with_release(before), restore_with_release(after)
-    assert restored.returncode == 0, restored
-    assert refused.returncode == 1 and "which this version does not know" in refused.stderr, refused
+    earlier, later = restore_with_release(before), restore_with_release(after)
+    assert earlier.returncode == 0, earlier
+    if level > release.level:
+        assert later.returncode == 1 and "which this version does not know" in later.stderr, later
+        refused = run_released(release, "mailnode", "--config", dev.directory / "data" / "node-0" / "mailnode.yaml")
+        assert refused.returncode != 0 and f"format level {level}" in refused.stdout + refused.stderr, refused
+    else:
+        assert later.returncode == 0, later
     assert place.run("restore", "--all", "--backup", after, "--to-maildir", str(tmp_path / "new"))["problems"] == []
 
     with Dev(tmp_path / "dev", {}) as dev:
         check_mail(dev, ledger, password)
+    if level == release.level:
+        # The whole cluster can still be rolled back.
+        with Dev(tmp_path / "dev", {}, by=release.launcher()) as dev:
+            check_mail(dev, ledger, password)
     print(f"{len(ledger.acknowledged)} messages acknowledged, longest pause {ledger.longest_pause():.1f} s")

@@ -1,0 +1,107 @@
+"""`python3 tests/e2e/write_released_data.py VERSION` writes the sample of a release, with that release's programs."""
+
+import contextlib
+import json
+import os
+import sys
+import tarfile
+import tempfile
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import key_kinds
+import mail
+import released_features as features
+from dev import BIN, Dev, people
+from release import RELEASES, Release
+from released_data import SAMPLES, accounts, ask, cluster, fill, login, mailboxes, note, repository
+from repository import Directory
+from test_domain_auth import Dns
+from test_reports import NAMES
+
+# Seconds for the desk to send its mail and for the full-text index to be written.
+SETTLE = 30
+
+
+def back_up(dev: Dev, place: Directory) -> dict[str, Any]:
+    """Takes a backup, then appends a message that only the log archive has."""
+    backup = place.backup(dev)
+    facts = {"backup": backup["id"], "mailboxesInBackup": mailboxes(dev)}
+    place.run("backup", "archive", "start", "--max-lag", "2", dev=dev)
+    client = login(dev, "alice")
+    assert client.append("INBOX", r"(\Flagged)", None, note(9))[0] == "OK"
+    client.logout()
+    appended = datetime.now(UTC)
+
+    def is_archived() -> bool:
+        through = ask(dev, "backup", "archive", "status")["through"]
+        return bool(through) and datetime.fromisoformat(through) > appended
+
+    mail.wait_for(is_archived, within=60, every=0.5, what="a complete archive")
+    ask(dev, "backup", "archive", "stop")
+    return facts
+
+
+def pack(directory: Path, target: Path) -> None:
+    def anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.uid = entry.gid = entry.mtime = 0
+        entry.uname = entry.gname = ""
+        return entry
+
+    with tarfile.open(target / f"{directory.name}.tar.xz", "w:xz", format=tarfile.GNU_FORMAT) as archive:
+        archive.add(directory, arcname=directory.name, filter=anonymous)
+
+
+def restore_lost_cluster(dev: Dev, scratch: Path, dns: Dns) -> None:
+    """Only a restore from another cluster writes the record that announces accounts."""
+    place, files = repository(scratch / "backups"), {"people.yaml": people(["ida"], domain="lost.example")}
+    with Dev(scratch, files, nodes=1, extra=["--dns-server", dns.address]) as lost:
+        place.backup(lost)
+    place.run("restore", "--all", dev=dev)
+
+
+def generate(release: Release, scratch: Path, dns: Dns) -> None:
+    place, facts, has_features = repository(scratch / "backups"), {}, release.level >= 3
+    # Nothing listens on port 1, so outgoing mail stays in the queue.
+    files = {"accounts.yaml": accounts(), "cluster.yaml": cluster(release, 1)}
+    with Dev(scratch / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev:
+        if has_features:
+            restore_lost_cluster(dev, scratch / "lost", dns)
+            dev.write("features.yaml", features.accounts(*features.doomed()))
+            dev.write("cluster.yaml", cluster(release, 1, partitions=3))
+            mail.wait_for(lambda: len(ask(dev, "partition", "list")) == 3, within=120, every=1, what="growth")
+            mail.wait_for(lambda: features.rcpt(dev, features.ERIN, features.GONE) == 250, within=120, every=1)
+            facts["kept"] = features.fill(dev)
+            time.sleep(SETTLE)
+        fill(dev)
+        if has_features:
+            facts |= {"backedUp": features.backed_up(dev), "onDisk": features.on_disk(dev, facts["kept"])}
+        facts |= back_up(dev, place)
+        facts["mailboxes"] = mailboxes(dev)
+        assert len(ask(dev, "queue", "list", "--class", "held")) == 1
+        records = ask(dev, "domain", "dns")
+        facts["dkim"] = {row["name"]: row["value"] for row in records if "._domainkey." in row["name"]}
+    data, target = scratch / "dev" / "data" / "node-0" / "data", SAMPLES / release.commit
+    if has_features:
+        facts |= {"written": int(time.time()), "keyKinds": key_kinds.coverage(data / "index")}
+    target.mkdir(parents=True, exist_ok=True)
+    pack(data, target)
+    pack(place.objects, target)
+    lines = (f"{json.dumps(name)}: {json.dumps(value, sort_keys=True)}" for name, value in sorted(facts.items()))
+    (target / "expected.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def main() -> None:
+    release = next((each for each in RELEASES if [each.version] == sys.argv[1:]), None) or sys.exit(__doc__)
+    programs = release.programs().resolve()
+    if programs != BIN:
+        # The test helpers read QUORUMAIL_BIN when they are imported.
+        os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "QUORUMAIL_BIN": str(programs)})
+    with tempfile.TemporaryDirectory() as scratch, contextlib.closing(Dns(NAMES)) as dns:
+        generate(release, Path(scratch), dns)
+
+
+if __name__ == "__main__":
+    main()
