@@ -633,7 +633,10 @@ async fn a_server_that_goes_away_during_a_backup_ends_it_and_the_next_one_succee
     for number in 0..40 {
         node.append("Large", &noise(number, 1 << 20));
     }
-    let repository = Repository::create_or_open(impatient(server.s3())).await.unwrap();
+    // Only the retries are short: on a busy machine, a pack takes more than a second to upload.
+    let limits = Limits { retry_for: Duration::from_secs(1), ..Limits::default() };
+    let repository =
+        Repository::create_or_open(RepositoryConfig { limits, ..config(server.s3()) }).await.unwrap();
     let (uploading, is_uploading) = tokio::sync::oneshot::channel();
     let uploading = std::sync::Mutex::new(Some(uploading));
     let tell = move |progress: Progress| {

@@ -94,6 +94,8 @@ async fn a_rolling_update_raises_the_level_once_the_last_node_knows_it() {
         }
     }
     raised(&cluster).await;
+    // Node 0 may not have applied the last acknowledged commands yet.
+    cluster.settled().await;
     let before = next_commands(&cluster, 0);
     write(&cluster, 100..110).await;
     cluster.settled().await;

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use quorumail_consensus::{Committed, GroupId, MachineError, SnapshotReader, SnapshotWriter, StateMachine};
 use quorumail_journal::Journal;
@@ -48,7 +48,7 @@ struct State {
     /// Ids in the order in which they took effect.
     order: Vec<u64>,
     /// Bodies of [`KEPT_BODY`] bytes and more, one behind the other, to give snapshots some size.
-    bodies: Vec<u8>,
+    bodies: BytesMut,
     /// Depends on every command and on their order.
     digest: u64,
     /// That of the last command.
@@ -178,7 +178,7 @@ impl StateMachine for Toy {
                 state.order.push(id);
                 let body = &committed.command[8..];
                 if body.len() >= KEPT_BODY {
-                    state.bodies.extend(body);
+                    state.bodies.extend_from_slice(body);
                 }
             } else {
                 self.repeated.fetch_add(1, Ordering::Relaxed);
@@ -283,7 +283,7 @@ struct Writer {
 
 impl SnapshotWriter for Writer {
     fn write(&mut self, chunk: Bytes) -> Result<(), MachineError> {
-        self.bytes.extend(chunk);
+        self.bytes.extend_from_slice(&chunk);
         Ok(())
     }
 
