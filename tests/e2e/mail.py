@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 def no_verification():
     """The certificates of the tests are self-signed; what is tested here is the mail."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
