@@ -64,7 +64,7 @@ SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS PROPTEST_RNG_SEED 
 
 .PHONY: test
 test: ## What CI runs: lint, crate and end-to-end tests, short simulation and chaos, the core promises on Kubernetes
-	$(call suite,lane-crates lane-e2e lane-compute,EXTRAS=versitygw)
+	$(call suite,lane-tests lane-compute,EXTRAS=versitygw)
 
 .PHONY: test-all
 test-all: export RESUME ?= 1
@@ -72,29 +72,33 @@ test-all: released-programs ## Every test: adds long variants, all Kubernetes te
 	$(call suite,lane-all lane-all-compute,)
 
 # A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
-# only compute have a low priority, so that they use the time that the others spend waiting.
+# only compute use the time that the others spend waiting. Backups run at nice 19, and would starve beside tests at 0.
+priority = $(if $(filter lint sim% check-programs,$(1)),chrt --idle 0,$(if $(filter unit% e2e-dev%,$(1)),nice -n 15))
 stage-%:
-	@$(if $(filter lint sim% check-programs,$*),nice -n 10) tests/stage.sh $* $(STAGE_MAKE) $* $(if $(filter sim%,$*),SEED=)
+	@$(call priority,$*) tests/stage.sh $* $(STAGE_MAKE) $* $(if $(filter sim%,$*),SEED=)
 # Not named $(MAKE) in the recipe, so that --output-sync prints the output of a stage in one piece.
 STAGE_MAKE = $(MAKE) --jobs=1 --output-sync=none --no-print-directory $(if $(PREPARED),-o packages -o cluster -o build)
-lane = status=0; for stage in $(1); do $(MAKE) --no-print-directory stage-$$stage || status=1; done; exit $$status
+lane = status=0; for step in $(1); do \
+	  $(MAKE) --no-print-directory --keep-going $$(printf 'stage-%s ' $${step//+/ }) || status=1; done; exit $$status
 
-# More lanes would not be faster on two cores, and would starve the tests that measure time.
-.PHONY: lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local lane-all-compute
-lane-crates:
-	+@$(call lane,unit-short e2e-kubernetes-core)
-lane-e2e:
-	+@$(call lane,e2e-dev-short chaos-short)
+# Stages that are joined by + run side by side. More of that would not be faster on two cores, and would starve the
+# tests that measure time.
+.PHONY: lane-tests lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local lane-all-compute
+lane-tests:
+	+@$(call lane,e2e-dev-short e2e-kubernetes-core+chaos-short unit-short)
 lane-compute:
 	+@$(call lane,lint sim-short)
-# Crate tests run whole clusters with short timeouts. Beside two Kubernetes clusters they get too little CPU time.
 lane-all:
-	+@status=0; for stages in 'stage-unit-short stage-e2e-dev-short' stage-unit-long 'lane-kubernetes lane-all-local'; do \
-	  $(MAKE) --no-print-directory --keep-going $$stages || status=1; done; exit $$status
+	+@status=0; for lanes in lane-crates lane-e2e 'lane-kubernetes lane-all-local'; do \
+	  $(MAKE) --no-print-directory --keep-going $$lanes || status=1; done; exit $$status
+lane-crates:
+	+@$(call lane,unit-short unit-long)
+lane-e2e:
+	+@$(call lane,e2e-dev-short e2e-dev-long)
 lane-kubernetes:
-	+@$(if $(QUORUMAIL_E2E_CONTEXT),$(call lane,e2e-kubernetes-1 e2e-kubernetes-2),$(MAKE) --no-print-directory stage-e2e-kubernetes-1 stage-e2e-kubernetes-2)
+	+@$(call lane,e2e-kubernetes-1$(if $(QUORUMAIL_E2E_CONTEXT), ,+)e2e-kubernetes-2)
 lane-all-local:
-	+@$(call lane,e2e-dev-long e2e-upgrade chaos)
+	+@$(call lane,e2e-upgrade chaos)
 lane-all-compute:
 	+@$(call lane,lint sim check-programs)
 
