@@ -218,12 +218,14 @@ check-programs:
 
 .PHONY: unit unit-short unit-long
 unit: ## The crate tests; UNIT='NAME' selects some
+unit-short: SELECTED = --profile short
+unit-long: SELECTED = --profile long --ignore-default-filter --filterset 'not default()'
 unit unit-short unit-long: EXTRAS = versitygw
 unit unit-short unit-long: cluster $(NEXTEST)
 	$(call say,Unit and crate tests)
 	cd tests/cluster && CGO_ENABLED=0 go test .
-	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) $(NEXTEST) nextest run --workspace --exclude quorumail-sim --cargo-profile $(PROFILE) \
-	  $(patsubst unit-%,--profile %,$(filter unit-%,$@)) $(UNIT)
+	QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin) $(NEXTEST) nextest run $(WHOLE) --cargo-profile $(PROFILE) \
+	  $(SELECTED) $(UNIT)
 
 .PHONY: lint
 lint: EXTRAS = versitygw

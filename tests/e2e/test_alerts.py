@@ -270,6 +270,7 @@ ON_A_SMALL_DISK = 'mount -t tmpfs -o size=1g tmpfs "$1" && shift && exec "$@"'
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a file system is mounted")
 @pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
+@pytest.mark.long
 def test_a_disk_that_fills_up_and_accepted_mail_that_waits_fire_and_resolve(tmp_path):
     disk = tmp_path / "dev" / "data" / "node-0"
     disk.mkdir(parents=True)
@@ -359,6 +360,7 @@ def rot(dev, words):
 
 
 @pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
+@pytest.mark.long
 def test_an_update_that_stops_half_way_and_disks_that_are_slow_or_rot_fire_and_resolve(tmp_path):
     (tmp_path / "prometheus").mkdir()
     disk, image, program = diskfaults.DiskFaults(tmp_path / "faults", diskfaults.build(tmp_path)), tmp_path / "image", tmp_path / "mailnode"

@@ -163,6 +163,7 @@ def test_one_mailbox_comes_back_beside_what_is_there_and_only_once(three, place)
     client.logout()
 
 
+@pytest.mark.long
 def test_a_mailbox_with_more_messages_than_are_remembered_at_a_time_comes_back_whole(tmp_path):
     # What was put is compared after some 43,000 of them, and then it goes on.
     many, few, place = 50_400, 5, Directory(tmp_path / "files")
@@ -267,6 +268,7 @@ def ruin(pack):
         flip(pack, at)
 
 
+@pytest.mark.long
 def test_accounts_that_a_damaged_backup_lacks_are_told_of_and_not_refused_for_good(place, tmp_path):
     one = {"apiVersion": "quorumail.io/v1alpha1", "kind": "MailCluster", "metadata": {"name": "dev"},
            "spec": {"nodes": 1, "partitions": 1}}
@@ -433,6 +435,7 @@ def test_a_backup_is_deleted_by_name_unless_the_archive_leads_on_from_it(three, 
         archive(three, "stop")
 
 
+@pytest.mark.long
 def test_no_acknowledged_message_is_missing_in_an_archive_whose_leaders_die(three, place, tmp_path):
     place.backup(three)
     archiving(place, three)
@@ -515,6 +518,7 @@ def test_a_backup_survives_the_loss_of_a_mailnode(three, place):
     assert len(place.list()) == 2
 
 
+@pytest.mark.long
 def test_a_prune_that_is_killed_removes_nothing_that_is_needed_and_the_next_one_the_rest(three, place):
     def age():
         # What is younger than a day may belong to a backup that is being made, and a lock younger than 15 minutes to somebody alive.
@@ -560,6 +564,7 @@ def test_who_waits_for_a_backup_sees_how_fast_it_goes_and_the_time_left(three, p
     mail.wait_for(lambda: not running(three), what="the end of a backup that nobody waits for")
 
 
+@pytest.mark.long
 def test_who_waits_for_a_restore_or_a_verification_sees_how_far_it_is(place, tmp_path):
     # Some times as much as is read at once: how far it is changes with each of that.
     with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=1) as dev:
@@ -578,6 +583,7 @@ def test_who_waits_for_a_restore_or_a_verification_sees_how_far_it_is(place, tmp
 
 
 @pytest.mark.skipif(not versitygw(), reason="there is no S3 server here; `make e2e` builds one")
+@pytest.mark.long
 def test_a_backup_fails_with_a_reason_when_the_s3_server_is_killed(three, tmp_path):
     place = Bucket(tmp_path / "s3")
     try:

@@ -306,6 +306,7 @@ def test_the_audit_trail_is_searched_paged_and_exported_with_formulas_as_text(co
     assert console.json("audit", "--until", "1d") == {"entries": [], "more": False}
 
 
+@pytest.mark.long
 def test_staff_log_in_by_keyboard_and_every_page_is_accessible(console, routes, tmp_path):
     with console.browser() as browser:
 

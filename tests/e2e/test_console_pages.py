@@ -359,6 +359,7 @@ def test_a_tenant_traces_neither_other_recipients_nor_their_forwarding(console):
     assert "No message found" in console.tenant.get(f"/trace/?from={DORA}&to=private@elsewhere.example").visible
 
 
+@pytest.mark.long
 def test_the_pages_are_accessible_at_both_widths(console):
     enqueue(console, CAROL, "friend@elsewhere.example")
     quarantine(console, ALICE, "You have won")

@@ -235,6 +235,7 @@ def test_a_mailbox_is_exported_into_files_that_others_read(three, tmp_path):
     assert done.returncode != 0 and "Nowhere" in done.stderr, done.stderr
 
 
+@pytest.mark.long
 def test_an_export_goes_on_when_its_mailnode_is_lost(three, tmp_path):
     """Each message once and whole, though the nodes that read it are killed in turn."""
     client = session(three, ALICE)

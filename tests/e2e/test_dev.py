@@ -150,6 +150,7 @@ def test_a_message_sent_with_swaks_arrives(three):
     mail.wait_for(lambda: mail.tokens(client)["swaks"] == 1)
 
 
+@pytest.mark.long
 def test_mbsync_synchronises_both_ways(three, tmp_path):
     count = 2000
     client = imap(three, 0, "sync")
@@ -324,6 +325,7 @@ def test_acknowledged_mail_survives_kill_of_any_mailnode(tmp_path):
         assert not phantoms, f"{len(phantoms)} messages are there that nobody sent"
 
 
+@pytest.mark.long
 def test_a_cluster_grows_from_one_to_three_to_five_and_back_without_losing_mail(tmp_path):
     """The number of nodes is edited in the MailCluster's file, four times, while mail is sent to all nodes that stay."""
     seed = random.randrange(1 << 32)

@@ -135,6 +135,7 @@ def test_a_mailbox_of_another_server_comes_whole_and_what_is_new_later(three, tm
         assert here(three, ALICE)["Old mail/Projects/2026"] == found["Projects/2026"]
 
 
+@pytest.mark.long
 def test_an_import_goes_on_when_a_mailnode_and_the_other_server_are_lost(three, tmp_path):
     old = Dovecot(tmp_path / "old", NAMES, THERE)
     with old:
@@ -351,6 +352,7 @@ def test_a_mailbox_goes_whole_to_another_server_and_what_is_new_later(three, tmp
         client.logout()
 
 
+@pytest.mark.long
 def test_an_export_goes_on_when_a_mailnode_the_other_server_and_the_program_are_lost(three, tmp_path):
     new = Dovecot(tmp_path / "new", NAMES, THERE)
     whole = [text(number, 10_000) for number in range(120)]

@@ -360,6 +360,7 @@ def test_people_come_and_go_by_mail(three):
     assert state(three, "open")["members"] == 2
 
 
+@pytest.mark.long
 def test_who_was_told_to_try_again_is_asked_to_confirm_when_they_do(tmp_path):
     resources = {"people.yaml": people(["alice", "carol"]), "lists.yaml": lists(mailing_list("news", ["alice@example.org", owner("carol")]))}
     with Dev(tmp_path, resources) as dev:
@@ -666,6 +667,7 @@ def test_what_a_list_remembers_comes_back_with_a_backup(three, tmp_path):
         assert back == now and "kept-bounces" in back[0], (back, now)
 
 
+@pytest.mark.long
 def test_what_a_list_took_before_it_was_deleted_goes_out_or_waits_for_the_list(tmp_path):
     small = resource("Mailbox", "erin", {"address": "erin@example.org", "passwordSecretRef": {"name": "people", "key": "alice"},
                                          "quota": {"messages": 1}})
@@ -705,6 +707,7 @@ def test_what_a_list_took_before_it_was_deleted_goes_out_or_waits_for_the_list(t
         one(dev, "bob", "X-Token", waits["X-Token"])
 
 
+@pytest.mark.long
 def test_lists_that_were_deleted_with_their_domain_come_back_with_all_that_they_had(tmp_path):
     kept = mailing_list("kept", ["alice@example.org", "bob@example.org", owner("carol")], subscription="Open", archive="Members")
     domain = people(["alice", "bob", "carol", "dora"]) + "---\n" + kept
@@ -882,6 +885,7 @@ def resumed(directory):
                for log in logs for line in log.splitlines() if "a post was expanded" in line)
 
 
+@pytest.mark.long
 def test_an_expansion_survives_the_loss_of_its_leader_and_serves_each_of_2000_once(tmp_path):
     names, docs = crowd(2000, archive="Members")
     sent, rounds = [], 0
@@ -910,6 +914,7 @@ def test_an_expansion_survives_the_loss_of_its_leader_and_serves_each_of_2000_on
         print(f"{rounds} leaders lost, {resumed(tmp_path)} expansions resumed in the middle, {len(wanted)} copies, each once")
 
 
+@pytest.mark.long
 def test_a_list_of_10000_members_is_expanded(tmp_path):
     names, docs = crowd(10_000)
     with Dev(tmp_path, {"people.yaml": people(["alice"]), "crowd.yaml": docs}) as dev:

@@ -333,6 +333,7 @@ def test_rebalancing_shows_its_plan_moves_only_when_confirmed_and_then_rests(dev
     assert ask(dev, *rebalance)["moves"] == []
 
 
+@pytest.mark.long
 def test_a_move_survives_killed_leaders_and_loses_no_mail(dev):
     settle(dev)
     before = mail.contents(login(dev, CAROL))["INBOX"]
