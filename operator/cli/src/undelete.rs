@@ -12,7 +12,7 @@ use quorumail_crds::{
     condition::{WAITING, find, kind},
 };
 use quorumail_desk::{
-    deleted_mailbox::{names, resource, unknown},
+    deleted_mailbox::{names, resource, resource_in, unknown},
     manifest,
 };
 use quorumail_proto::admin::DeletedMailbox;
@@ -66,8 +66,8 @@ pub(super) async fn bring_back(
     let domains = domains.list(&ListParams::default()).await?.items.into_iter();
     let default = domains.map(|domain| domain.spec).find(|spec| spec.domain == domain_of(&address));
     // Where limits are not told, those of the domain are as good a guess as any.
-    let default = default.and_then(|spec| spec.default_quota).filter(|_| deleted.was.is_some());
-    let mut object = resource(&was, &name, Some(cluster), default.as_ref());
+    let default = default.filter(|_| deleted.was.is_some());
+    let mut object = resource_in(&was, &name, cluster, default.as_ref());
     object["metadata"]["namespace"] = namespace.clone().into();
     if print {
         return output::line(manifest::documents(&[object]).trim_end());

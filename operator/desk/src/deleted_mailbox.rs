@@ -1,7 +1,7 @@
 //! Rebuilds the Mailbox resource of a deleted mailbox. Applying it within the grace period recovers all its mail.
 
 use quorumail_core::directory::settings::{default_spec, to_spec};
-use quorumail_crds::mailbox::Quota;
+use quorumail_crds::{MailDomainSpec, mailbox::Quota};
 use quorumail_proto::admin;
 use serde_json::{Value, json};
 
@@ -22,6 +22,20 @@ pub fn resource(was: &admin::Mailbox, name: &str, cluster: Option<Value>, defaul
         fields.retain(|field, value| *value != defaults[field]);
     }
     json!({ "apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "metadata": { "name": name }, "spec": spec })
+}
+
+/// As [`resource`]; a mailbox that was exempt from its domain's retention also stays exempt.
+pub fn resource_in(
+    was: &admin::Mailbox,
+    name: &str,
+    cluster: Value,
+    domain: Option<&MailDomainSpec>,
+) -> Value {
+    let mut object = resource(was, name, Some(cluster), domain.and_then(|spec| spec.default_quota.as_ref()));
+    if was.retention.is_none() && domain.is_some_and(|spec| spec.default_retention.is_some()) {
+        object["spec"]["retention"] = json!({});
+    }
+    object
 }
 
 /// A name for the Mailbox of this address, and an alternative in case it is taken.
@@ -72,6 +86,16 @@ mod tests {
         assert_eq!(resource(&dave, "dave", None, None)["spec"], plain);
         assert_eq!(resource(&of_domain, "dave", None, Some(&default))["spec"], plain);
         assert_eq!(resource(&dave, "dave", None, Some(&default))["spec"]["quota"], json!({}), "no limit");
+    }
+
+    #[test]
+    fn a_mailbox_stays_exempt_from_the_retention_of_its_domain() {
+        let retention = |domain: Value| {
+            let domain: MailDomainSpec = serde_json::from_value(domain).unwrap();
+            resource_in(&unknown("a@x.org"), "a", json!({ "name": "mail" }), Some(&domain))["spec"]["retention"].clone()
+        };
+        assert_eq!(retention(json!({ "domain": "x.org", "defaultRetention": { "trash": "1d" } })), json!({}));
+        assert_eq!(retention(json!({ "domain": "x.org" })), Value::Null);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use quorumail_client::ownership::{Owner, domain_of};
 use quorumail_desk::{
     Desk, DeskError, Scope, audit, deleted_mail,
-    deleted_mailbox::{names, resource, unknown},
+    deleted_mailbox::{names, resource_in, unknown},
     platform::Resources,
 };
 use quorumail_proto::admin::{DeletedMailbox, DeletedMessage, ListDeletedRequest, UndeleteRequest};
@@ -186,10 +186,9 @@ fn manifest(resources: &Resources, deleted: &DeletedMailbox) -> Value {
     let name = Some(short).filter(is_free).unwrap_or(long);
     let domain = resources.domains.iter().find(|domain| domain.spec.domain == domain_of(&address));
     // Older mailnodes do not report the quota; the mailbox then inherits its domain's.
-    let quota =
-        domain.and_then(|domain| domain.spec.default_quota.as_ref()).filter(|_| deleted.was.is_some());
+    let domain = domain.map(|domain| &domain.spec).filter(|_| deleted.was.is_some());
     let was = deleted.was.clone().unwrap_or_else(|| unknown(&address));
-    let mut object = resource(&was, &name, Some(cluster), quota);
+    let mut object = resource_in(&was, &name, cluster, domain);
     object["metadata"]["namespace"] = namespace.into();
     object
 }
