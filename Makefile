@@ -218,7 +218,7 @@ check-programs:
 
 .PHONY: unit unit-short unit-long
 unit: ## The crate tests; UNIT='NAME' selects some
-unit-short: SELECTED = --profile short
+unit: SELECTED = --ignore-default-filter
 unit-long: SELECTED = --profile long --ignore-default-filter --filterset 'not default()'
 unit unit-short unit-long: EXTRAS = versitygw
 unit unit-short unit-long: cluster $(NEXTEST)
