@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,8 @@ sys.path.insert(0, str(Path(__file__).parent))
 import kubernetes  # noqa: E402
 import upgrade  # noqa: E402
 from prometheus import Prometheus, service_monitors, without_waits  # noqa: E402
+
+SCRATCH_PREFIX = "quorumail-e2e-"
 
 
 def pytest_collection_modifyitems(config, items):
@@ -61,6 +64,28 @@ def watch(cluster, tmp_path_factory):
         yield begin
 
 
+@pytest.fixture(scope="module", autouse=True)
+def remove_files_of_a_passed_module(request, tmp_path_factory):
+    """The clusters of a whole run would take up some 20 GB."""
+    base, failures = tmp_path_factory.getbasetemp(), request.session.testsfailed
+    before = set(base.iterdir())
+    yield
+    if request.session.testsfailed == failures and not request.config.keeps_files:
+        for directory in set(base.iterdir()) - before:
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+def pytest_sessionfinish(session):
+    config = session.config
+    if not (session.testsfailed or config.keeps_files or hasattr(config, "workerinput")):
+        shutil.rmtree(config.option.basetemp, ignore_errors=True)
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_configure(config):
+    # Dovecot and Postfix drop privileges and need access to every parent of their directory. In the default location
+    # they would lose it whenever another pytest starts, because that resets the mode of the shared parent.
+    config.option.basetemp = config.option.basetemp or tempfile.mkdtemp(prefix=SCRATCH_PREFIX)
+    config.keeps_files = SCRATCH_PREFIX not in config.option.basetemp
     config.addinivalue_line("markers", "core: a Kubernetes test that `make test` runs; the others run in `make test-all`")
     config.addinivalue_line("markers", "long: a long variant of a test without Kubernetes; only `make test-all` runs it")
