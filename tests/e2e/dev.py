@@ -20,6 +20,8 @@ PORTS = [2525, 2587, 2465, 2143, 2993, 2995, 4190, 8080, 8081, 8090, 8443, 9443,
 RESERVED = {}
 # Offsets that this process has used. They come first, because their ports are reserved already.
 USED = []
+# By domain: default DKIM keys of earlier clusters. Generating an RSA key takes longer than starting a node.
+DKIM_KEYS = {}
 
 
 def free_offset(nodes=5):
@@ -49,13 +51,16 @@ class Dev:
     """One `quorumail dev`. `node(i)` is the newest JSON line of node i. Without `nodes` the MailCluster says how many. `by`: a
     command that takes its command line, and becomes it."""
 
-    def __init__(self, directory, resources, nodes=3, restart=True, data=None, extra=(), by=()):
+    def __init__(self, directory, resources, nodes=3, restart=True, data=None, extra=(), by=(), own_keys=False):
         self.directory = Path(directory)
         self.directory.mkdir(parents=True, exist_ok=True)
         self.files = self.directory / "resources"
         self.files.mkdir(exist_ok=True)
         for name, text in resources.items():
             (self.files / name).write_text(text)
+        self.shared_keys = None
+        if not (own_keys or data or by or "FAKETIME" in os.environ):
+            self._share_keys("".join(resources.values()))
         self.log = open(self.directory / "dev.log", "ab")
         command = [*by, str(BIN / "quorumail"), "dev", "-f", str(self.files)]
         command += [] if nodes is None else ["--nodes", str(nodes)]
@@ -67,6 +72,14 @@ class Dev:
         self.is_ready = threading.Event()
         self.reader = threading.Thread(target=self._read, daemon=True)
         self.reader.start()
+
+    def _share_keys(self, resources):
+        """Gives a new cluster without DKIM settings the keys that its domains had in earlier clusters."""
+        data = self.directory / "data"
+        if not data.exists() and "dkim" not in resources:
+            data.mkdir(0o700)
+            self.shared_keys = data / "dkim.json"
+            self.shared_keys.write_text(json.dumps({name: DKIM_KEYS[name] for name in DKIM_KEYS if name in resources}))
 
     def _read(self):
         for line in self.process.stdout:
@@ -83,6 +96,9 @@ class Dev:
             if self.process.poll() is not None or time.monotonic() > end:
                 tail = (self.directory / "dev.log").read_text(errors="replace")[-4000:]
                 raise AssertionError(f"quorumail dev is not ready (exit {self.process.poll()}):\n{tail}")
+        if self.shared_keys:
+            DKIM_KEYS.update(json.loads(self.shared_keys.read_text()))
+            self.shared_keys = None
         return self
 
     def node(self, index):

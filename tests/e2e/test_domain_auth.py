@@ -100,7 +100,7 @@ def test_submitted_mail_is_signed_so_that_another_implementation_verifies_it(tmp
     handler.handle_DATA = remember
     resources = {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}
     try:
-        with Dev(tmp_path, resources) as dev:
+        with Dev(tmp_path, resources, own_keys=True) as dev:
             texts = records(dev)
             for node in range(3):
                 submit(dev, subject=f"from node {node}", node=node)
