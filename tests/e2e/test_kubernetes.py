@@ -74,7 +74,6 @@ def leader_pod(cluster, partition):
     return mail.wait_for(leader, within=30, what=f"a leader of partition {partition}")
 
 
-@pytest.mark.core
 def test_helm_test_tells_whether_the_operator_works_and_what_it_leaves_behind_can_be_ended(cluster):
     def helm_test():
         return cluster.helm("test", "quorumail", "--namespace", "quorumail-system", "--logs", "--timeout", "2m")

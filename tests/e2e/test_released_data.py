@@ -153,7 +153,10 @@ def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_of
         assert sample.mailboxes(empty) == before
 
 
-@pytest.mark.parametrize(("until", "state"), [([], "mailboxesInBackup"), (["--until", "latest"], "mailboxes")])
+@pytest.mark.parametrize(("until", "state"), [
+    pytest.param([], "mailboxesInBackup", marks=pytest.mark.long),
+    (["--until", "latest"], "mailboxes"),
+])
 def test_a_backup_and_an_archive_of_the_release_restore_whole(
     release, expected, clock_offset, empty, relay, place, until, state
 ):
@@ -168,6 +171,7 @@ def test_a_backup_and_an_archive_of_the_release_restore_whole(
         check_accounts_and_queue(empty, relay[0], expected)
 
 
+@pytest.mark.long
 def test_a_repository_of_the_release_takes_new_backups(release, expected, empty, place, tmp_path):
     install_sample(release, empty)
     with mailnode(empty):

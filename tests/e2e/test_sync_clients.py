@@ -50,7 +50,7 @@ def text(token):
     return f"From: a@example.org\nDate: Mon, 1 Jun 2026 12:00:00 +0000\nX-Token: {token}\n\n" + "a line\n" * 500
 
 
-@pytest.mark.parametrize("client", [mbsync, offlineimap])
+@pytest.mark.parametrize("client", [mbsync, pytest.param(offlineimap, marks=pytest.mark.long)])
 def test_a_synchronisation_continues_on_another_node(dev, tmp_path, client):
     user, inbox = f"{client.__name__}@example.org", tmp_path / "mail" / "INBOX"
     remote = mail.wait_for(lambda: mail.login(dev.node(0)["imaps"], user, PASSWORD), within=90)
