@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs and times the stages of a test suite.
 #   tests/stage.sh NAME COMMAND...     runs a stage; records its time in out/stages and its output in out/logs/NAME.log
-#   tests/stage.sh --key OPTION...     prints a hash of the working tree and the options; nothing outside Git
+#   tests/stage.sh --key OPTION...     prints hashes of the working tree and the options; nothing outside Git
 #   tests/stage.sh --summary SECONDS   prints all recorded stages, the suite's total time and its ten slowest tests
 # A stage that passes is recorded under STAGE_KEY, if that is set. With RESUME=1, a recorded stage is skipped.
 set -euo pipefail
@@ -21,7 +21,8 @@ case $name in
   trap 'rm -r "$scratch"' EXIT
   export GIT_INDEX_FILE=$scratch/index
   git add --all
-  { git write-tree && printf '%s\n' "$@"; } | git hash-object --stdin
+  tree=$(git write-tree)
+  echo "$tree-$(printf '%s\n' "$@" | git hash-object --stdin)"
   exit
   ;;
 --summary)
@@ -32,14 +33,25 @@ case $name in
   ;;
 esac
 
+# Files that the stage does not use, so that fixing one test does not repeat every stage.
+case $name in
+lint) unused='' ;;
+unit* | sim* | check-programs) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/[^/]*\.py' ;;
+chaos*) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/test_[^/]*\.py' ;;
+e2e-dev* | e2e-upgrade) unused='CONTRIBUTING.md|tests/e2e/test_kubernetes[^/]*\.py' ;;
+*) unused='CONTRIBUTING.md' ;;
+esac
+key=${STAGE_KEY:-}
+[ -z "$key" ] || key=$(git -C "$root" ls-tree -r "${key%-*}" | grep -vP "\t($unused)$" | sha256sum)${key#*-}
+
 record=$out/passed/$name
-if [ "${RESUME:-}" = 1 ] && [ -n "${STAGE_KEY:-}" ] && grep -qsxF "$STAGE_KEY" "$record"; then
-  row "$name" 0 'skipped: passed on this tree' | tee -a "$out/stages"
+if [ "${RESUME:-}" = 1 ] && [ -n "$key" ] && grep -qsxF "$key" "$record"; then
+  row "$name" 0 'skipped: passed on these files' | tee -a "$out/stages"
   exit
 fi
 rm -f "$record"
 status=0
 "$@" 2>&1 | tee "$out/logs/$name.log" || status=$?
-[ $status != 0 ] || echo "${STAGE_KEY:-}" >"$record"
+[ $status != 0 ] || echo "$key" >"$record"
 row "$name" "$SECONDS" "$([ $status = 0 ] && echo ok || echo FAILED)" | tee -a "$out/stages"
 exit $status

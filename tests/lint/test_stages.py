@@ -24,9 +24,9 @@ def stage(tree, *arguments, **variables):
     return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
 
 
-def runs(tree, status=0, options="", resume="1"):
+def runs(tree, status=0, options="", resume="1", name="unit"):
     key = stage(tree, "--key", options).stdout.strip()
-    done = stage(tree, "unit", "sh", "-c", f"echo started; exit {status}", STAGE_KEY=key, RESUME=resume)
+    done = stage(tree, name, "sh", "-c", f"echo started; exit {status}", STAGE_KEY=key, RESUME=resume)
     assert done.returncode == status
     return "started" in done.stdout
 
@@ -36,6 +36,15 @@ def test_a_stage_is_skipped_until_a_file_or_an_option_changes(tree):
     (tree / "untracked.rs").write_text("new")
     assert runs(tree) and not runs(tree)
     assert runs(tree, options="SEED=7")
+
+
+def test_a_changed_test_repeats_only_the_stages_that_use_it(tree):
+    names = ["lint", "e2e-kubernetes-1", "e2e-dev-short", "chaos", "unit-short"]
+    assert all(runs(tree, name=name) for name in names)
+    (tree / "tests/e2e").mkdir()
+    for file, count in [("test_kubernetes_backup.py", 2), ("test_lists.py", 3), ("dev.py", 4)]:
+        (tree / "tests/e2e" / file).write_text("changed")
+        assert [name for name in names if runs(tree, name=name)] == names[:count]
 
 
 def test_a_failure_cancels_an_earlier_pass(tree):
