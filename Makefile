@@ -88,13 +88,14 @@ lane-tests:
 	+@$(call lane,e2e-dev-short e2e-kubernetes-core+chaos-short unit-short)
 lane-compute:
 	+@$(call lane,lint sim-short)
+# What `make test` leaves out comes first, because it is the most likely to fail.
 lane-all:
-	+@status=0; for lanes in lane-crates lane-e2e 'lane-kubernetes lane-all-local'; do \
+	+@status=0; for lanes in 'lane-kubernetes lane-all-local' lane-e2e lane-crates; do \
 	  $(MAKE) --no-print-directory --keep-going $$lanes || status=1; done; exit $$status
 lane-crates:
 	+@$(call lane,unit-short unit-long)
 lane-e2e:
-	+@$(call lane,e2e-dev-short e2e-dev-long)
+	+@$(call lane,e2e-dev-long e2e-dev-short)
 lane-kubernetes:
 	+@$(call lane,e2e-kubernetes-1$(if $(QUORUMAIL_E2E_CONTEXT), ,+)e2e-kubernetes-2)
 lane-all-local:
