@@ -225,7 +225,9 @@ pub fn main() -> ExitCode {
     let cli = Cli::parse();
     if matches!(cli.command, Command::Dev(_)) {
         // The console and its background work run in this process.
-        quorumail_logging::start("off,quorumail_console=warn,quorumail_desk=warn,quorumail_dev=warn");
+        quorumail_logging::start(
+            "off,quorumail_console=warn,quorumail_desk=warn,quorumail_dev=warn,quorumail_pages=warn",
+        );
     }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
