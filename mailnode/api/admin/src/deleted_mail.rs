@@ -78,7 +78,12 @@ pub(crate) async fn mailboxes(
         let mut found: Vec<_> = directory.deleted();
         found.retain(has_it);
         let whole = |one: DeletedMailbox| {
-            let was = Some(settings(&directory, &one.record));
+            // Declared again, the share of a grantee who is gone could pass to the next holder of that address.
+            let (mut record, lapsed) = ((*one.record).clone(), directory.lapsed_shares(&one.record));
+            record.shares.retain(|share| {
+                directory.login(&share.grantee).is_some() && !lapsed.contains(&share.grantee)
+            });
+            let was = Some(settings(&directory, &record));
             admin::DeletedMailbox { was, ..told(one) }
         };
         return Ok(found.into_iter().map(whole).collect());
