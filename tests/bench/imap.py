@@ -27,7 +27,7 @@ def commands(target: str, messages: int) -> Figures:
 
 def has_reached_level(address: str) -> bool:
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=10) as response:
-        return b"\nquorumail_format_level 3" in response.read()
+        return b"\nquorumail_format_level 4" in response.read()
 
 
 def quorumail(directory: Path, nodes: int, messages: int) -> Figures:
@@ -35,7 +35,7 @@ def quorumail(directory: Path, nodes: int, messages: int) -> Figures:
         deadline = time.monotonic() + 60
         while not all(map(has_reached_level, dev.all("http"))):
             if time.monotonic() > deadline:
-                sys.exit("the cluster did not reach format level 3")
+                sys.exit("the cluster did not reach format level 4")
             time.sleep(0.2)
         return commands(dev.node(0)["imap"], messages)
 

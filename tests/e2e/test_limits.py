@@ -91,7 +91,7 @@ def dev(tmp_path_factory):
     resources = {"cluster.yaml": resource("MailCluster", "mail", SPEC), "own.yaml": "\n---\n".join(mailboxes),
                  "people.yaml": people(["alice", "bob", "carol", "dave"])}
     with Dev(tmp_path_factory.mktemp("dev"), resources, restart=False, extra=["--dns-server", dns.address]) as running:
-        mail.wait_for(lambda: metric(running, "quorumail_format_level") >= 3 * 3, what="format level 3 on all nodes")
+        mail.wait_for(lambda: metric(running, "quorumail_format_level") >= 3 * 4, what="format level 4 on all nodes")
         yield running
     dns.close()
 

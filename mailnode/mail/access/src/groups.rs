@@ -14,8 +14,9 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use quorumail_consensus::{Consensus, GroupId, ProposeError};
 use quorumail_memory::Budget;
 use quorumail_store::{
-    Applied, Command, CommandId, Directory, Founding, Op, PartitionId, Query, QueueClass, QueueId,
-    RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL, Timestamp, UploadId, decode_outcome,
+    ACCOUNTS_LEVEL, Applied, Command, CommandId, Directory, Founding, Op, Operation, PartitionId, Proposal,
+    Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL, Timestamp, UploadId,
+    decode_outcome,
 };
 
 use crate::read_scope;
@@ -244,29 +245,43 @@ impl Groups {
         body: Bytes,
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
-        self.send(group, &self.command(id, op, body), within).await
+        self.send(group, &self.proposal(id, op.into(), body), within).await
     }
 
     pub(crate) fn command(&self, id: CommandId, op: Op, body: Bytes) -> Command {
         Command { id, at: now(), op: at_level(op, self.consensus.level()), body }
     }
 
+    pub(crate) fn proposal(&self, id: CommandId, operation: Operation, body: Bytes) -> Proposal {
+        let operation = match operation {
+            Operation::Base(op) => at_level(op, self.consensus.level()).into(),
+            other => other,
+        };
+        Proposal::new(id, now(), operation, body)
+    }
+
     pub(crate) async fn send(
         &self,
         group: GroupId,
-        command: &Command,
+        command: &Proposal,
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
         let level = self.consensus.level();
-        if level < TAGGED_LEVEL && has_foreign_address(&command.op) {
+        if level < TAGGED_LEVEL
+            && matches!(&command.operation, Operation::Base(op) if has_foreign_address(op))
+        {
             let reason = format!("an envelope address needs format level {TAGGED_LEVEL}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         }
-        if level < TAGGED_LEVEL && has_parameters(&command.op) {
+        if level < TAGGED_LEVEL && matches!(&command.operation, Operation::Base(op) if has_parameters(op)) {
             let reason = format!("SMTP parameters need format level {TAGGED_LEVEL}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         }
-        self.send_encoded(group, command.encode_at(level), within).await
+        let Some(encoded) = command.encode_at(level) else {
+            let reason = format!("this change needs format level {ACCOUNTS_LEVEL}; finish the upgrade");
+            return Err(CommandFailure::Unavailable(reason));
+        };
+        self.send_encoded(group, encoded, within).await
     }
 
     /// Proposes a change of the directory, with the [extension](Command::encode_extended) of the mailbox that it puts.

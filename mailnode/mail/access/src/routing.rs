@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use quorumail_consensus::GroupId;
-use quorumail_store::{Applied, CommandId, MailboxId, MailboxRecord, Op, Query, Refusal, Reply};
+use quorumail_store::{Applied, CommandId, MailboxId, MailboxRecord, Op, Operation, Query, Refusal, Reply};
 
 use crate::{
     groups::{CHUNK_BYTES, CommandFailure, Groups, QueryFailure},
@@ -104,15 +104,14 @@ impl<'a> Route<'a> {
     async fn propose_in_chunks(
         mut self,
         id: CommandId,
-        op: Op,
+        operation: Operation,
         body: Bytes,
     ) -> Result<Applied, CommandFailure> {
         let groups = self.groups;
         loop {
             let group = self.group;
             let (upload, chunks) = groups.upload_chunks(group, &body, self.left()).await?;
-            let op = Op::WithUpload { upload, chunks, op: Box::new(op.clone()) };
-            let command = groups.command(id, op, Bytes::new());
+            let command = groups.proposal(id, operation.clone().with_upload(upload, chunks), Bytes::new());
             while self.group == group {
                 match groups.send(group, &command, self.left()).await {
                     outcome if self.must_repeat(&outcome) => {}
@@ -156,15 +155,27 @@ impl Groups {
         body: Bytes,
         within: Duration,
     ) -> BoxFuture<'_, Result<Applied, CommandFailure>> {
+        self.execute(group, id, op.into(), body, within)
+    }
+
+    /// Like [`Groups::propose`], for any operation. Fails temporarily while the format level is too low for it.
+    pub fn execute(
+        &self,
+        group: GroupId,
+        id: CommandId,
+        operation: Operation,
+        body: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Applied, CommandFailure>> {
         Box::pin(async move {
-            let mut route = Route::new(self, op.mailbox(), group, within);
+            let mut route = Route::new(self, operation.mailbox(), group, within);
             if body.len() > CHUNK_BYTES {
-                return route.propose_in_chunks(id, op, body).boxed().await;
+                return route.propose_in_chunks(id, operation, body).boxed().await;
             }
-            let (command, mut staged_in) = (self.command(id, op, body), group);
+            let (command, mut staged_in) = (self.proposal(id, operation, body), group);
             loop {
                 if route.group != staged_in {
-                    route.restage(staged_in, command.op.uploads()).await?;
+                    route.restage(staged_in, command.operation.uploads()).await?;
                     staged_in = route.group;
                 }
                 let outcome = self.send(route.group, &command, route.left()).await;

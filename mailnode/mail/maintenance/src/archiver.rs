@@ -26,7 +26,7 @@ use quorumail_backup::{
     archive::{MAX_LAG, RUN_BYTES, RunBuilder, Shipped},
 };
 use quorumail_consensus::{CommittedError, Consensus, GroupId};
-use quorumail_store::{Command, Timestamp};
+use quorumail_store::{Proposal, Timestamp};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -480,7 +480,7 @@ impl Rounds<'_> {
             for index in log.covers.clone() {
                 let command = commands.next_if(|(at, _)| *at == index).map(|(_, command)| command);
                 // What is no command of ours was refused when it was applied, and is when it is applied again.
-                let at = command.as_ref().and_then(|bytes| Some(Command::decode(bytes).ok()?.at));
+                let at = command.as_ref().and_then(|bytes| Some(Proposal::decode(bytes).ok()?.at));
                 run.push(index, command.as_deref().map(|bytes| (at.unwrap_or(Timestamp(0)), bytes)))?;
             }
             next = log.covers.end;

@@ -9,10 +9,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use quorumail_journal::Position;
-use quorumail_store::{
-    BodyRef, KNOWN_LEVELS, LogCommand, PairKind, StateLoader, Store, TAGGED_COMMAND_FORMAT, TAGGED_LEVEL,
-    Timestamp,
-};
+use quorumail_store::{BodyRef, Command, LogCommand, PairKind, StateLoader, Store, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -188,12 +185,6 @@ fn runs_until(
         chain.truncate(enough + 1);
     }
     Ok(chain.into_iter().filter(|run| !run.is_empty() && run.first_at <= until).cloned().collect())
-}
-
-/// The format level at which a command is replayed. Archives do not record levels, but a tagged command was committed at
-/// [`TAGGED_LEVEL`] or later, and may rely on that level's limits.
-fn level_of(command: &[u8]) -> u32 {
-    if command.first() == Some(&TAGGED_COMMAND_FORMAT) { TAGGED_LEVEL } else { *KNOWN_LEVELS.start() }
 }
 
 async fn open(dir: PathBuf, bodies: Arc<RepositoryBodies>) -> Result<Store, RepositoryError> {
@@ -384,7 +375,7 @@ impl Loading<'_> {
                 let range = command.offset..command.offset + command.command.len();
                 let logged =
                     LogCommand { index: command.index, command: plain.slice(range), record, offset: 0 };
-                batch.push((level_of(command.command), logged));
+                batch.push((Command::level(command.command), logged));
                 bytes += command.command.len();
                 last = command.index;
             }

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::{COMMAND_FORMAT, CommandId, Op, TAGGED_LEVEL, Timestamp, legacy, tagged};
+use crate::{COMMAND_FORMAT, CommandId, KNOWN_LEVELS, Op, TAGGED_LEVEL, Timestamp, legacy, tagged};
 
-/// The first byte of a command with tagged fields. It stays the same when fields or operations are added.
+/// The first byte of a command with tagged fields at [`TAGGED_LEVEL`]. Each later level has the next byte.
 pub const TAGGED_COMMAND_FORMAT: u8 = 16;
+const NEWEST_FORMAT: u8 = TAGGED_COMMAND_FORMAT + (*KNOWN_LEVELS.end() - TAGGED_LEVEL) as u8;
 /// Bytes before the head: the format and the length of the head.
-const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// A command as it is proposed. Encoded as: format byte, length of the head (u32, little endian), head, body. The head
 /// is [`tagged`] or [`legacy`]. The body comes last, so that a replica can leave it in the log record.
@@ -28,8 +29,8 @@ pub struct Command {
 pub enum CommandError {
     /// Written by a later version.
     #[error(
-        "command format {0} is not supported by this version, which reads up to format {COMMAND_FORMAT} and format \
-         {TAGGED_COMMAND_FORMAT}"
+        "command format {0} is not supported by this version, which reads up to format {COMMAND_FORMAT} and formats \
+         {TAGGED_COMMAND_FORMAT} to {NEWEST_FORMAT}"
     )]
     Format(u8),
     /// Truncated or corrupt.
@@ -48,7 +49,7 @@ pub enum CommandError {
 impl Command {
     /// The bytes to propose in the positional encoding, which every level accepts. Prefer [`Command::encode_at`].
     pub fn encode(&self) -> Bytes {
-        self.frame(legacy::command_format(&self.op), &legacy::encode_head(self))
+        frame(legacy::command_format(&self.op), &legacy::encode_head(self), &self.body)
     }
 
     /// The bytes to propose to a cluster that is at this format level.
@@ -56,7 +57,7 @@ impl Command {
         if level < TAGGED_LEVEL {
             return self.encode();
         }
-        self.frame(TAGGED_COMMAND_FORMAT, &tagged::encode_head(self))
+        frame(tagged_format(level), &tagged::encode_head(self), &self.body)
     }
 
     /// Like [`Command::encode_at`], with an [extension](tagged::Lossless::extension) of the mailbox that the command
@@ -67,12 +68,17 @@ impl Command {
             return self.encode_at(level);
         }
         let head = tagged::extend_head(&tagged::encode_head(self), extension);
-        self.frame(TAGGED_COMMAND_FORMAT, &head.expect("the head was just encoded"))
+        frame(tagged_format(level), &head.expect("the head was just encoded"), &self.body)
     }
 
-    fn frame(&self, format: u8, head: &[u8]) -> Bytes {
-        let head_len = u32::try_from(head.len()).expect("a command head is far below 4 GiB");
-        [&[format][..], &head_len.to_le_bytes(), head, &self.body].concat().into()
+    /// The format level for which a tagged command was encoded; the first level for any other bytes.
+    pub fn level(bytes: &[u8]) -> u32 {
+        match bytes.first().copied() {
+            Some(format @ TAGGED_COMMAND_FORMAT..=NEWEST_FORMAT) => {
+                TAGGED_LEVEL + u32::from(format - TAGGED_COMMAND_FORMAT)
+            }
+            _ => *KNOWN_LEVELS.start(),
+        }
     }
 
     /// Whether the encoded command keeps the mail that it deletes for a grace period.
@@ -83,15 +89,26 @@ impl Command {
     /// Reads a command in either encoding. The body is a slice of `bytes`: it starts at `bytes.len() - body.len()`.
     ///
     /// Unknown fields are skipped. [`tagged::RecordSource`] gives the directory records with those fields.
+    /// Fails for an operation that is no [`Op`]; [`Proposal::decode`](crate::Proposal::decode) reads those too.
     pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
         let decode_head = match *bytes.first().ok_or(CommandError::Malformed)? {
-            TAGGED_COMMAND_FORMAT => tagged::decode_head,
+            TAGGED_COMMAND_FORMAT..=NEWEST_FORMAT => tagged::decode_head,
             format if legacy::COMMAND_FORMATS.contains(&format) => legacy::decode_head,
             format => return Err(CommandError::Format(format)),
         };
         let head = head(bytes)?;
         decode_head(head, bytes.slice(PREFIX_BYTES + head.len()..))
     }
+}
+
+/// The first byte of a command for `level`, which is at least [`TAGGED_LEVEL`].
+pub(crate) fn tagged_format(level: u32) -> u8 {
+    TAGGED_COMMAND_FORMAT + (level.min(*KNOWN_LEVELS.end()) - TAGGED_LEVEL) as u8
+}
+
+pub(crate) fn frame(format: u8, head: &[u8], body: &[u8]) -> Bytes {
+    let head_len = u32::try_from(head.len()).expect("a command head is far below 4 GiB");
+    [&[format][..], &head_len.to_le_bytes(), head, body].concat().into()
 }
 
 /// The head of an encoded command.

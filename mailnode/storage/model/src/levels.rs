@@ -17,5 +17,7 @@ pub const TAGGED_LEVEL: u32 = 3;
 /// From this level on, mailboxes have shares, Sieve scripts, metadata, save dates and retention, and one command may
 /// deliver a body to several of them.
 pub const MAILBOX_DATA_LEVEL: u32 = TAGGED_LEVEL;
+/// From this level on, a command may carry any [`Operation`](crate::Operation), and references to accounts are ids.
+pub const ACCOUNTS_LEVEL: u32 = 4;
 /// The levels that this version reads and writes.
-pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=TAGGED_LEVEL;
+pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=ACCOUNTS_LEVEL;

@@ -22,6 +22,7 @@ mod mail_settings;
 pub mod mailbox_data;
 mod moves;
 mod op;
+mod operation;
 mod outcome;
 mod parameters;
 mod quarantine;
@@ -59,7 +60,8 @@ pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
 pub use legacy::COMMAND_FORMAT;
 pub use levels::{
-    FORWARDING_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL, RETIRING_LEVEL, TAGGED_LEVEL,
+    ACCOUNTS_LEVEL, FORWARDING_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL, RETIRING_LEVEL,
+    TAGGED_LEVEL,
 };
 pub use limits::{
     BOUNCE_MEMORY_MILLIS, MAX_APPENDED, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO,
@@ -73,6 +75,7 @@ pub use moves::{
     Residence, ResidenceState,
 };
 pub use op::{FolderSource, MessageKey, Op, RestorePlace, StagedMessage, UploadedMessage};
+pub use operation::{Operation, Proposal};
 pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
 pub use quarantine::{
     MAX_QUARANTINE_BATCH, MAX_QUARANTINED_BYTES, MAX_QUARANTINED_MESSAGES, QuarantineChange, QuarantineKey,

@@ -656,6 +656,33 @@ pub enum RestorePlace {
 }
 
 impl Op {
+    /// Whether it is for the directory's group rather than a partition.
+    pub fn is_directory(&self) -> bool {
+        matches!(
+            self,
+            Self::PutDomain(_)
+                | Self::PutSigningDomain { .. }
+                | Self::DeleteDomain(_)
+                | Self::PutMailbox { .. }
+                | Self::DeleteMailbox { .. }
+                | Self::ForgetMailbox(_)
+                | Self::PutList { .. }
+                | Self::PutArchivedList { .. }
+                | Self::DeleteList(_)
+                | Self::Found(_)
+                | Self::PutForwardingMailbox { .. }
+                | Self::ExpectAccounts(_)
+                | Self::SetPassword { .. }
+                | Self::RecordLogins(_)
+                | Self::ChangeSecurity { .. }
+                | Self::SetMailSettings { .. }
+                | Self::ChangeAcl { .. }
+                | Self::ChangeMove { .. }
+                | Self::RetireList { .. }
+                | Self::ForgetRetiredList { .. }
+        )
+    }
+
     /// The uploads that this operation consumes.
     pub fn uploads(&self) -> Vec<UploadId> {
         match self {

@@ -4,15 +4,15 @@ use bytes::Bytes;
 use quorumail_journal::mutation::{self, Mutation};
 
 use crate::{
-    Applied, BodyId, Command, CommandError, CommandId, MailboxId, MoveStep, Op, Outcome, QuarantineChange,
-    QueueId, Refusal, StoreError, StoredKeys, Timestamp, UploadId, accounts,
+    Applied, BodyId, Command, CommandError, CommandId, MailboxId, MoveStep, Op, Operation, Outcome, Proposal,
+    QuarantineChange, QueueId, Refusal, StoreError, StoredKeys, Timestamp, UploadId, accounts,
     body_table::{Arrived, Content},
     chunks, encode_outcome,
     error::Stop,
     folders::{self, Mailbox},
     keys, lists,
     moves::{self, Admission},
-    queue, restore,
+    operations, queue, restore,
     store::LogCommand,
     tagged::RecordSource,
     txn::{Txn, View},
@@ -23,7 +23,7 @@ pub const REMEMBERED_COMMANDS: u64 = 65_536;
 
 /// Applies a command and answers its encoded outcome.
 pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Bytes, StoreError> {
-    let command = match Command::decode(&log.command) {
+    let command = match Proposal::decode(&log.command) {
         Ok(command) => command,
         // The same bytes on every replica, and the same answer. It has no id to remember.
         Err(CommandError::Malformed) => {
@@ -34,14 +34,14 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
             return Err(error.into());
         }
     };
-    let (index, id, uploads) = (log.index, command.id, command.op.uploads());
-    let admission = Admission::of(txn, &command.op)?;
+    let (index, id, uploads) = (log.index, command.id, command.operation.uploads());
+    let admission = Admission::of(txn, command.operation.mailbox())?;
     if let Some(refusal) = admission.refusal() {
         // Not remembered, and its uploads stay: the command is repeated here or in the mailbox's new partition.
         return Ok(encode_outcome(&Err(refusal)));
     }
     if let Some(outcome) = remembered(txn, &admission, id, index)?
-        && !skips_active_script(txn, &command.op)?
+        && !matches!(&command.operation, Operation::Base(op) if skips_active_script(txn, op)?)
     {
         // Proposed again with chunks of its own: they are not needed.
         discard(txn, &uploads)?;
@@ -52,18 +52,19 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         .ok_or(StoreError::Damaged("a command is located beyond 4 GiB in its record"))?;
     let arrived = Arrived { id: BodyId(index), len: place.len, content: Content::Record(place) };
     txn.mark();
-    let outcome: Outcome = match execute(txn, group, command.at, &log.command, command.op, arrived) {
-        Ok(applied) => Ok(applied),
-        Err(Stop::Refused(refusal)) => {
-            txn.roll_back();
-            discard(txn, &uploads)?;
-            if refusal == Refusal::Incomplete || refusal == crate::mailbox_data::has_active_script() {
-                return Ok(encode_outcome(&Err(refusal)));
+    let outcome: Outcome =
+        match operations::execute(txn, group, command.at, &log.command, command.operation, arrived) {
+            Ok(applied) => Ok(applied),
+            Err(Stop::Refused(refusal)) => {
+                txn.roll_back();
+                discard(txn, &uploads)?;
+                if refusal == Refusal::Incomplete || refusal == crate::mailbox_data::has_active_script() {
+                    return Ok(encode_outcome(&Err(refusal)));
+                }
+                Err(refusal)
             }
-            Err(refusal)
-        }
-        Err(Stop::Failed(error)) => return Err(error),
-    };
+            Err(Stop::Failed(error)) => return Err(error),
+        };
     let outcome = encode_outcome(&outcome);
     let mailbox = admission.mailbox.filter(|_| txn.level >= crate::MAILBOX_DATA_LEVEL);
     admission.finish(txn, id, index, &outcome)?;
@@ -165,7 +166,14 @@ fn split_index(value: &[u8]) -> Result<(u64, &[u8]), StoreError> {
     Ok((u64::from_be_bytes(*index), rest))
 }
 
-fn execute(
+pub(crate) fn require_group(group: u32, is_directory: bool) -> Result<(), Refusal> {
+    if is_directory != (group == 0) {
+        return Err(Refusal::Invalid(format!("group {group} does not take this command")));
+    }
+    Ok(())
+}
+
+pub(crate) fn execute(
     txn: &mut Txn<'_>,
     group: u32,
     at: Timestamp,
@@ -173,32 +181,7 @@ fn execute(
     op: Op,
     arrived: Arrived,
 ) -> Result<Applied, Stop> {
-    let is_directory = matches!(
-        op,
-        Op::PutDomain(_)
-            | Op::PutSigningDomain { .. }
-            | Op::DeleteDomain(_)
-            | Op::PutMailbox { .. }
-            | Op::DeleteMailbox { .. }
-            | Op::ForgetMailbox(_)
-            | Op::PutList { .. }
-            | Op::PutArchivedList { .. }
-            | Op::DeleteList(_)
-            | Op::Found(_)
-            | Op::PutForwardingMailbox { .. }
-            | Op::ExpectAccounts(_)
-            | Op::SetPassword { .. }
-            | Op::RecordLogins(_)
-            | Op::ChangeSecurity { .. }
-            | Op::SetMailSettings { .. }
-            | Op::ChangeAcl { .. }
-            | Op::ChangeMove { .. }
-            | Op::RetireList { .. }
-            | Op::ForgetRetiredList { .. }
-    );
-    if is_directory != (group == 0) {
-        return Err(Refusal::Invalid(format!("group {group} does not take this command")).into());
-    }
+    require_group(group, op.is_directory())?;
     let source = RecordSource(encoded);
     match op {
         Op::WithUpload { upload, chunks, op } => {

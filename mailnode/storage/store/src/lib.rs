@@ -51,6 +51,7 @@ mod message_reader;
 mod messages;
 mod moves;
 mod multiappend;
+mod operations;
 mod quarantine;
 mod queue;
 mod queue_parameters;

@@ -216,7 +216,11 @@ impl Store {
         let mut txn = Txn::new(&self.0.index, *space);
         let mut outcomes = Vec::with_capacity(batch.len());
         for (level, command) in batch {
-            txn.level = level;
+            // Above the tagged level the command decides, so that its replay from an archive has the same result.
+            txn.level = match crate::Command::level(&command.command) {
+                encoded if encoded > crate::TAGGED_LEVEL => encoded,
+                _ => level.min(crate::TAGGED_LEVEL),
+            };
             outcomes.push(apply::one(&mut txn, group.number, command)?);
         }
         txn.mark();

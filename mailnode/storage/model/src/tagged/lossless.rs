@@ -16,7 +16,7 @@ use super::{
     schema::{self, EXTENSION, FORWARDING, KEYS, OP, RECORD},
     wire::{Fields, RawField, WireType, write_field},
 };
-use crate::{CommandError, DkimKey, Forwarding, MailboxRecord, TAGGED_COMMAND_FORMAT, command};
+use crate::{Command, CommandError, DkimKey, Forwarding, MailboxRecord, TAGGED_LEVEL, command};
 
 /// A record together with the tagged bytes that it was read from, if any. Encoding it gives those bytes back.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ impl<T: Message> Lossless<T> {
 
 impl Lossless<MailboxRecord> {
     /// The encoded settings that the record has no fields for, from
-    /// [`Command::encode_extended`](crate::Command::encode_extended). The store does not interpret them.
+    /// [`Command::encode_extended`]. The store does not interpret them.
     pub fn extension(&self) -> Option<&[u8]> {
         Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
     }
@@ -152,7 +152,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Lossless<T> {
 
 /// An encoded command, as the source of the complete bytes of the directory records in its [`Op`](crate::Op).
 ///
-/// Each method takes the value that [`Command::decode`](crate::Command::decode) returned for the same bytes, and fails
+/// Each method takes the value that [`Command::decode`] returned for the same bytes, and fails
 /// only if decoding failed.
 #[derive(Clone, Copy)]
 pub struct RecordSource<'a>(pub &'a [u8]);
@@ -174,7 +174,7 @@ impl RecordSource<'_> {
     }
 
     fn field<F: Field>(self, tag: u32, positional: F) -> Result<F, CommandError> {
-        if self.0.first() != Some(&TAGGED_COMMAND_FORMAT) {
+        if Command::level(self.0) < TAGGED_LEVEL {
             return Ok(positional);
         }
         F::get(&schema::op_fields(command::head(self.0)?)?, tag)

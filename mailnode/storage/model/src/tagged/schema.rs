@@ -17,18 +17,21 @@ use crate::{
     CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
     FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
     LoginHistory, MailSettings, MailboxId, MailboxRecord, MessageKey, ModSeq, MoveChange, MoveId, MovePhase,
-    MoveRecord, MoveStep, MovedRecord, Op, PartitionId, PasswordChange, PasswordOverride, Permissions,
-    PostState, Posting, QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass,
-    QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace,
-    Retention, Rights, SecretHash, SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags,
-    StoredAcl, StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StoredSessions, StsMode,
-    SubscriberChange, Subscription, Timestamp, Totp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
+    MoveRecord, MoveStep, MovedRecord, Op, Operation, PartitionId, PasswordChange, PasswordOverride,
+    Permissions, PostState, Posting, Proposal, QuarantineChange, QuarantineKey, QuarantineReason,
+    QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
+    RecordCondition, RecordWrite, RestorePlace, Retention, Rights, SecretHash, SecurityChange, Share,
+    SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport,
+    StoredRetiredList, StoredSessions, StsMode, SubscriberChange, Subscription, Timestamp, Totp, Uid,
+    UidRange, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
 const ID: u32 = 1;
 const AT: u32 = 2;
 pub(super) const OP: u32 = 3;
+/// Replaces [`OP`] for all operations but [`Operation::Base`].
+const OPERATION: u32 = 4;
 
 // Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as
 // well.
@@ -188,6 +191,10 @@ messages! {
 }
 
 oneofs! {
+    Operation {
+        1 => Base(op),
+        2 => WithUpload { 1 => upload, 2 => chunks, 3 => operation },
+    }
     Op {
         1 => PutDomain(record),
         2 => DeleteDomain(domain),
@@ -385,6 +392,16 @@ newtypes! {
     UploadId(u128),
 }
 
+impl Message for Box<Operation> {
+    fn write_fields(&self, out: &mut Vec<u8>) {
+        Operation::write_fields(self, out);
+    }
+
+    fn from_tagged(bytes: &[u8]) -> Result<Self, CommandError> {
+        Operation::from_tagged(bytes).map(Box::new)
+    }
+}
+
 impl Message for Box<Op> {
     fn write_fields(&self, out: &mut Vec<u8>) {
         Op::write_fields(self, out);
@@ -414,6 +431,28 @@ pub(crate) fn decode_head(head: &[u8], body: Bytes) -> Result<Command, CommandEr
         op: Field::get(&fields, OP)?,
         body,
     })
+}
+
+/// Like [`encode_head`], and the same bytes for an [`Operation::Base`].
+pub(crate) fn encode_proposal(Proposal { id, at, operation, body: _ }: &Proposal) -> Vec<u8> {
+    let mut out = Vec::with_capacity(128);
+    id.put(ID, &mut out);
+    at.put(AT, &mut out);
+    match operation {
+        Operation::Base(op) => op.put(OP, &mut out),
+        other => other.put(OPERATION, &mut out),
+    }
+    out
+}
+
+/// Reads what [`encode_proposal`] wrote.
+pub(crate) fn decode_proposal(head: &[u8], body: Bytes) -> Result<Proposal, CommandError> {
+    let fields = Fields::parse(head)?;
+    let operation = match <Option<Operation> as Field>::get(&fields, OPERATION)? {
+        Some(operation) => operation,
+        None => Operation::Base(Field::get(&fields, OP)?),
+    };
+    Ok(Proposal::new(Field::get(&fields, ID)?, Field::get(&fields, AT)?, operation, body))
 }
 
 /// The fields of the operation in a command's head.

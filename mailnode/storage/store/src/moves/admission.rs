@@ -8,8 +8,8 @@ use quorumail_journal::mutation::{self, Mutation};
 
 use super::{MAX_LOGGED_CHANGES, layout, residence, save};
 use crate::{
-    Applied, CommandId, MailboxId, Op, REMEMBERED_COMMANDS, Refusal, Residence, ResidenceState, StoreError,
-    keys, records,
+    Applied, CommandId, MailboxId, REMEMBERED_COMMANDS, Refusal, Residence, ResidenceState, StoreError, keys,
+    records,
     txn::{Txn, View},
 };
 
@@ -23,8 +23,7 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(crate) fn of(txn: &Txn<'_>, op: &Op) -> Result<Self, StoreError> {
-        let mailbox = op.mailbox();
+    pub(crate) fn of(txn: &Txn<'_>, mailbox: Option<MailboxId>) -> Result<Self, StoreError> {
         let residence = mailbox.map_or(Ok(None), |mailbox| residence(txn, mailbox))?;
         Ok(Self { mailbox, residence })
     }

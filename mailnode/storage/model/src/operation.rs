@@ -1,0 +1,148 @@
+//! The operations of every format level, and the command that carries one. ADR 37.
+//!
+//! [`Op`] is released as an exhaustive enum and cannot grow, so later operations are variants of [`Operation`].
+
+use bytes::Bytes;
+
+use crate::{
+    ACCOUNTS_LEVEL, Command, CommandError, CommandId, MailboxId, Op, Timestamp, UploadId, command, tagged,
+};
+
+/// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "the largest variant is the most common one")]
+pub enum Operation {
+    /// An operation of format levels 1 to 3.
+    Base(Op),
+    /// Like [`Op::WithUpload`], for an operation that [takes a body](Operation::takes_body).
+    WithUpload {
+        /// The upload that holds the body.
+        upload: UploadId,
+        /// The number of its chunks.
+        chunks: u32,
+        /// What to do with the body.
+        operation: Box<Operation>,
+    },
+}
+
+impl Operation {
+    /// The mailbox whose keys it changes in a partition. Such an operation follows the mailbox when it moves.
+    pub fn mailbox(&self) -> Option<MailboxId> {
+        match self {
+            Self::Base(op) => op.mailbox(),
+            Self::WithUpload { operation, .. } => operation.mailbox(),
+        }
+    }
+
+    /// The uploads that it consumes.
+    pub fn uploads(&self) -> Vec<UploadId> {
+        match self {
+            Self::Base(op) => op.uploads(),
+            Self::WithUpload { upload, .. } => vec![*upload],
+        }
+    }
+
+    /// Whether it is for the directory's group rather than a partition.
+    pub fn is_directory(&self) -> bool {
+        match self {
+            Self::Base(op) => op.is_directory(),
+            Self::WithUpload { .. } => false,
+        }
+    }
+
+    /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
+    pub fn takes_body(&self) -> bool {
+        match self {
+            Self::Base(_) | Self::WithUpload { .. } => false,
+        }
+    }
+
+    /// The same operation with a body that was uploaded before.
+    #[must_use]
+    pub fn with_upload(self, upload: UploadId, chunks: u32) -> Self {
+        match self {
+            Self::Base(op) => Self::Base(Op::WithUpload { upload, chunks, op: Box::new(op) }),
+            other => Self::WithUpload { upload, chunks, operation: Box::new(other) },
+        }
+    }
+}
+
+impl From<Op> for Operation {
+    fn from(op: Op) -> Self {
+        Self::Base(op)
+    }
+}
+
+/// A [`Command`] with an operation of any format level.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Proposal {
+    /// See [`Command::id`].
+    pub id: CommandId,
+    /// The proposer's clock.
+    pub at: Timestamp,
+    /// What to do.
+    pub operation: Operation,
+    /// The message, for the operations that carry one; empty otherwise.
+    pub body: Bytes,
+}
+
+impl Proposal {
+    /// A proposal from its parts.
+    pub fn new(id: CommandId, at: Timestamp, operation: Operation, body: Bytes) -> Self {
+        Self { id, at, operation, body }
+    }
+
+    /// The bytes to propose to a cluster at this format level. `None` if the operation needs a higher one.
+    pub fn encode_at(&self, level: u32) -> Option<Bytes> {
+        if level >= ACCOUNTS_LEVEL {
+            let head = tagged::encode_proposal(self);
+            return Some(command::frame(command::tagged_format(level), &head, &self.body));
+        }
+        let Operation::Base(op) = &self.operation else { return None };
+        Some(Command { id: self.id, at: self.at, op: op.clone(), body: self.body.clone() }.encode_at(level))
+    }
+
+    /// Like [`Command::decode`], for every operation.
+    pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
+        if Command::level(bytes) < ACCOUNTS_LEVEL {
+            let Command { id, at, op, body } = Command::decode(bytes)?;
+            return Ok(Self::new(id, at, op.into(), body));
+        }
+        let head = command::head(bytes)?;
+        tagged::decode_proposal(head, bytes.slice(command::PREFIX_BYTES + head.len()..))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{KNOWN_LEVELS, TAGGED_LEVEL};
+
+    fn proposal(operation: Operation) -> Proposal {
+        Proposal::new(CommandId(1), Timestamp(2), operation, Bytes::from_static(b"body"))
+    }
+
+    #[test]
+    fn a_base_operation_has_the_bytes_of_its_command_at_every_level() {
+        let proposal = proposal(Op::OpenMailbox(MailboxId(3)).into());
+        for level in KNOWN_LEVELS {
+            let bytes = proposal.encode_at(level).unwrap();
+            assert_eq!(Command::decode(&bytes).unwrap().encode_at(level), bytes);
+            assert_eq!(Proposal::decode(&bytes).unwrap(), proposal);
+            assert_eq!(Command::level(&bytes), if level < TAGGED_LEVEL { 1 } else { level });
+        }
+    }
+
+    #[test]
+    fn a_later_operation_is_encoded_only_at_its_level() {
+        let operation = Box::new(Op::DropReports.into());
+        let proposal = proposal(Operation::WithUpload { upload: UploadId(4), chunks: 5, operation });
+        assert_eq!(proposal.encode_at(TAGGED_LEVEL), None);
+        let bytes = proposal.encode_at(ACCOUNTS_LEVEL).unwrap();
+        assert_eq!(bytes[0], 17);
+        assert_eq!(Proposal::decode(&bytes).unwrap(), proposal);
+        assert!(Command::decode(&bytes).is_err());
+    }
+}
