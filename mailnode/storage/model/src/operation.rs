@@ -11,7 +11,6 @@ use crate::{
 /// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-#[allow(clippy::large_enum_variant, reason = "the largest variant is the most common one")]
 pub enum Operation {
     /// An operation of format levels 1 to 3.
     Base(Op),
