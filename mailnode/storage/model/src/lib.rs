@@ -27,6 +27,7 @@ mod outcome;
 mod parameters;
 mod quarantine;
 mod query;
+mod queue_origin;
 mod records;
 mod reports;
 mod retention;
@@ -84,6 +85,7 @@ pub use quarantine::{
 pub use query::{
     FolderChanges, FoundMessage, MessageError, Octets, QUERY_FORMAT, Query, REPLY_FORMAT, Reply, Selection,
 };
+pub use queue_origin::{OriginKind, QueueOrigin};
 pub use records::{
     DeletedMessage, DomainRecord, FolderInfo, Forwarding, ListMember, ListRecord, ListRole, ListSecret,
     MailboxRecord, MessageMeta, Permissions, Posting, QueueClass, QueueEntry, QueueRecipient, Quota,

@@ -23,12 +23,43 @@ pub enum Operation {
         /// What to do with the body.
         operation: Box<Operation>,
     },
+    /// Applies `op`, and sets the origin of its queue entry.
+    WithOrigin {
+        /// The account behind the entry.
+        origin: crate::QueueOrigin,
+        /// [`Op::Enqueue`], also within [`Op::BringBack`], or [`Op::UpdateQueue`].
+        op: Op,
+    },
+    /// Like [`Op::CountRecipients`], with a separate count for the redirects of Sieve scripts.
+    CountRedirects {
+        /// The mailbox that redirects.
+        mailbox: MailboxId,
+        /// The recipients of this redirect.
+        recipients: u32,
+        /// Most recipients in an hour.
+        limit: u32,
+    },
+    /// Changes a quarantine and queues the body, in one step.
+    ForwardFromQuarantine {
+        /// The mailbox that forwards.
+        mailbox: MailboxId,
+        /// A release, a deletion that must find its message, or a digest, which is not appended to the INBOX.
+        change: crate::QuarantineChange,
+        /// For the targets of the forwarding.
+        entry: crate::QueueEntry,
+        /// The origin of the entry.
+        origin: crate::QueueOrigin,
+    },
 }
 
 impl Operation {
     /// The mailbox whose keys it changes in a partition. Such an operation follows the mailbox when it moves.
     pub fn mailbox(&self) -> Option<MailboxId> {
         match self {
+            Self::WithOrigin { .. } => None,
+            Self::CountRedirects { mailbox, .. } | Self::ForwardFromQuarantine { mailbox, .. } => {
+                Some(*mailbox)
+            }
             Self::Base(op) => op.mailbox(),
             Self::WithUpload { operation, .. } => operation.mailbox(),
         }
@@ -37,6 +68,9 @@ impl Operation {
     /// The uploads that it consumes.
     pub fn uploads(&self) -> Vec<UploadId> {
         match self {
+            Self::WithOrigin { .. } | Self::CountRedirects { .. } | Self::ForwardFromQuarantine { .. } => {
+                Vec::new()
+            }
             Self::Base(op) => op.uploads(),
             Self::WithUpload { upload, .. } => vec![*upload],
         }
@@ -45,6 +79,9 @@ impl Operation {
     /// Whether it is for the directory's group rather than a partition.
     pub fn is_directory(&self) -> bool {
         match self {
+            Self::WithOrigin { .. } | Self::CountRedirects { .. } | Self::ForwardFromQuarantine { .. } => {
+                false
+            }
             Self::Base(op) => op.is_directory(),
             Self::WithUpload { .. } => false,
         }
@@ -53,6 +90,9 @@ impl Operation {
     /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
     pub fn takes_body(&self) -> bool {
         match self {
+            Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
+            Self::CountRedirects { .. } => false,
+            Self::ForwardFromQuarantine { .. } => true,
             Self::Base(_) | Self::WithUpload { .. } => false,
         }
     }

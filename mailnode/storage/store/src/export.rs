@@ -121,6 +121,11 @@ impl Export<'_> {
         })
     }
 
+    /// The stored origin of a queue entry.
+    pub fn queue_origin(&self, id: crate::QueueId) -> Result<Option<crate::QueueOrigin>, StoreError> {
+        crate::queue_origin::get(&self.view, id)
+    }
+
     /// Posts to mailing lists, those that wait for a moderator first.
     pub fn posts<'e>(
         &'e self,

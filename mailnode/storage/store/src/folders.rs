@@ -369,6 +369,9 @@ pub(crate) fn purge(
     at: Timestamp,
 ) -> Result<Applied, Stop> {
     txn.remove(keys::mailbox(keys::SENT, mailbox));
+    if txn.level >= crate::ACCOUNTS_LEVEL {
+        txn.remove(keys::mailbox(keys::REDIRECTED, mailbox));
+    }
     txn.effects.changes.push(Change::FolderList { group, mailbox });
     if data_cleanup::drop_mailbox(txn, mailbox)? == Applied::More
         || crate::email_history::purge(txn, mailbox)? == Applied::More

@@ -138,6 +138,8 @@ pub(crate) const QUARANTINED_IDENTITY: u8 = 82;
 pub(crate) const GREYLIST: u8 = 85;
 /// Mailbox: the recipients that it submitted recently (`sending.rs`).
 pub(crate) const SENT: u8 = 86;
+/// Mailbox: the recipients of its recent Sieve redirects (`sending.rs`).
+pub(crate) const REDIRECTED: u8 = 210;
 
 /// Report about a domain, by day of arrival (`reports.rs`).
 pub(crate) const REPORT: u8 = 90;
@@ -206,6 +208,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | QUEUE_PARAMETERS
             | BODY..=CHUNKS
             | GREYLIST..=SENT
+            | REDIRECTED
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT

@@ -54,6 +54,7 @@ mod multiappend;
 mod operations;
 mod quarantine;
 mod queue;
+mod queue_origin;
 mod queue_parameters;
 mod records;
 mod recovery;
@@ -95,6 +96,7 @@ pub use live::RECORD_OVERHEAD;
 #[cfg(feature = "simulation")]
 pub use memory::MemoryIndex;
 pub use moves::{MovePage, MoveQuery, MoveReply};
+pub use queue_origin::{EntryWithOrigin, OriginQuery};
 pub use quorumail_model::*;
 pub use recovery::DEFAULT_INDEX_CACHE;
 pub use repair::{LostBody, Repair};

@@ -25,6 +25,21 @@ pub(crate) fn execute(
             let arrived = chunks::take(txn, arrived.id, upload, chunks)?;
             execute(txn, group, at, encoded, *operation, arrived)
         }
+        Operation::WithOrigin { origin, op } => {
+            let id = crate::queue_origin::entry_of(&op)?;
+            let applied = apply::execute(txn, group, at, encoded, op, arrived)?;
+            crate::queue_origin::set(txn, id, origin)?;
+            Ok(applied)
+        }
+        Operation::CountRedirects { mailbox, recipients, limit } => {
+            crate::sending::count_in(txn, crate::keys::REDIRECTED, mailbox, recipients, limit, at)
+        }
+        Operation::ForwardFromQuarantine { mailbox, change, entry, origin } => {
+            let mut mailbox = crate::folders::Mailbox::open(txn, group, mailbox, at)?;
+            let applied = mailbox.forward_from_quarantine(change, entry, origin, arrived)?;
+            mailbox.save();
+            Ok(applied)
+        }
         _ => unreachable!("the store applies every operation that the model decodes"),
     }
 }

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Applied, BodyId, Flags, MAX_QUARANTINE_BATCH, MAX_QUARANTINED_BYTES, MAX_QUARANTINED_MESSAGES, MailboxId,
     QuarantineChange, QuarantineKey, QuarantineQuery, QuarantineReply, QuarantineState, QuarantinedMessage,
-    QueueId, Quota, Refusal, Reply, StoreError,
+    QueueEntry, QueueId, QueueOrigin, Quota, Refusal, Reply, StoreError,
     body_table::{self, Arrived, Content},
     error::Stop,
     folder_name::INBOX,
     folders::Mailbox,
-    keys, records,
+    keys, queue, queue_origin, records,
     repair::Reads,
     txn::View,
 };
@@ -69,7 +69,6 @@ impl Mailbox<'_, '_> {
         change: QuarantineChange,
         arrived: Arrived,
     ) -> Result<Applied, Stop> {
-        let missing = || Refusal::NotFound("the quarantined message".to_owned());
         let mut state = match (read_state(self.txn, self.id)?, &change) {
             (Some(state), _) => state,
             (None, QuarantineChange::Hold { key, .. }) => new_state(self.id, *key),
@@ -87,6 +86,40 @@ impl Mailbox<'_, '_> {
             }
         };
         self.save_quarantine(state)?;
+        Ok(applied)
+    }
+
+    /// Applies [`Operation::ForwardFromQuarantine`](crate::Operation::ForwardFromQuarantine).
+    pub(crate) fn forward_from_quarantine(
+        &mut self,
+        change: QuarantineChange,
+        entry: QueueEntry,
+        origin: QueueOrigin,
+        arrived: Arrived,
+    ) -> Result<Applied, Stop> {
+        let mut state = read_state(self.txn, self.id)?.ok_or_else(missing)?;
+        let applied = match change {
+            QuarantineChange::Release { number, force, quota } => {
+                let held = find(self.txn, self.id, number)?.ok_or_else(missing)?;
+                self.release(&mut state, &held, force, quota)?
+            }
+            QuarantineChange::Delete { numbers } => match self.delete_quarantined(&mut state, &numbers)? {
+                Applied::LeftQuarantine(deleted) if deleted.is_empty() => return Err(missing().into()),
+                applied => applied,
+            },
+            QuarantineChange::Digest { after, through, .. } => {
+                self.begin_digest(&mut state, (after, through))?;
+                self.mark_notified(&mut state, through)?;
+                Applied::Done
+            }
+            QuarantineChange::Hold { .. } => {
+                return Err(Refusal::Invalid("a hold forwards nothing".to_owned()).into());
+            }
+        };
+        self.save_quarantine(state)?;
+        let id = entry.id;
+        queue::enqueue(self.txn, self.group, entry, arrived)?;
+        queue_origin::set(self.txn, id, origin)?;
         Ok(applied)
     }
 
@@ -172,21 +205,31 @@ impl Mailbox<'_, '_> {
         quota: Quota,
         digest: Arrived,
     ) -> Result<Applied, Stop> {
-        if after != state.notified || through <= after || through > state.last {
-            return Err(Refusal::Conflict("another digest has covered these messages".to_owned()).into());
-        }
-        state.pending_since = Some(self.at());
+        self.begin_digest(state, (after, through))?;
         if self.check_quota(quota, 1, u64::from(digest.len)).is_err() {
             body_table::forget(self.txn, digest)?;
             return Ok(Applied::Done);
         }
+        self.mark_notified(state, through)?;
+        self.append(INBOX, &Flags::new(), self.at(), quota, digest)
+    }
+
+    /// Records the attempt to deliver a digest, unless another one came first.
+    fn begin_digest(&self, state: &mut QuarantineState, (after, through): (u64, u64)) -> Result<(), Refusal> {
+        if after != state.notified || through <= after || through > state.last {
+            return Err(Refusal::Conflict("another digest has covered these messages".to_owned()));
+        }
+        state.pending_since = Some(self.at());
+        Ok(())
+    }
+
+    fn mark_notified(&self, state: &mut QuarantineState, through: u64) -> Result<(), StoreError> {
         (state.notified, state.pending) = (through, 0);
         let prefix = keys::mailbox(keys::QUARANTINED, self.id);
         self.txn.scan(&prefix, &key(self.id, through + 1), &mut |_, _| {
             state.pending += 1;
             Ok(ControlFlow::Continue(()))
-        })?;
-        self.append(INBOX, &Flags::new(), self.at(), quota, digest)
+        })
     }
 
     fn oldest_quarantined(&self, limit: u32) -> Result<Vec<Quarantined>, StoreError> {
@@ -225,6 +268,10 @@ impl Mailbox<'_, '_> {
         self.txn.put(keys::mailbox(keys::QUARANTINE, self.id), records::encode(&state));
         Ok(())
     }
+}
+
+fn missing() -> Refusal {
+    Refusal::NotFound("the quarantined message".to_owned())
 }
 
 fn new_state(mailbox: MailboxId, key: QuarantineKey) -> QuarantineState {

@@ -6,7 +6,7 @@
 use quorumail_message::MailParameters;
 
 use crate::{
-    Applied, QueueEntry, QueueId, Refusal, StoreError,
+    Applied, QueueEntry, QueueId, QueueOrigin, Refusal, StoreError,
     body_table::Arrived,
     error::Stop,
     keys, queue,
@@ -54,6 +54,7 @@ pub(crate) fn warn_of_delay(
         return Err(Refusal::AlreadyExists(format!("the delay warning for queue entry {id}")).into());
     }
     let applied = queue::enqueue(txn, group, warning, arrived)?;
-    put(txn, &delayed);
+    let origin = crate::queue_origin::get(txn, id)?;
+    txn.put(keys::queue_parameters(id), QueueOrigin::encode_with(origin, &delayed.parameters));
     Ok(applied)
 }

@@ -22,7 +22,19 @@ pub(crate) fn count(
     limit: u32,
     at: Timestamp,
 ) -> Result<Applied, Stop> {
-    let key = keys::mailbox(keys::SENT, mailbox);
+    count_in(txn, keys::SENT, mailbox, recipients, limit, at)
+}
+
+/// Adds to the mailbox's count under this kind of key, unless it would exceed the limit.
+pub(crate) fn count_in(
+    txn: &mut Txn<'_>,
+    kind: u8,
+    mailbox: MailboxId,
+    recipients: u32,
+    limit: u32,
+    at: Timestamp,
+) -> Result<Applied, Stop> {
+    let key = keys::mailbox(kind, mailbox);
     let mut by_minute: BTreeMap<i64, u32> = match txn.get(&key)? {
         Some(value) => records::decode(&value)?,
         None => BTreeMap::new(),
@@ -52,7 +64,7 @@ pub(crate) fn queued_from(
         if found.len() >= limit {
             return Ok(ControlFlow::Break(()));
         }
-        let Queued { entry, .. } = records::decode(value)?;
+        let Queued { entry, .. } = crate::queue_parameters::complete(view, value)?;
         if entry.recipients.iter().any(|to| (to.class == QueueClass::Held) == held) && entry.is_from(sender) {
             found.push(entry);
         }

@@ -342,6 +342,9 @@ impl Store {
             let answer = || crate::emails::EmailQuery::encode_reply(&self.query_emails(group, &query));
             return self.answer_if_served(group, query.mailbox, answer);
         }
+        if let Some(query) = crate::OriginQuery::decode(&query) {
+            return self.answer_origins(group, &query);
+        }
         if let Some(query) = crate::MoveQuery::decode(&query) {
             return self.query_move(group, &query).encode();
         }

@@ -12,6 +12,7 @@ use super::{
     macros::{ascending, enums, messages, newtypes, oneofs},
     wire::{Fields, WireType, write_field},
 };
+use crate::queue_origin::{OriginField, OriginKind, QueueOrigin};
 use crate::{
     AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BodyId, BrowserSession, Command,
     CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
@@ -151,6 +152,8 @@ messages! {
         7 => delay_warned,
         8 => submitter,
     }
+    OriginField { 64 => origin }
+    QueueOrigin { 1 => kind, 2 => account, 3 => address, 4 => is_approved }
     RecipientParameters { 1 => address, 2 => notify, 3 => original }
     Notify { 1 => success, 2 => failure, 3 => delay }
     QueueRecipient { 1 => address, 2 => class, 3 => attempts, 4 => next_attempt, 5 => last_error }
@@ -194,6 +197,9 @@ oneofs! {
     Operation {
         1 => Base(op),
         2 => WithUpload { 1 => upload, 2 => chunks, 3 => operation },
+        210 => WithOrigin { 1 => origin, 2 => op },
+        211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
+        212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },
     }
     Op {
         1 => PutDomain(record),
@@ -358,6 +364,7 @@ enums! {
     DkimAlgorithm { 0 => Rsa, 1 => Ed25519 }
     ListRole { 0 => Member, 1 => Moderator, 2 => Owner }
     MovePhase { 0 => Queued, 1 => Copying, 2 => Switched, 3 => Undoing, 4 => Done, 5 => Undone }
+    OriginKind { 0 => Submitted, 1 => Automatic, 2 => ForwardedCopy, 3 => Forwarded }
     Posting { 0 => Members, 1 => Moderated, 2 => Anyone, 3 => Owners }
     QuarantineReason { 0 => Spam, 1 => Policy, 2 => Malware, 3 => BlockedAttachment }
     QueueClass { 0 => Local, 1 => Remote, 2 => Bad, 3 => Held }

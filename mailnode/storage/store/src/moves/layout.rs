@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The replicated tags whose keys start with a mailbox's id and move with it. Its record space moves as well.
-const MOVED_TAGS: [u8; 22] = [
+const MOVED_TAGS: [u8; 23] = [
     keys::HEAD,
     keys::FOLDER,
     keys::FOLDER_NAME,
@@ -38,6 +38,7 @@ const MOVED_TAGS: [u8; 22] = [
     keys::EMAIL_HISTORY,
     keys::EMAIL_EVENT,
     keys::MOVED_OUTCOME,
+    keys::REDIRECTED,
 ];
 
 /// The mailbox whose id follows one of the [`MOVED_TAGS`].

@@ -10,6 +10,7 @@ use crate::{
     compaction::{EVERYTHING, NO_LOG, compact_all, compactor},
     determinism,
     levels::{commit, in_memory},
+    queue_parameters::{execute, origin},
     world::*,
 };
 
@@ -151,6 +152,24 @@ fn a_full_quarantine_evicts_its_oldest_and_a_purge_removes_the_rest() {
     }
     assert_eq!(state(&node), None);
     assert!(node.store.backup(GROUP).unwrap().next_body().unwrap().is_none());
+}
+
+#[test]
+fn a_digest_and_a_release_are_forwarded_once() {
+    let mut node = in_memory();
+    run(&mut node, hold(1), b"x").unwrap();
+    let digest = QuarantineChange::Digest { after: 0, through: 1, quota: NO_QUOTA };
+    let release = QuarantineChange::Delete { numbers: vec![1] };
+
+    for (id, change) in (0..).zip([digest.clone(), digest, release.clone(), release]) {
+        let entry = entry(id, 1, vec![recipient("a@x", QueueClass::Remote, 1)]);
+        let forward = Operation::ForwardFromQuarantine { mailbox: MAILBOX, change, entry, origin: origin(5) };
+        assert_eq!(execute(&mut node, forward).is_ok(), matches!(id, 0 | 2));
+    }
+
+    assert_eq!(node.queue(&Query::QueueList { class: None, limit: 9 }).len(), 2);
+    assert_eq!(state(&node).unwrap().messages, 0);
+    node.store.audit(GROUP).unwrap();
 }
 
 #[test]

@@ -131,3 +131,60 @@ fn a_delayed_entry_is_cancelled_with_its_record_or_not_at_all() {
     run(&mut node, cancel(due, 0)).unwrap();
     assert_eq!(counts(&node), (0, 1));
 }
+
+/// Commits an operation at format level 4.
+pub fn execute(node: &mut Node, operation: Operation) -> Outcome {
+    let proposal = Proposal::new(CommandId(node.index.into()), Timestamp(1), operation, Bytes::from("x"));
+    commit(node, GROUP, ACCOUNTS_LEVEL, proposal.encode_at(ACCOUNTS_LEVEL).unwrap()).unwrap()
+}
+
+pub fn origin(account: u64) -> QueueOrigin {
+    QueueOrigin::new(OriginKind::Submitted, Some(MailboxId(account)), address("bob@x"))
+}
+
+fn ask(node: &Node, query: &OriginQuery) -> Vec<EntryWithOrigin> {
+    OriginQuery::decode_reply(&node.store.query_bytes(GROUP, query.encode())).unwrap()
+}
+
+#[test]
+fn an_origin_survives_updates_warnings_and_snapshots_and_goes_with_its_entry() {
+    let (mut from, to) = (in_memory(), in_memory());
+    let op = Op::Enqueue(QueueEntry { parameters: parameters(), ..plain(1) });
+    execute(&mut from, Operation::WithOrigin { origin: origin(5), op }).unwrap();
+    run(&mut from, Op::WarnOfDelay { id: QueueId(1), warning: plain(7) }).unwrap();
+    finish(&mut from, 1, &["a@x"]);
+    transfer(&from.store, &to.store, GROUP);
+
+    let found = ask(&to, &OriginQuery::Entries(vec![QueueId(1), QueueId(7)]));
+    assert_eq!(found[0].0.parameters, MailParameters { delay_warned: true, ..parameters() });
+    assert_eq!((&found[0].1, &found[1].1), (&Some(origin(5)), &None));
+    finish(&mut from, 1, &["b@x"]);
+    from.store.audit(GROUP).unwrap();
+}
+
+#[test]
+fn an_account_keeps_its_entries_under_a_new_address_and_inherits_none() {
+    let mut node = in_memory();
+    for (id, account) in [(1, 5), (2, 6), (3, 5)] {
+        let op = Op::Enqueue(QueueEntry { reverse_path: Some(address("bob@x")), ..plain(id) });
+        execute(&mut node, Operation::WithOrigin { origin: origin(account), op }).unwrap();
+    }
+    let ids = |sender: &str, account: Option<u64>, after: Option<u128>| -> Vec<u128> {
+        let (sender, account, after) = (address(sender), account.map(MailboxId), after.map(QueueId));
+        let query = OriginQuery::Sender { sender, account, held: false, after, limit: 2 };
+        ask(&node, &query).iter().map(|(entry, _)| entry.id.0).collect()
+    };
+    assert_eq!(ids("robert@x", Some(5), None), [1, 3]);
+    assert_eq!(ids("bob@x", Some(6), None), [2]);
+    assert_eq!(ids("bob@x", None, None), [1, 2]);
+    assert_eq!(ids("bob@x", None, Some(2)), [3]);
+}
+
+#[test]
+fn redirects_do_not_use_up_the_limit_for_submissions() {
+    let mut node = in_memory();
+    let redirect = Operation::CountRedirects { mailbox: MAILBOX, recipients: 2, limit: 2 };
+    execute(&mut node, redirect.clone()).unwrap();
+    assert_eq!(execute(&mut node, redirect), Err(Refusal::OverQuota));
+    run(&mut node, Op::CountRecipients { mailbox: MAILBOX, recipients: 2, limit: 2 }).unwrap();
+}
