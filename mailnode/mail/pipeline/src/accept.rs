@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use quorumail_access::groups::{self, CommandFailure};
 use quorumail_authentication::{self as authentication, results, suspect};
 use quorumail_message::{Address, MailParameters, Received, headers};
-use quorumail_screening::{Assessment, assessment::without_assessment};
+use quorumail_screening::{Assessment, Verdict, assessment::without_assessment};
 use quorumail_store::{
     Directory, MailboxRecord, Op, QueueEntry, QueueId, QueueRecipient, Refusal, Resolution, Timestamp,
 };
@@ -256,6 +256,7 @@ impl Pipeline {
         let too_large = mailbox.quota.bytes != 0 && body.len() as u64 > mailbox.quota.bytes;
         let assessed = Assessed::accepted(envelope.reverse_path.as_ref(), &body);
         let decision = self.verdicts.for_mailbox(&self.groups.directory(), mailbox, &assessed);
+        let is_quarantined = decision.verdict >= Verdict::Quarantine;
         let delivery = LocalDelivery {
             id,
             mailbox,
@@ -272,6 +273,9 @@ impl Pipeline {
             Ok(Delivered::NotStored) => Ok(Some(Accepted::Discarded(id))),
             Ok(Delivered::Rejected(reason)) => Err(reject(550, "5.7.1", &reason)),
             Ok(Delivered::NeedsQueue) => Ok(None),
+            Err(CommandFailure::Refused(Refusal::OverQuota)) if is_quarantined => {
+                Err(reject(452, "4.2.2", "the quarantine of the mailbox is full"))
+            }
             Err(failure) => Err(refused(failure, too_large)),
         }
     }

@@ -48,7 +48,7 @@ pub(crate) fn unavailable() -> String {
     format!("the quarantine needs format level {TAGGED_LEVEL}; finish the upgrade")
 }
 
-/// Holds a message and waits until a majority has it on disk. A full quarantine evicts its oldest messages.
+/// Holds a message and waits until a majority has it on disk. A full quarantine refuses it as over quota.
 pub async fn hold(groups: &Groups, hold: Hold<'_>, timeout: Duration) -> Result<(), CommandFailure> {
     hold_copy(groups, hold, false, timeout).await
 }

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::{Applied, Refusal};
 use crate::{MailboxId, QueueId, Quota, Timestamp};
 
-/// Most messages in the quarantine of one mailbox. Beyond it the oldest are evicted.
+/// Most messages in the quarantine of one mailbox.
 pub const MAX_QUARANTINED_MESSAGES: u64 = 5000;
-/// Most bytes in the quarantine of one mailbox. Beyond it the oldest messages are evicted.
+/// Most bytes in the quarantine of one mailbox.
 pub const MAX_QUARANTINED_BYTES: u64 = 1 << 30;
 /// Most messages that one command removes, and most items in one reply.
 pub const MAX_QUARANTINE_BATCH: u32 = 1000;
@@ -97,7 +97,8 @@ pub struct QuarantineState {
 /// A change of one mailbox's quarantine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum QuarantineChange {
-    /// Holds the body. [`Applied::LeftQuarantine`] lists the messages evicted to stay within the limits. Refused with
+    /// Holds the body. A full quarantine refuses it with [`Refusal::OverQuota`]; below format level 4 it evicts its
+    /// oldest messages instead, which [`Applied::LeftQuarantine`] lists. Refused with
     /// [`Refusal::AlreadyExists`] if a message with this identity is held.
     Hold {
         /// Its mailbox, number and size are ignored.

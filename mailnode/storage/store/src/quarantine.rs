@@ -149,8 +149,14 @@ impl Mailbox<'_, '_> {
             return Err(Refusal::AlreadyExists("the quarantined message".to_owned()).into());
         }
         let size = u64::from(message.size);
+        let is_full = |state: &QuarantineState| {
+            state.messages >= MAX_QUARANTINED_MESSAGES || state.bytes + size > MAX_QUARANTINED_BYTES
+        };
+        if is_full(state) && self.txn.level >= crate::ACCOUNTS_LEVEL {
+            return Err(Refusal::OverQuota.into());
+        }
         let mut evicted = Vec::new();
-        while (state.messages >= MAX_QUARANTINED_MESSAGES || state.bytes + size > MAX_QUARANTINED_BYTES)
+        while is_full(state)
             && evicted.len() < MAX_QUARANTINE_BATCH as usize
             && let Some(held) = self.oldest_quarantined(1)?.pop()
         {

@@ -137,12 +137,13 @@ fn of_two_competing_digests_one_is_delivered_and_later_messages_stay_pending() {
 }
 
 #[test]
-fn a_full_quarantine_evicts_its_oldest_and_a_purge_removes_the_rest() {
+fn a_full_quarantine_evicts_only_below_level_4_and_a_purge_removes_the_rest() {
     let mut node = in_memory();
     for identity in 1..=MAX_QUARANTINED_MESSAGES {
         assert_eq!(run(&mut node, hold(identity.into()), b"x"), Ok(Applied::LeftQuarantine(vec![])));
     }
 
+    assert_eq!(execute(&mut node, hold(0).into()), Err(Refusal::OverQuota));
     assert_eq!(run(&mut node, hold(0), b"x"), Ok(Applied::LeftQuarantine(vec![(1, Some(QueueId(1)))])));
     let full = state(&node).unwrap();
     assert_eq!((full.messages, full.oldest), (MAX_QUARANTINED_MESSAGES, Some(Timestamp(2))));
