@@ -264,8 +264,10 @@ fn changed_recipient(
     action: Action,
 ) -> Option<QueueRecipient> {
     let waits_for_a_person = matches!(recipient.class, QueueClass::Held | QueueClass::Bad);
+    let now = groups::now();
+    let due = entry.scheduled().map_or(now, |scheduled| scheduled.max(now));
     match action {
-        Action::Retry if !waits_for_a_person => {}
+        Action::Retry if !waits_for_a_person && due == now => {}
         Action::Hold if recipient.class != QueueClass::Held => {
             recipient.class = QueueClass::Held;
             return Some(recipient);
@@ -282,7 +284,7 @@ fn changed_recipient(
         }
         _ => return None,
     }
-    recipient.next_attempt = groups::now();
+    recipient.next_attempt = due;
     Some(recipient)
 }
 
