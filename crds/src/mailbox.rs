@@ -143,7 +143,7 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_reply: Option<AutoReply>,
 
-    /// Overrides the MailCluster's `smtp.sendingLimits`; `{}` means unlimited.
+    /// Overrides the MailCluster's `smtp.sendingLimits`; `{}` means unlimited. A tenant can only lower the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sending_limits: Option<crate::mailcluster::limits::SendingLimits>,
 

@@ -40,7 +40,8 @@ def mailing_list(namespace, address, *members, **spec):
 def resources(relay_port):
     objects = [
         resource("MailCluster", "mail", "mail", nodes=1, partitions=2, hostname="mail.home.example",
-                 smtp={"relay": {"host": "127.0.0.1", "port": relay_port}}, allowedNamespaces=["listed", "other"],
+                 smtp={"relay": {"host": "127.0.0.1", "port": relay_port}, "sendingLimits": {"recipientsPerHour": 50}},
+                 allowedNamespaces=["listed", "other"],
                  allowedDomains=[{"namespace": "listed", "domains": ["listed.example"]}]),
         domain("mail", "home.example"),
         mailbox("mail", ALICE),
@@ -49,13 +50,13 @@ def resources(relay_port):
         mailing_list("mail", "news@home.example", CLAIMED, ALICE, posting="Members", archive="Members"),
         domain("listed", "listed.example"),
         domain("listed", "forbidden.example"),
-        mailbox("listed", "info@listed.example"),
+        mailbox("listed", "info@listed.example", sendingLimits={}),
         domain("other", "bank.example", catchAll=CLAIMED),
         mailbox("other", CLAIMED),
         mailbox("other", "desk@bank.example", forwarding={"to": [CLAIMED]}),
         mailing_list("other", "staff@bank.example", CLAIMED, posting="Anyone"),
         domain("other", "proven.example"),
-        mailbox("other", "info@proven.example"),
+        mailbox("other", "info@proven.example", sendingLimits={"recipientsPerHour": 1000}),
     ]
     objects += [{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "people", "namespace": namespace},
                  "stringData": {"all": PASSWORD}} for namespace in ["mail", "listed", "other"]]
@@ -150,3 +151,10 @@ def test_a_published_record_verifies_a_domain(dev):
     dev.dns.texts.update(keys)
     dev.write("touched.yaml", "")
     mail.wait_for(lambda: stored(dev, address, submit(dev, ALICE, address)), within=60, every=1, what="local delivery")
+
+
+@pytest.mark.parametrize("sender", ["info@listed.example", "info@proven.example"])
+def test_a_tenant_cannot_raise_the_sending_limit(dev, sender):
+    submit(dev, sender, *(f"user{number}@remote.example" for number in range(51)))
+    held = [BIN / "quorumail", "--dev", dev.directory / "data", "queue", "list", "--class", "held", "-o", "json"]
+    assert f"{sender} (50 recipients per hour)" in subprocess.check_output(held, text=True, timeout=60)

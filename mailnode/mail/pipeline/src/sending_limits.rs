@@ -20,7 +20,7 @@ impl Pipeline {
     /// they do not count then. If the count is unavailable, the message is not held.
     pub(crate) async fn exceeded_sending_limit(&self, envelope: &Envelope) -> Option<String> {
         let account = self.groups.directory().login(envelope.user.as_ref()?)?;
-        let limit = limit_of(&account, self.limits.recipients_per_hour)?;
+        let limit = limit_of(&self.groups, &account, self.limits.recipients_per_hour)?;
         if matches!(&envelope.recipients[..], [to] if probe::is_submitted(Some(&account.address), to)) {
             return None;
         }
@@ -40,10 +40,14 @@ impl Pipeline {
 }
 
 /// The recipients per hour that an account may have, given the cluster's limit; `None` if unlimited.
-pub(crate) fn limit_of(account: &MailboxRecord, cluster: Option<NonZeroU32>) -> Option<u32> {
-    match account.recipients_per_hour {
-        MailboxRecord::UNLIMITED => None,
-        own => NonZeroU32::new(own).or(cluster).map(NonZeroU32::get),
+/// A tenant can only lower the cluster's limit, which protects the outbound addresses that all tenants share.
+pub(crate) fn limit_of(groups: &Groups, account: &MailboxRecord, cluster: Option<NonZeroU32>) -> Option<u32> {
+    let cluster = cluster.map(NonZeroU32::get);
+    match (account.recipients_per_hour, cluster) {
+        (0, _) => cluster,
+        (own, Some(most)) if groups.directory().is_tenant(account.address.domain()) => Some(own.min(most)),
+        (MailboxRecord::UNLIMITED, _) => None,
+        (own, _) => Some(own),
     }
 }
 

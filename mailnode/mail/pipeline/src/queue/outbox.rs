@@ -64,7 +64,7 @@ impl Outbox<'_> {
     /// Queues the redirected message; as held if it exceeds the mailbox's sending limit.
     pub(crate) async fn redirect(&self, route: &Route, report: &mut Report) -> Result<(), CommandFailure> {
         let Self { queue, mailbox, entry, body, command } = *self;
-        let hold = match sending_limits::limit_of(mailbox, queue.recipients_per_hour) {
+        let hold = match sending_limits::limit_of(&queue.groups, mailbox, queue.recipients_per_hour) {
             Some(limit) => {
                 sending_limits::count(&queue.groups, mailbox, route.to.len(), limit, derive(command, "count"))
                     .await?
