@@ -47,8 +47,8 @@ pub(super) struct Which {
     /// Entry IDs, as shown by `list`.
     #[arg(required_unless_present_any = ["all", "sender"], conflicts_with_all = ["all", "sender"])]
     ids: Vec<String>,
-    /// Select the mail with this envelope sender, and the mail held by the sending limit of this account. With release,
-    /// delete and bounce, only held mail is selected.
+    /// Select the mail of this account or envelope sender. With release, delete and bounce, only held mail is selected.
+    /// Delete returns incoming mail that the account forwards to its INBOX.
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["all", "class"])]
     sender: Option<quorumail_message::Address>,
     /// Select every entry with a recipient in the queue given by --class.

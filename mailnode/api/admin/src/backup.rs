@@ -27,7 +27,9 @@ use quorumail_proto::admin::{
     self, BackupGroupProgress, BackupGroupRequest, BackupRepository, RestoreQueueEntryRequest,
     backup_repository,
 };
-use quorumail_store::{Op, QueueClass, QueueEntry, QueueRecipient, Refusal, Timestamp, tagged::Message};
+use quorumail_store::{
+    Op, Operation, QueueClass, QueueEntry, QueueOrigin, QueueRecipient, Refusal, Timestamp, tagged::Message,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -309,9 +311,18 @@ pub(crate) async fn restore_queue_entry(
         true => GroupId(entry.partition),
         false => GroupId(1 + entry.partition.saturating_sub(1) % groups.partitions),
     };
+    let mut origin = QueueOrigin::decode_from(&entry.parameters)
+        .map_err(|_| Status::invalid_argument("the origin of the entry cannot be decoded"))?;
+    if let Some(origin) = origin.as_mut().filter(|origin| origin.account.is_some()) {
+        // A restored account may have another id than in the backup.
+        groups.directory_is_current().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        origin.account = groups.directory().owner(&origin.address).map(|account| account.id);
+    }
     let entry = held(entry, first.eight_bit, groups::now())?;
     let command = groups::random_command();
-    match groups.propose(group, command, Op::BringBack(Box::new(Op::Enqueue(entry))), body, TIMEOUT).await {
+    let operation =
+        Operation::with_origin(Op::BringBack(Box::new(Op::Enqueue(entry))), origin, groups.consensus.level());
+    match groups.execute(group, command, operation, body, TIMEOUT).await {
         Ok(_) => Ok(true),
         Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => Ok(false),
         Err(failure) => Err(failed(failure)),

@@ -1,16 +1,23 @@
 //! The queue, as people see it and act on it.
 
+mod accounts;
+
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use quorumail_access::groups::{self, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_events::{self as events, Generated, Handled};
 use quorumail_message::{Address, EnhancedStatus, FailedRecipient, Report};
+use quorumail_pipeline::queue::hold_reason;
 use quorumail_proto::admin::{self, ActOnQueueRequest, ListQueueRequest, act_on_queue_request::Action};
 use quorumail_screening::assessment::without_assessment;
-use quorumail_store::{Op, Query, QueueClass, QueueEntry, QueueId, QueueRecipient, Reply, TAGGED_LEVEL};
+use quorumail_store::{
+    Op, Operation, OriginKind, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Reply,
+};
 use tonic::Status;
 
+use self::accounts::SenderPages;
+pub(crate) use self::accounts::hold_outgoing;
 use crate::{AdminService, TIMEOUT, failed, unreadable};
 
 /// Entries in an answer when the caller names no number, and at most.
@@ -51,6 +58,11 @@ pub(crate) async fn act(service: &AdminService, request: ActOnQueueRequest) -> R
         action => action,
     };
     let mut class = class_in(request.class)?;
+    let by_id = !request.ids.is_empty();
+    if action != Action::Retry {
+        // An account may just have been resumed. Without the directory, the queue can still be managed.
+        let _ = groups.directory_is_current().await;
+    }
     let entries = if !request.sender.is_empty() {
         if class.is_some() || !request.ids.is_empty() {
             return Err(Status::invalid_argument("a sender cannot be combined with ids or a class"));
@@ -58,7 +70,7 @@ pub(crate) async fn act(service: &AdminService, request: ActOnQueueRequest) -> R
         let held = matches!(action, Action::Release | Action::Delete | Action::Bounce);
         class = held.then_some(QueueClass::Held);
         let limit = if action == Action::Retry { ACT_LIMIT } else { SENDER_LIMIT };
-        from_sender(groups, &request.sender, held, limit).await?
+        from_sender(groups, &request.sender, action, held, limit).await?
     } else if request.ids.is_empty() {
         let class = class.ok_or_else(|| Status::invalid_argument("neither ids nor a class was specified"))?;
         listed(groups, Some(class), ACT_LIMIT).await?
@@ -70,7 +82,8 @@ pub(crate) async fn act(service: &AdminService, request: ActOnQueueRequest) -> R
         }
         entries
     };
-    let acts = entries.into_iter().map(|(group, entry)| act_on(service, group, entry, action, class).boxed());
+    let acts =
+        entries.into_iter().map(|(group, entry)| act_on(service, group, entry, action, class, by_id).boxed());
     let mut acts = futures::stream::iter(acts).buffer_unordered(AT_ONCE);
     let mut changed = 0;
     while let Some(acted) = acts.next().await {
@@ -87,17 +100,50 @@ async fn listed(
     in_all_partitions(groups, Query::QueueList { class, limit }).await
 }
 
+/// About `limit` entries of each partition to which the action applies. It is an error if only refused ones are left.
 async fn from_sender(
     groups: &Groups,
     sender: &str,
+    action: Action,
     held: bool,
     limit: u32,
 ) -> Result<Vec<(GroupId, QueueEntry)>, Status> {
-    if groups.consensus.level() < TAGGED_LEVEL {
-        return Err(Status::failed_precondition("selecting by sender needs this version on every mailnode"));
+    let sender: Address =
+        sender.parse().map_err(|error| Status::invalid_argument(format!("{sender:?}: {error}")))?;
+    let (mut entries, mut refusal) = (Vec::new(), None);
+    for group in groups.partitions() {
+        let (mut pages, enough) =
+            (SenderPages::new(groups, group, &sender, held), entries.len() + limit as usize);
+        while entries.len() < enough
+            && let Some(page) = pages.next_page().await?
+        {
+            for (entry, origin) in page {
+                match origin.and_then(|origin| needs_id(groups, &entry, &origin, action)) {
+                    None => entries.push((group, entry)),
+                    reason => refusal = reason,
+                }
+            }
+        }
     }
-    let sender = sender.parse().map_err(|error| Status::invalid_argument(format!("{sender:?}: {error}")))?;
-    in_all_partitions(groups, Query::QueueFrom { sender, held, limit }).await
+    match refusal.filter(|_| entries.is_empty()) {
+        Some(reason) => Err(Status::failed_precondition(format!(
+            "mail stays held because {reason}; to override that, select its entries by ID"
+        ))),
+        None => Ok(entries),
+    }
+}
+
+/// Why the action applies to this entry only if an administrator names its id.
+fn needs_id(groups: &Groups, entry: &QueueEntry, origin: &QueueOrigin, action: Action) -> Option<String> {
+    let directory = groups.directory();
+    match action {
+        Action::Release => hold_reason(&directory, entry, origin),
+        Action::Delete | Action::Bounce if origin.kind == OriginKind::Forwarded => {
+            let is_deleted = origin.account.and_then(|id| directory.mailbox(id)).is_none();
+            is_deleted.then(|| format!("it is incoming mail of the deleted account {}", origin.address))
+        }
+        _ => None,
+    }
 }
 
 async fn in_all_partitions(groups: &Groups, query: Query) -> Result<Vec<(GroupId, QueueEntry)>, Status> {
@@ -139,6 +185,7 @@ async fn act_on(
     entry: QueueEntry,
     action: Action,
     class: Option<QueueClass>,
+    by_id: bool,
 ) -> Result<bool, Status> {
     let (groups, id) = (&service.groups, entry.id);
     let chosen: Vec<QueueRecipient> = entry
@@ -147,14 +194,32 @@ async fn act_on(
         .filter(|recipient| class.is_none_or(|c| recipient.class == c))
         .cloned()
         .collect();
-    if action == Action::Bounce && !chosen.is_empty() {
+    let origin = match action {
+        Action::Retry | Action::Hold => None,
+        _ => accounts::origin(groups, group, id).await?,
+    };
+    let overrides = origin.as_ref().is_some_and(|origin| needs_id(groups, &entry, origin, action).is_some());
+    if chosen.is_empty() || (overrides && !by_id) {
+        return Ok(false);
+    }
+    let account = origin.as_ref().and_then(|origin| groups.directory().mailbox(origin.account?));
+    let is_only_copy = origin.as_ref().is_some_and(|origin| origin.kind == OriginKind::Forwarded);
+    if action == Action::Delete
+        && is_only_copy
+        && !by_id
+        && let Some(account) = &account
+    {
+        accounts::return_to_inbox(groups, group, &entry, account).await?;
+    }
+    // The DSN for a deleted account would go to the next holder of its address.
+    if action == Action::Bounce && (origin.is_none() || account.is_some()) {
         report(service, group, &entry, &chosen).await?;
     }
     let (mut done, mut changed) = (Vec::new(), Vec::new());
     for recipient in chosen {
         match action {
             Action::Delete | Action::Bounce => done.push(recipient.address),
-            _ => changed.extend(changed_recipient(groups, &entry, recipient, action)),
+            _ => changed.extend(changed_recipient(groups, &entry, origin.as_ref(), recipient, action)),
         }
     }
     if done.is_empty() && changed.is_empty() {
@@ -162,8 +227,13 @@ async fn act_on(
     }
     let to = done.iter().chain(changed.iter().map(|recipient| &recipient.address));
     let to: Vec<String> = to.map(Address::to_string).collect();
-    let op = Op::UpdateQueue { id, done, changed };
-    groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await.map_err(failed)?;
+    let mut approved = origin.filter(|_| overrides && action == Action::Release);
+    if let Some(origin) = &mut approved {
+        origin.is_approved = true;
+    }
+    let op =
+        Operation::with_origin(Op::UpdateQueue { id, done, changed }, approved, groups.consensus.level());
+    groups.execute(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await.map_err(failed)?;
     let action = match action {
         Action::Hold => events::Action::Held,
         Action::Release => events::Action::Released,
@@ -244,7 +314,7 @@ async fn report(
     Ok(())
 }
 
-/// The class of a released recipient. The queue does not record who submitted a message, so the reverse-path stands in.
+/// The class of a released recipient of an entry without an origin. The reverse-path stands in for the account.
 fn class_of(groups: &Groups, entry: &QueueEntry, address: &Address) -> QueueClass {
     let directory = groups.directory();
     match &entry.reverse_path {
@@ -260,6 +330,7 @@ fn class_of(groups: &Groups, entry: &QueueEntry, address: &Address) -> QueueClas
 fn changed_recipient(
     groups: &Groups,
     entry: &QueueEntry,
+    origin: Option<&QueueOrigin>,
     mut recipient: QueueRecipient,
     action: Action,
 ) -> Option<QueueRecipient> {
@@ -273,12 +344,12 @@ fn changed_recipient(
             return Some(recipient);
         }
         Action::Release if waits_for_a_person => {
-            let account = recipient.limited_account();
+            let account = origin.map(|origin| origin.address.clone()).or_else(|| recipient.limited_account());
             recipient.class = match &account {
                 Some(account) => groups.directory().queue_class(&recipient.address, Some(account)),
                 None => class_of(groups, entry, &recipient.address),
             };
-            if account.is_some() {
+            if account.is_some() && recipient.attempts == 0 {
                 recipient.last_error.clear();
             }
         }

@@ -23,7 +23,8 @@ use quorumail_authentication::{self as authentication, results, suspect};
 use quorumail_message::{Address, MailParameters, Received, headers};
 use quorumail_screening::{Assessment, Verdict, assessment::without_assessment};
 use quorumail_store::{
-    Directory, MailboxRecord, Op, QueueEntry, QueueId, QueueRecipient, Refusal, Resolution, Timestamp,
+    Directory, MailboxRecord, Op, Operation, OriginKind, QueueEntry, QueueId, QueueOrigin, QueueRecipient,
+    Refusal, Resolution, Timestamp,
 };
 
 use crate::{
@@ -340,7 +341,12 @@ impl Pipeline {
             Handling::Repeatable(group) | Handling::Delayed(group, _) => (group, Op::Enqueue(entry)),
             Handling::Plain => (self.groups.queue_partition(), Op::Enqueue(entry)),
         };
-        match self.groups.propose(group, handling.command(id, "enqueue"), op, body, ACCEPT_TIMEOUT).await {
+        // A probe removes its mailbox when it times out, which must not leave held mail.
+        let origin = envelope.user.as_ref().filter(|user| !matches!(&envelope.recipients[..], [to] if crate::probe::is_submitted(Some(*user), to))).map(|user| {
+QueueOrigin::new(OriginKind::Submitted, directory.owner(user).map(|account| account.id), user.clone())
+});
+        let op = Operation::with_origin(op, origin, self.groups.consensus.level());
+        match self.groups.execute(group, handling.command(id, "enqueue"), op, body, ACCEPT_TIMEOUT).await {
             Ok(_) => {
                 if let Some(reason) = hold {
                     crate::sending_limits::record_hold(id, reason);

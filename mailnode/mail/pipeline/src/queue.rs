@@ -1,5 +1,6 @@
 //! The queue and the mailboxes as delivery sees them.
 
+mod holds;
 mod outbox;
 
 use std::{collections::HashSet, num::NonZeroU32, sync::Arc, time::Duration};
@@ -19,11 +20,13 @@ use quorumail_lists::{Author, Incoming, LOOP, ListFailure, Lists, token};
 use quorumail_message::{Address, Domain, headers};
 use quorumail_screening::{Assessment, Verdict, policy::Decision};
 use quorumail_store::{
-    CommandId, Forwarding, ListPart, ListRecord, MailboxRecord, Op, PartitionId, Query, QueueClass,
-    QueueEntry, QueueId, QueueRecipient, Refusal, Reply, Resolution, Timestamp,
+    CommandId, Forwarding, ListPart, ListRecord, MailboxRecord, Op, Operation, OriginKind, OriginQuery,
+    PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Refusal, Reply,
+    Resolution, Timestamp,
 };
 use tokio::sync::{Notify, watch};
 
+pub use self::holds::hold_reason;
 pub(crate) use self::outbox::Outbox;
 use crate::{
     Verdicts,
@@ -125,8 +128,13 @@ impl DeliveryQueue {
         let address: Option<Address> = by_list
             .map(|member| member.address)
             .or_else(|| authentication::author(&body).and_then(|author| author.parse().ok()));
+        let submitter = if *part == ListPart::Post {
+            self.submitter(entry).await.map_err(|Unavailable(error)| LocalFailure::Unavailable(error))?
+        } else {
+            entry.parameters.submitter.clone()
+        };
         let list = std::iter::once(&record.address);
-        let author = match &entry.parameters.submitter {
+        let author = match &submitter {
             Some(user) => list_mail::author(&self.groups.directory(), Some(user), list.clone(), false, &body),
             None => Author { address, is_shown, is_ours: false, has_passed },
         };
@@ -247,7 +255,9 @@ impl DeliveryQueue {
         };
         // The copy that stays has the other id, and may be in the same partition.
         let command = CommandId(!command.0);
-        let queued = self.enqueue(self.groups.directory().home(mailbox), entry, body, command).await;
+        let kind = if route.keeps { OriginKind::ForwardedCopy } else { OriginKind::Forwarded };
+        let origin = Some(QueueOrigin::of(kind, mailbox));
+        let queued = self.enqueue(self.groups.directory().home(mailbox), entry, origin, body, command).await;
         queued.map_err(|Unavailable(error)| LocalFailure::Unavailable(error))?;
         event.record();
         if let Some(reason) = hold {
@@ -256,7 +266,8 @@ impl DeliveryQueue {
         Ok(())
     }
 
-    /// Reads entries from this node's replica, once it has everything that was acknowledged.
+    /// Reads entries from this node's replica, once it has everything that was acknowledged. Holds those that must not
+    /// be delivered.
     async fn envelopes(
         &self,
         partition: PartitionId,
@@ -264,8 +275,11 @@ impl DeliveryQueue {
     ) -> Result<Vec<QueueEntry>, Unavailable> {
         self.groups.consensus.catch_up(Groups::group(partition), TIMEOUT).await.map_err(unavailable)?;
         let store = self.groups.store.clone();
-        let read = tokio::task::spawn_blocking(move || store.queue_entries(partition.0, &ids));
-        read.await.map_err(unavailable)?.map_err(unavailable)
+        let read =
+            tokio::task::spawn_blocking(move || store.query_origins(partition.0, &OriginQuery::Entries(ids)));
+        let found = read.await.map_err(unavailable)?.map_err(unavailable)?;
+        let checked: Vec<_> = found.into_iter().map(|found| self.checked(partition, found)).collect();
+        futures::future::try_join_all(checked).await
     }
 
     /// Queues a message, once for one `command`.
@@ -273,11 +287,12 @@ impl DeliveryQueue {
         &self,
         partition: PartitionId,
         entry: QueueEntry,
+        origin: Option<QueueOrigin>,
         body: Bytes,
         command: CommandId,
     ) -> Result<(), Unavailable> {
-        match self.groups.propose(Groups::group(partition), command, Op::Enqueue(entry), body, TIMEOUT).await
-        {
+        let operation = Operation::with_origin(Op::Enqueue(entry), origin, self.groups.consensus.level());
+        match self.groups.execute(Groups::group(partition), command, operation, body, TIMEOUT).await {
             Ok(_) | Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => Ok(()),
             Err(error) => Err(unavailable(error)),
         }
@@ -500,7 +515,8 @@ impl Queue for DeliveryQueue {
         let kept = self.deliver_own_copy(outbox, address, decision, keeps).await;
         match (kept, route) {
             // A user's `reject` does not end the forwarding that the administrator has set.
-            (Ok(()) | Err(LocalFailure::Refused(_)), Some(route)) if !route.to.is_empty() => {
+            (kept @ (Ok(()) | Err(LocalFailure::Refused(_))), Some(mut route)) if !route.to.is_empty() => {
+                route.keeps &= kept.is_ok();
                 self.send_on(&mailbox, entry, &route, &body, command, None).await
             }
             (kept, _) => kept,
@@ -517,7 +533,7 @@ impl Queue for DeliveryQueue {
         let directory = self.groups.directory();
         let body = self.signer.signed_report(&directory, &self.hostname, body, entry.arrived).await;
         // The store puts in the length with the signatures.
-        self.enqueue(partition, entry, body, command).await
+        self.enqueue(partition, entry, None, body, command).await
     }
 
     async fn warn_of_delay(

@@ -1,6 +1,6 @@
 //! Queued mail that exceeded a sending limit, and the selection of queue entries by sender.
 //!
-//! A queue entry does not record who submitted it, and an account can use many reverse-paths. The reason for the hold
+//! Below format level 4 a queue entry has no origin, and an account can use many reverse-paths. The reason for the hold
 //! therefore names the account.
 
 use crate::{Address, QueueEntry, QueueRecipient};

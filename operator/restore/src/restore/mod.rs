@@ -512,7 +512,7 @@ pub async fn restore(
         reports::restore(admin, opened.store(), &groups, &tally).await?;
     }
     if with_queue {
-        queue::restore(admin, opened.store(), &groups, request.verify, &tally).await?;
+        queue::restore(admin, &accounts, opened.store(), &groups, request.verify, &tally).await?;
     }
     Ok(tally.finish(&opened, begun, request.verify))
 }

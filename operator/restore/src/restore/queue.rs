@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use bytes::Bytes;
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin;
-use quorumail_store::{Export, ExportedBody, QueueEntry, Store, StoreError, tagged::Message as _};
+use quorumail_store::{Directory, Export, ExportedBody, QueueEntry, QueueOrigin, Store, StoreError};
 use tokio::sync::mpsc;
 
 use super::{RestoreError, Tally, retry::with_retries};
@@ -21,16 +21,21 @@ type Sink<'a, T> = dyn FnMut(T, ExportedBody<'_>) -> ControlFlow<()> + 'a;
 /// Puts the entries of all groups back.
 pub(super) async fn restore(
     client: &AdminClient,
+    accounts: &Directory,
     store: &Store,
     groups: &[u32],
     verify: bool,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
     for group in groups {
-        let mut entries =
-            read(store, *group, |export, found| export.queue(&mut |(entry, body)| Ok(found(entry, body))));
+        let mut entries = read(store, *group, |export, found| {
+            export.queue(&mut |(entry, body)| {
+                let origin = export.queue_origin(entry.id)?;
+                Ok(found((entry, origin), body))
+            })
+        });
         while let Some(read) = entries.recv().await {
-            let (entry, body) = read?;
+            let ((entry, origin), body) = read?;
             let name = format!("queue entry {}", entry.id);
             let body = match body {
                 Ok(body) => body,
@@ -40,7 +45,12 @@ pub(super) async fn restore(
                 }
             };
             let eight_bit = entry.eight_bit;
-            let entry = to_wire(*group, entry);
+            // The mailnode finds the account by its address in the backup.
+            let origin = origin.map(|origin| match origin.account.and_then(|id| accounts.mailbox(id)) {
+                Some(account) => QueueOrigin::of(origin.kind, &account),
+                None => QueueOrigin::new(origin.kind, None, origin.address),
+            });
+            let entry = to_wire(*group, entry, origin);
             match with_retries(&name, || client.restore_queue_entry(entry.clone(), &body, eight_bit)).await {
                 Ok(added) => {
                     tally.add(|restored| restored.queued += u64::from(added));
@@ -101,7 +111,7 @@ pub(super) fn read<T: Send + 'static>(
     found
 }
 
-fn to_wire(group: u32, entry: QueueEntry) -> admin::QueueEntry {
+fn to_wire(group: u32, entry: QueueEntry, origin: Option<QueueOrigin>) -> admin::QueueEntry {
     let recipients = entry.recipients.into_iter().map(|recipient| admin::QueueRecipient {
         address: recipient.address.to_string(),
         class: admin::QueueClass::Held.into(),
@@ -117,6 +127,6 @@ fn to_wire(group: u32, entry: QueueEntry) -> admin::QueueEntry {
         recipients: recipients.collect(),
         partition: group,
         digest: Vec::new(),
-        parameters: entry.parameters.to_tagged(),
+        parameters: QueueOrigin::encode_with(origin, &entry.parameters),
     }
 }

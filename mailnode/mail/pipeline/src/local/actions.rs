@@ -33,7 +33,7 @@ pub(super) async fn deliver_filtered(
 ) -> Result<Delivered, CommandFailure> {
     let data = MailboxData::new(Arc::clone(groups), delivery.mailbox);
     let mut plan = Plan::new(groups, &data, &delivery, outbox.is_none(), timeout).await?;
-    let route = match outbox {
+    let mut route = match outbox {
         Some(outbox) => outbox.route(&mut plan).await?,
         None if plan.is_single_step() => None,
         None => return Ok(Delivered::NeedsQueue),
@@ -42,7 +42,8 @@ pub(super) async fn deliver_filtered(
     let Plan { copies, reject, reply, duplicate_checks, mut report, .. } = plan;
     let stored = store_copies(groups, &delivery, &copies, &mut report, timeout).await?;
     if let Some(outbox) = outbox {
-        if let Some(route) = &route {
+        if let Some(route) = &mut route {
+            route.keeps = !stored.is_empty();
             outbox.redirect(route, &mut report).await?;
         }
         if let Some(reply) = &reply {

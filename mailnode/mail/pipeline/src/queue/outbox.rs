@@ -11,7 +11,7 @@ use quorumail_access::{
 use quorumail_events::Generated;
 use quorumail_message::{Address, headers};
 use quorumail_sieve::vacation::ReplyHeader;
-use quorumail_store::{CommandId, Forwarding, MailboxRecord, QueueEntry, QueueId};
+use quorumail_store::{CommandId, Forwarding, MailboxRecord, OriginKind, QueueEntry, QueueId, QueueOrigin};
 
 use super::DeliveryQueue;
 use crate::{
@@ -129,7 +129,8 @@ impl Outbox<'_> {
             eight_bit: !message.is_ascii(),
             parameters,
         };
-        queue.enqueue(directory.home(mailbox), entry, message, command).await.map_err(unavailable)?;
+        let origin = Some(QueueOrigin::of(OriginKind::Automatic, mailbox));
+        queue.enqueue(directory.home(mailbox), entry, origin, message, command).await.map_err(unavailable)?;
         report.done("vacation", &format!("reply to {to}"));
         let parent = Some(parent.id.to_string());
         Generated { id: id.to_string(), parent, cause: "vacation", to: vec![to.to_string()] }.record();
