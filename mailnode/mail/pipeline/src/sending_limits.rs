@@ -8,7 +8,10 @@ use std::{num::NonZeroU32, time::Duration};
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_events::{Action, Handled};
-use quorumail_store::{CommandId, MailboxRecord, Op, QueueId, Refusal, TAGGED_LEVEL, sending_limit_reason};
+use quorumail_store::{
+    ACCOUNTS_LEVEL, CommandId, MailboxRecord, Op, Operation, QueueId, Refusal, TAGGED_LEVEL,
+    sending_limit_reason,
+};
 
 use crate::{Envelope, Pipeline, probe};
 
@@ -26,7 +29,7 @@ impl Pipeline {
         }
         let recipients = envelope.recipients.len();
         let (result, reason) =
-            match count(&self.groups, &account, recipients, limit, groups::random_command()).await {
+            match count(&self.groups, &account, recipients, limit, groups::random_command(), false).await {
                 Ok(None) => ("allowed", None),
                 Ok(reason) => ("held", reason),
                 Err(error) => {
@@ -58,13 +61,19 @@ pub(crate) async fn count(
     recipients: usize,
     limit: u32,
     command: CommandId,
+    is_redirect: bool,
 ) -> Result<Option<String>, CommandFailure> {
     if groups.consensus.level() < TAGGED_LEVEL {
         return Err(CommandFailure::Unavailable(format!("sending limits need format level {TAGGED_LEVEL}")));
     }
     let recipients = u32::try_from(recipients).unwrap_or(u32::MAX);
-    let op = Op::CountRecipients { mailbox: account.id, recipients, limit };
-    match groups.propose(Groups::group(account.partition), command, op, Bytes::new(), COUNT_TIMEOUT).await {
+    // Counted apart, so that incoming mail cannot stop a user from sending.
+    let op = if is_redirect && groups.consensus.level() >= ACCOUNTS_LEVEL {
+        Operation::CountRedirects { mailbox: account.id, recipients, limit }
+    } else {
+        Op::CountRecipients { mailbox: account.id, recipients, limit }.into()
+    };
+    match groups.execute(Groups::group(account.partition), command, op, Bytes::new(), COUNT_TIMEOUT).await {
         Ok(_) => Ok(None),
         Err(CommandFailure::Refused(Refusal::OverQuota)) => {
             Ok(Some(sending_limit_reason(&account.address, limit)))

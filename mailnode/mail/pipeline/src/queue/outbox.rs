@@ -61,13 +61,27 @@ impl Outbox<'_> {
         Ok(Some(route).filter(|route| !route.to.is_empty()))
     }
 
-    /// Queues the redirected message; as held if it exceeds the mailbox's sending limit.
-    pub(crate) async fn redirect(&self, route: &Route, report: &mut Report) -> Result<(), CommandFailure> {
+    /// Queues the redirected message; as held if it `is_limited` and exceeds the mailbox's sending limit.
+    pub(crate) async fn redirect(
+        &self,
+        route: &Route,
+        is_limited: bool,
+        report: &mut Report,
+    ) -> Result<(), CommandFailure> {
         let Self { queue, mailbox, entry, body, command } = *self;
-        let hold = match sending_limits::limit_of(&queue.groups, mailbox, queue.recipients_per_hour) {
+        let hold = match sending_limits::limit_of(&queue.groups, mailbox, queue.recipients_per_hour)
+            .filter(|_| is_limited)
+        {
             Some(limit) => {
-                sending_limits::count(&queue.groups, mailbox, route.to.len(), limit, derive(command, "count"))
-                    .await?
+                sending_limits::count(
+                    &queue.groups,
+                    mailbox,
+                    route.to.len(),
+                    limit,
+                    derive(command, "count"),
+                    true,
+                )
+                .await?
             }
             None => None,
         };

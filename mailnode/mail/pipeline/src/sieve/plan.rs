@@ -28,6 +28,8 @@ const MAX_REASON_CHARS: usize = 400;
 pub(crate) struct Plan {
     pub(crate) copies: Vec<FileInto>,
     pub(crate) redirects: Vec<Address>,
+    /// Whether the sending limit applies: a script can take its targets from the message, unlike a forwarding.
+    pub(crate) is_limited: bool,
     /// One line of ASCII. There are no other actions then.
     pub(crate) reject: Option<String>,
     pub(crate) reply: Option<Reply>,
@@ -68,7 +70,8 @@ impl Plan {
         let Outcome { copies, redirects, has_denied_redirect, reject, vacation, duplicate_checks } = outcome;
         let reject = reject.as_deref().map(reply_text);
         let is_wanted = !copies.is_empty() || !redirects.is_empty() || has_denied_redirect;
-        let mut plan = Self { copies, redirects, reject, reply: None, duplicate_checks, report };
+        let is_limited = !redirects.is_empty();
+        let mut plan = Self { copies, redirects, is_limited, reject, reply: None, duplicate_checks, report };
         if has_denied_redirect {
             plan.report.skipped("redirect", "the administrator forbids forwarding by this user");
             plan.keep();
