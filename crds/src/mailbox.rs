@@ -110,8 +110,8 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<crate::retention::Retention>,
 
-    /// Forwards incoming mail to other addresses. Bounces (DSNs) and forged mail are not forwarded and stay in this
-    /// mailbox.
+    /// Forwards incoming mail to other addresses. Bounces (DSNs), spam and possibly forged mail never leave the
+    /// cluster: without `keepCopy`, local targets get them, and other targets get a notice that they wait here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<Forwarding>,
 

@@ -2,6 +2,7 @@
 
 mod holds;
 mod outbox;
+mod restricted;
 
 use std::{collections::HashSet, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -27,7 +28,7 @@ use quorumail_store::{
 use tokio::sync::{Notify, watch};
 
 pub use self::holds::hold_reason;
-pub(crate) use self::outbox::Outbox;
+pub(crate) use self::{outbox::Outbox, restricted::Restriction};
 use crate::{
     Verdicts,
     forwarding::{self, Route},
@@ -151,10 +152,8 @@ impl DeliveryQueue {
             }
             // It came back to a list that it has been through: all of its members have it.
             Err(ListFailure::Refused(_, LOOP, _)) => Ok(()),
-            // Nobody is told, and nobody has to look: a program wrote it.
-            Err(ListFailure::Refused(..)) if reverse_path.is_none() => Ok(()),
-            // A DSN about spam would go to a forged sender.
-            Err(ListFailure::Refused(_, _, reason)) if is_outside_spam => {
+            // A DSN about spam would go to a forged sender, and automatic mail has none.
+            Err(ListFailure::Refused(_, _, reason)) if is_outside_spam || reverse_path.is_none() => {
                 let (id, to) = (entry.id.to_string(), vec![record.address.to_string()]);
                 Handled { id, action: Action::Deleted, place: "moderation", to, reason }.record();
                 Ok(())
@@ -168,21 +167,49 @@ impl DeliveryQueue {
         }
     }
 
-    /// Where a message for a mailbox goes besides; none: it stays there.
-    async fn route(
+    /// Delivers to a mailbox with `spec.forwarding`.
+    async fn forward(
         &self,
-        mailbox: &MailboxRecord,
-        reverse_path: Option<&Address>,
-        body: &Bytes,
-    ) -> Result<Option<Route>, LocalFailure> {
-        let directory = self.groups.directory();
-        let forwarding = forwarding::of(&directory, mailbox, reverse_path)
-            .filter(|_| !authentication::suspect::is_marked(body));
-        let Some(forwarding) = forwarding.filter(|_| !headers::was_delivered_to(body, &mailbox.address))
-        else {
-            return Ok(None);
+        outbox: Outbox<'_>,
+        forwarding: &Forwarding,
+        recipient: &Address,
+        decision: Decision,
+    ) -> Result<(), LocalFailure> {
+        let Outbox { mailbox, entry, body, command, .. } = outbox;
+        let reverse_path = entry.reverse_path.as_ref();
+        let restriction = Restriction::of(reverse_path, decision.verdict, body);
+        let stays = headers::was_delivered_to(body, &mailbox.address)
+            || (forwarding.keep_copy
+                && matches!(restriction, Some(Restriction::Spam | Restriction::NoSender)));
+        let mut route = if stays {
+            Route { keeps: true, ..Route::default() }
+        } else {
+            self.follow(mailbox, forwarding, reverse_path, body).await?
         };
-        self.follow(mailbox, &forwarding, reverse_path, body).await.map(Some)
+        let withheld =
+            restriction.map(|restriction| outbox.restrict(&mut route, restriction)).unwrap_or_default();
+        route.keeps |= !withheld.is_empty();
+        // First, so that one that is full sends nothing on again and again.
+        route.keeps = match self.deliver_own_copy(outbox, recipient, decision, route.keeps).await {
+            // A user's `reject` does not end the forwarding that the administrator has set.
+            Err(LocalFailure::Refused(_)) if !route.to.is_empty() => false,
+            is_stored => is_stored?,
+        };
+        if !route.to.is_empty() {
+            self.send_on(mailbox, entry, &route, body, command, None).await?;
+        }
+        if route.keeps && !forwarding.keep_copy {
+            if let Some(restriction) = restriction {
+                outbox
+                    .notify(&withheld, restriction)
+                    .await
+                    .map_err(|error| LocalFailure::Unavailable(error.to_string()))?;
+            }
+            let reason = restriction.map_or("no_target", Restriction::as_str);
+            tracing::info!(mailbox = %mailbox.address, queue_id = %entry.id, reason, "mail was not forwarded");
+            self.verdicts.metrics.count_unforwarded(reason);
+        }
+        Ok(())
     }
 
     /// Follows a mailbox's forwarding or redirects through all local forwarding.
@@ -240,7 +267,7 @@ impl DeliveryQueue {
         let id = QueueId(command.0);
         let entry = QueueEntry {
             id,
-            reverse_path: Some(mailbox.address.clone()),
+            reverse_path: parent.reverse_path.as_ref().map(|_| mailbox.address.clone()),
             recipients: route.to.iter().map(recipient).collect(),
             arrived: now,
             size: u32::try_from(body.len()).unwrap_or(u32::MAX),
@@ -311,14 +338,14 @@ impl DeliveryQueue {
     }
 
     /// Delivers the copy of a queued message that the mailbox itself keeps. A mailbox that only forwards runs no script,
-    /// but sends its out-of-office reply.
+    /// but sends its out-of-office reply. Returns whether a copy was stored.
     async fn deliver_own_copy(
         &self,
         outbox: Outbox<'_>,
         recipient: &Address,
         decision: Decision,
         keeps: bool,
-    ) -> Result<(), LocalFailure> {
+    ) -> Result<bool, LocalFailure> {
         let Outbox { mailbox, entry, body, command, .. } = outbox;
         let reverse_path = entry.reverse_path.as_ref();
         let top = local::delivery_fields(reverse_path, std::slice::from_ref(recipient), mailbox);
@@ -339,7 +366,8 @@ impl DeliveryQueue {
             outbox.reply_only(&delivery).await.map(|()| Delivered::NotStored)
         };
         match delivered {
-            Ok(Delivered::Stored(_) | Delivered::NotStored) => Ok(()),
+            Ok(Delivered::Stored(_)) => Ok(true),
+            Ok(Delivered::NotStored) => Ok(false),
             Ok(Delivered::Rejected(reason)) => Err(LocalFailure::Refused(format!("5.7.1 {reason}"))),
             Ok(Delivered::NeedsQueue) => unreachable!("a delivery with an outbox is complete"),
             Err(CommandFailure::Refused(Refusal::OverQuota)) => Err(LocalFailure::OverQuota),
@@ -504,22 +532,16 @@ impl Queue for DeliveryQueue {
         let command = self.lists.delivery(entry, recipient, &mailbox).unwrap_or(command);
         let assessed = Assessed::accepted(reverse_path, &body);
         let decision = self.verdicts.for_mailbox(&self.groups.directory(), &mailbox, &assessed);
-        let route = match decision.verdict {
-            Verdict::Deliver => self.route(&mailbox, reverse_path, &body).await?,
-            // Receivers would count forwarded spam against us.
-            Verdict::Junk | Verdict::Quarantine | Verdict::Reject => None,
-        };
         let outbox = Outbox { queue: self, mailbox: &mailbox, entry, body: &body, command };
-        let keeps = route.as_ref().is_none_or(|route| route.keeps);
-        // First, so that one that is full sends nothing on again and again.
-        let kept = self.deliver_own_copy(outbox, address, decision, keeps).await;
-        match (kept, route) {
-            // A user's `reject` does not end the forwarding that the administrator has set.
-            (kept @ (Ok(()) | Err(LocalFailure::Refused(_))), Some(mut route)) if !route.to.is_empty() => {
-                route.keeps &= kept.is_ok();
-                self.send_on(&mailbox, entry, &route, &body, command, None).await
-            }
-            (kept, _) => kept,
+        // Quarantined mail is forwarded when it is released.
+        match self
+            .groups
+            .directory()
+            .forwarding(mailbox.id)
+            .filter(|_| decision.verdict < Verdict::Quarantine)
+        {
+            Some(forwarding) => self.forward(outbox, &forwarding, address, decision).await,
+            None => self.deliver_own_copy(outbox, address, decision, true).await.map(|_| ()),
         }
     }
 

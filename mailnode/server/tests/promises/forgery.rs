@@ -131,7 +131,7 @@ async fn monitoring() -> (Cluster, Dns) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forged_mail_stays_in_a_mailbox_that_only_forwards() {
+async fn forged_mail_reaches_a_local_forwarding_target_with_its_warning() {
     let (cluster, _dns) = monitoring().await;
     let forwarder = Mailbox { forward_to: strings(&["bob@example.org"]), ..mailbox("carol@example.org") };
     put(&cluster, vec![Change::PutMailbox(forwarder)]).await;
@@ -139,13 +139,14 @@ async fn forged_mail_stays_in_a_mailbox_that_only_forwards() {
     for from in forged {
         assert!(send(&cluster, "x@good.test", &["carol@example.org"], &text(from)).await.starts_with("250"));
     }
+    wait_for_messages(&cluster, 0, "bob@example.org", 4).await;
+    assert!(last_message(&cluster, "bob@example.org").await.contains("X-Quorumail-Suspect: "));
     let genuine = ["x@good.test", "x@lax.test", "x@nowhere.test", "x@shop.example.org"];
     for from in genuine {
         assert!(send(&cluster, from, &["carol@example.org"], &text(from)).await.starts_with("250"));
     }
-    wait_for_messages(&cluster, 0, "carol@example.org", 4).await;
-    wait_for_messages(&cluster, 0, "bob@example.org", 4).await;
-    assert!(last_message(&cluster, "carol@example.org").await.contains("X-Quorumail-Suspect: "));
+    wait_for_messages(&cluster, 0, "bob@example.org", 8).await;
+    wait_for_messages(&cluster, 0, "carol@example.org", 0).await;
     assert!(!last_message(&cluster, "bob@example.org").await.contains("X-Quorumail-Suspect"));
 }
 

@@ -39,12 +39,15 @@ pub(super) async fn deliver_filtered(
         None => return Ok(Delivered::NeedsQueue),
     };
     delivery.is_shared |= plan.copies.len() > 1;
-    let Plan { copies, is_limited, reject, reply, duplicate_checks, mut report, .. } = plan;
+    let Plan { copies, restricted, is_limited, reject, reply, duplicate_checks, mut report, .. } = plan;
     let stored = store_copies(groups, &delivery, &copies, &mut report, timeout).await?;
     if let Some(outbox) = outbox {
         if let Some(route) = &mut route {
             route.keeps = !stored.is_empty();
             outbox.redirect(route, is_limited, &mut report).await?;
+        }
+        if let Some((to, restriction)) = restricted {
+            outbox.redirect_restricted(to, restriction, is_limited, &mut report).await?;
         }
         if let Some(reply) = &reply {
             outbox.reply(reply, &mut report).await?;

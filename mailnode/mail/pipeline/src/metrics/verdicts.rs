@@ -15,6 +15,7 @@ pub struct VerdictMetrics {
     verdicts: IntCounterVec,
     impersonations: IntCounter,
     training: IntCounterVec,
+    unforwarded: IntCounterVec,
     stored: Arc<AtomicU64>,
     pub(crate) sieve: super::SieveMetrics,
 }
@@ -28,7 +29,17 @@ impl VerdictMetrics {
             "Deliveries marked because an outside sender used the display name of a user.",
             &[],
         );
+        let unforwarded = register.counter(
+            "unforwarded_total",
+            "Messages kept in a mailbox that only forwards: `spam`, `suspect`, `no_sender` or `no_target`.",
+            &["reason"],
+        );
+        // An alert sees the first message only if its series existed before.
+        for reason in ["spam", "suspect", "no_sender", "no_target"] {
+            unforwarded.with_label_values(&[reason]);
+        }
         Self {
+            unforwarded,
             verdicts: register.counter(
                 "verdicts_total",
                 "Recipients of messages, by the verdict that was applied and its reason.",
@@ -56,6 +67,10 @@ impl VerdictMetrics {
 
     pub(crate) fn count(&self, verdict: Verdict, cause: Cause, recipients: usize) {
         self.verdicts.with_label_values(&[verdict.as_str(), cause.as_str()]).inc_by(recipients as u64);
+    }
+
+    pub(crate) fn count_unforwarded(&self, reason: &str) {
+        self.unforwarded.with_label_values(&[reason]).inc();
     }
 
     pub(crate) fn count_impersonation(&self) {

@@ -19,7 +19,7 @@ use super::{
     out_of_office,
     tracking::unavailable,
 };
-use crate::{addresses::owns, local::LocalDelivery, send_as::may_send_as};
+use crate::{addresses::owns, local::LocalDelivery, queue::Restriction, send_as::may_send_as};
 
 /// Characters of a rejection's reason, so that the reply line stays within the 512 octets of RFC 5321 4.5.3.1.5.
 const MAX_REASON_CHARS: usize = 400;
@@ -30,6 +30,8 @@ pub(crate) struct Plan {
     pub(crate) redirects: Vec<Address>,
     /// Whether the sending limit applies: a script can take its targets from the message, unlike a forwarding.
     pub(crate) is_limited: bool,
+    /// The targets that were to get the only copy of a message that must not leave the cluster.
+    pub(crate) restricted: Option<(Vec<Address>, Restriction)>,
     /// One line of ASCII. There are no other actions then.
     pub(crate) reject: Option<String>,
     pub(crate) reply: Option<Reply>,
@@ -71,7 +73,16 @@ impl Plan {
         let reject = reject.as_deref().map(reply_text);
         let is_wanted = !copies.is_empty() || !redirects.is_empty() || has_denied_redirect;
         let is_limited = !redirects.is_empty();
-        let mut plan = Self { copies, redirects, is_limited, reject, reply: None, duplicate_checks, report };
+        let mut plan = Self {
+            copies,
+            redirects,
+            is_limited,
+            reject,
+            reply: None,
+            restricted: None,
+            duplicate_checks,
+            report,
+        };
         if has_denied_redirect {
             plan.report.skipped("redirect", "the administrator forbids forwarding by this user");
             plan.keep();
@@ -96,7 +107,10 @@ impl Plan {
     /// Whether at most one command changes what users see. Anything more needs the queue, whose retries have the same
     /// command ids.
     pub(crate) fn is_single_step(&self) -> bool {
-        self.copies.len() <= 1 && self.redirects.is_empty() && self.reply.is_none()
+        self.copies.len() <= 1
+            && self.redirects.is_empty()
+            && self.reply.is_none()
+            && self.restricted.is_none()
     }
 
     /// Keeps the message, in addition to any other copies.
@@ -109,6 +123,9 @@ impl Plan {
     /// Adds the user's forwarding as redirects. It can replace the copy in the INBOX, but none that a script has filed.
     fn forward(&mut self, forwarding: Forwarding, delivery: &LocalDelivery<'_>) {
         if let Some(reason) = forbids_redirect(delivery) {
+            if !forwarding.keep_copy && self.copies.iter().all(|copy| copy.folder.is_none()) {
+                self.restricted = restriction(delivery).map(|restriction| (forwarding.to, restriction));
+            }
             return self.report.skipped("redirect", reason);
         }
         self.redirects.retain(|address| !forwarding.to.contains(address));
@@ -130,7 +147,10 @@ impl Plan {
             && let Some(reason) = forbids_redirect(delivery)
         {
             self.report.skipped("redirect", reason);
-            self.redirects.clear();
+            let targets = std::mem::take(&mut self.redirects);
+            if self.copies.is_empty() && restriction(delivery) == Some(Restriction::Suspect) {
+                self.restricted.get_or_insert((Vec::new(), Restriction::Suspect)).0.extend(targets);
+            }
             self.keep();
         }
         if self.reject.is_some()
@@ -201,6 +221,12 @@ fn forbids_sending(delivery: &LocalDelivery<'_>) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+/// What keeps the message within the cluster, if the mailbox may redirect at all.
+fn restriction(delivery: &LocalDelivery<'_>) -> Option<Restriction> {
+    Restriction::of(delivery.reverse_path, delivery.decision.verdict, &delivery.message)
+        .filter(|_| may_send(delivery.mailbox))
 }
 
 /// Why this mailbox must not send the message on.

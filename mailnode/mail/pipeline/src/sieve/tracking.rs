@@ -18,7 +18,7 @@ const MAX_ATTEMPTS: usize = 8;
 /// One table of one mailbox, as one delivery sees it.
 pub(crate) struct Tracking<'a> {
     pub(crate) data: &'a MailboxData,
-    /// `duplicate` or `vacation`.
+    /// `duplicate`, `vacation` or `notice`.
     pub(crate) table: &'static str,
     pub(crate) delivery: CommandId,
     pub(crate) now: Timestamp,
