@@ -46,7 +46,7 @@ pub(super) enum QuarantineCommand {
         #[arg(long, value_name = "FILE")]
         save: Option<PathBuf>,
     },
-    /// Move messages into the INBOX of their recipient.
+    /// Move messages into the INBOX of their recipient, or forward them as that mailbox does.
     Release {
         #[command(flatten)]
         selection: Selection,

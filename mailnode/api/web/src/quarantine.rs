@@ -77,7 +77,8 @@ async fn confirm(State(pages): State<Arc<ReleasePages>>, token: Token) -> Result
 async fn release(State(pages): State<Arc<ReleasePages>>, token: Token) -> Result<Response, Refusal> {
     let Path(token) = token.map_err(|_| LinkError::Invalid)?;
     let message = Some(pages.quarantine()?.release_by_link(&token).await?);
-    let text = "It is in your inbox now, under the date on which it was received.";
+    let text = "It is in your inbox now, under the date on which it was received. \
+                If your mail is forwarded, look for it there.";
     Ok(Page { title: "Message released", text, message, has_button: false }.respond(StatusCode::OK))
 }
 

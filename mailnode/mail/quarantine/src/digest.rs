@@ -1,7 +1,7 @@
 //! The digest: one message that tells a user what is new in their quarantine, with release links.
 //!
 //! One command appends it to the INBOX and marks its messages as notified, and only if no other digest came first. So
-//! each message is announced once, whichever nodes try.
+//! each message is announced once, whichever nodes try. For a mailbox that only forwards, the command queues it instead.
 
 use askama::Template;
 use bytes::Bytes;
@@ -10,8 +10,8 @@ use quorumail_compose::{Message, Part};
 use quorumail_events::{Generated, Stored};
 use quorumail_message::Domain;
 use quorumail_store::{
-    Applied, MAX_QUARANTINE_BATCH, MailboxId, MailboxRecord, QuarantineChange, QuarantineState, QueueId,
-    Refusal, Timestamp,
+    Applied, MAX_QUARANTINE_BATCH, MailboxId, MailboxRecord, OriginKind, QuarantineChange, QuarantineState,
+    QueueId, Refusal, Timestamp,
 };
 
 use crate::{Quarantine, QuarantineError, queries::location, text::Summary};
@@ -105,7 +105,26 @@ impl Quarantine {
         let id = groups::random_queue_id();
         let message = digest.to_message(&self.hostname, id, groups::now());
         let change = QuarantineChange::Digest { after: state.notified, through, quota: mailbox.quota };
-        match self.change(location(mailbox), None, change, message).await {
+        let targets = self
+            .forwarding(mailbox)
+            .filter(|forwarding| !forwarding.keep_copy)
+            .map(|forwarding| forwarding.to);
+        let applied = match &targets {
+            Some(to) => {
+                self.forward(
+                    mailbox,
+                    None,
+                    change,
+                    (id, OriginKind::Automatic),
+                    to,
+                    self.signed(message).await,
+                )
+                .await
+            }
+            None => self.change(location(mailbox), None, change, message).await,
+        };
+        match applied {
+            Ok(_) if targets.is_some() => {}
             Ok(Applied::Appended { .. }) => {}
             Ok(_) => {
                 self.metrics.count_digest("over_quota");
@@ -118,6 +137,11 @@ impl Quarantine {
         }
         self.metrics.count_digest("delivered");
         let (id, mailbox) = (id.to_string(), digest.mailbox);
+        if let Some(to) = targets {
+            Generated { id, parent: None, cause: "digest", to: to.iter().map(ToString::to_string).collect() }
+                .record();
+            return Ok(true);
+        }
         Generated { id: id.clone(), parent: None, cause: "digest", to: vec![mailbox.clone()] }.record();
         Stored { id, mailbox, folder: INBOX.to_owned(), reason: String::new() }.record();
         Ok(true)

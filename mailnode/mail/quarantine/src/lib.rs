@@ -5,6 +5,7 @@
 //! `quorumail-web`). The [`worker`] of a partition's leader expires messages and sends the digests.
 
 mod digest;
+mod forward;
 mod hold;
 pub mod link;
 mod mail_log;
@@ -17,7 +18,10 @@ pub mod worker;
 
 use std::{sync::Arc, time::Duration};
 
-use quorumail_access::groups::{CommandFailure, Groups, QueryFailure};
+use quorumail_access::{
+    groups::{CommandFailure, Groups, QueryFailure},
+    signer::Signer,
+};
 use quorumail_config::Config;
 use quorumail_message::Domain;
 use quorumail_store::{QuarantinedMessage, Refusal, Timestamp};
@@ -74,6 +78,7 @@ pub struct Quarantine {
     groups: Arc<Groups>,
     settings: quorumail_config::quarantine::Quarantine,
     hostname: Domain,
+    signer: Arc<Signer>,
     /// Scheme, host and port of release links.
     origin: String,
     metrics: QuarantineMetrics,
@@ -83,7 +88,14 @@ impl Quarantine {
     /// The quarantine of a node with this configuration.
     pub fn new(groups: Arc<Groups>, config: &Config, metrics: QuarantineMetrics) -> Self {
         let settings = config.filters.quarantine.clone();
-        Self { groups, settings, hostname: config.hostname.clone(), origin: config.web_origin(), metrics }
+        Self {
+            groups,
+            settings,
+            hostname: config.hostname.clone(),
+            signer: Arc::default(),
+            origin: config.web_origin(),
+            metrics,
+        }
     }
 
     /// When a message is deleted unless it is released before.

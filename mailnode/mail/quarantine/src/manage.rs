@@ -100,7 +100,8 @@ impl Quarantine {
         Ok(found)
     }
 
-    /// Moves a message into the INBOX. Repeated with the same `command`, it reports the result of the first attempt.
+    /// Moves a message into the INBOX, or forwards it as the mailbox does.
+    /// Repeated with the same `command`, it reports the result of the first attempt.
     pub async fn release(
         &self,
         mailbox: &MailboxRecord,
@@ -122,15 +123,15 @@ impl Quarantine {
         reason: &'static str,
     ) -> Result<(), QuarantineError> {
         let force = by == Releaser::Administrator { force: true };
-        let change = QuarantineChange::Release { number, force, quota: mailbox.quota };
-        let released = match self.change(location(mailbox), command, change, Bytes::new()).await {
+        let (applied, is_stored) = match self.deliver_released(mailbox, number, force, command).await {
             Err(QuarantineError::Refused(Refusal::Conflict(_))) => return Err(QuarantineError::Dangerous),
-            applied => mail_log::departed(applied?),
+            delivered => delivered?,
         };
+        let released = mail_log::departed(applied);
         self.metrics.count_release(by);
         let address = mailbox.address.to_string();
         mail_log::record(&released, &address, Action::Released, reason);
-        for id in released.into_iter().filter_map(|(_, id)| id) {
+        for id in released.into_iter().filter_map(|(_, id)| id.filter(|_| is_stored)) {
             let (id, folder) = (id.to_string(), INBOX.to_owned());
             Stored { id, mailbox: address.clone(), folder, reason: String::new() }.record();
         }

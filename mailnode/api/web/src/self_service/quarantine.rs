@@ -73,7 +73,11 @@ pub(super) async fn change(Submitted(visit, form): Submitted<Fields>) -> PageRes
     if form.has("release") {
         let number = number(form.get("release"))?;
         quarantine.release_own(account, number).await.map_err(refusal)?;
-        return Ok(done(PATH, "The message is in your inbox now, under the date on which it was received."));
+        return Ok(done(
+            PATH,
+            "The message is in your inbox now, under the date on which it was received. \
+                If your mail is forwarded, look for it there.",
+        ));
     }
     let numbers = form.all("delete").take(PAGE_SIZE).map(number).collect::<Result<Vec<_>, _>>()?;
     match quarantine.delete_own(account, numbers).await.map_err(refusal)?.len() {

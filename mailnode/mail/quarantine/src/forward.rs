@@ -1,0 +1,166 @@
+//! Released messages and digests of a mailbox that forwards.
+
+use bytes::Bytes;
+use quorumail_access::groups::{self, Groups, WHOLE_READ_COPIES};
+use quorumail_authentication::suspect;
+use quorumail_compose::{Message, Part};
+use quorumail_events::Generated;
+use quorumail_message::{Address, MailParameters, headers};
+use quorumail_screening::assessment::without_assessment;
+use quorumail_store::{
+    ACCOUNTS_LEVEL, Applied, CommandId, Forwarding, MailboxRecord, Operation, OriginKind, QuarantineChange,
+    QueueEntry, QueueId, QueueOrigin, QueueRecipient, Resolution,
+};
+
+use crate::{Quarantine, QuarantineError, TIMEOUT, queries::location};
+
+/// The fields of final delivery and of the verdict, at the top of a held message.
+const DELIVERY_FIELDS: [&str; 7] = [
+    "Return-Path",
+    "X-Original-To",
+    "Delivered-To",
+    "X-Spam-Flag",
+    "X-Spam-Score",
+    "X-Spam-Level",
+    "X-Spam-Status",
+];
+
+impl Quarantine {
+    /// The administrator's and the user's forwarding together, with the targets that receive mail; `None` without any.
+    pub(crate) fn forwarding(&self, mailbox: &MailboxRecord) -> Option<Forwarding> {
+        let directory = self.groups.directory();
+        let mut all = directory
+            .forwarding(mailbox.id)
+            .as_deref()
+            .cloned()
+            .unwrap_or(Forwarding { to: Vec::new(), keep_copy: true });
+        if all.keep_copy
+            && mailbox.permissions.send
+            && !mailbox.suspended
+            && let Some(own) = directory.user_forwarding(mailbox)
+        {
+            all.to.retain(|address| !own.to.contains(address));
+            all.to.extend(own.to);
+            all.keep_copy = own.keep_copy;
+        }
+        all.to.retain(|address| match directory.resolve_from(address, Some(&mailbox.address)) {
+            Resolution::Mailbox(target) => target.permissions.receive && target.id != mailbox.id,
+            Resolution::List(..) | Resolution::NotLocal => true,
+            Resolution::NoSuchUser => false,
+        });
+        (!all.to.is_empty() && self.groups.consensus.level() >= ACCOUNTS_LEVEL).then_some(all)
+    }
+
+    /// Releases a message to where the mailbox's mail goes. Also returns whether the INBOX gets it.
+    pub(crate) async fn deliver_released(
+        &self,
+        mailbox: &MailboxRecord,
+        number: u64,
+        force: bool,
+        command: Option<CommandId>,
+    ) -> Result<(Applied, bool), QuarantineError> {
+        let release = QuarantineChange::Release { number, force, quota: mailbox.quota };
+        let Some(Forwarding { to, keep_copy }) = self.forwarding(mailbox) else {
+            return Ok((self.change(location(mailbox), command, release, Bytes::new()).await?, true));
+        };
+        let held = match self.message(mailbox, number, 0).await {
+            // A repeated command gets its remembered outcome.
+            Err(QuarantineError::NotFound) if command.is_some() => {
+                return Ok((
+                    self.change(location(mailbox), command, release, Bytes::new()).await?,
+                    keep_copy,
+                ));
+            }
+            found => found?.0,
+        };
+        if held.reason.needs_administrator() && !force {
+            return Err(QuarantineError::Dangerous);
+        }
+        let memory = self.groups.memory().load(held.size as usize, WHOLE_READ_COPIES).await;
+        let _memory = memory.map_err(|_| {
+            QuarantineError::Unavailable("this node has no memory left for the message".to_owned())
+        })?;
+        let mut message =
+            without_assessment(&without_delivery_fields(&self.message(mailbox, number, held.size).await?.1));
+        let id = groups::random_queue_id();
+        let is_remote = |address: &Address| {
+            self.groups.directory().resolve_from(address, Some(&mailbox.address)) == Resolution::NotLocal
+        };
+        if suspect::is_marked(&message) && to.iter().any(is_remote) {
+            message = self.signed(self.attached(mailbox, id, &message)).await;
+        }
+        let (change, kind) = if keep_copy {
+            (release, OriginKind::ForwardedCopy)
+        } else {
+            (QuarantineChange::Delete { numbers: vec![number] }, OriginKind::Forwarded)
+        };
+        let applied = self.forward(mailbox, command, change, (id, kind), &to, message).await?;
+        let (parent, to) =
+            (held.queue_id.map(|id| id.to_string()), to.iter().map(Address::to_string).collect());
+        Generated { id: id.to_string(), parent, cause: "forward", to }.record();
+        Ok((applied, keep_copy))
+    }
+
+    /// A notice with the message attached. Forwarded as it is, a forgery would pass SPF with our return path.
+    fn attached(&self, mailbox: &MailboxRecord, id: QueueId, message: &[u8]) -> Bytes {
+        let text = Part::text("The sender of the attached message could not be verified, and may be forged.");
+        let body = Part::multipart("mixed", [text, Part::verbatim("message/rfc822", message)]);
+        let header = Message::notice("Mail quarantine", &self.hostname, &mailbox.address, id);
+        header.subject("A message was released from the quarantine").finish(groups::now().0, body).into()
+    }
+
+    /// One of our own notices, ready to be sent.
+    pub(crate) async fn signed(&self, notice: Bytes) -> Bytes {
+        let directory = self.groups.directory();
+        self.signer
+            .signed_report(&directory, &self.hostname, without_delivery_fields(&notice), groups::now())
+            .await
+    }
+
+    /// Applies a change and queues the message for the targets, in one command.
+    pub(crate) async fn forward(
+        &self,
+        mailbox: &MailboxRecord,
+        command: Option<CommandId>,
+        change: QuarantineChange,
+        (id, kind): (QueueId, OriginKind),
+        to: &[Address],
+        message: Bytes,
+    ) -> Result<Applied, QuarantineError> {
+        let (directory, now) = (self.groups.directory(), groups::now());
+        let message = headers::prepend(&headers::delivered_to(&mailbox.address), &message);
+        let recipient = |address: &Address| QueueRecipient {
+            address: address.clone(),
+            class: directory.queue_class(address, Some(&mailbox.address)),
+            attempts: 0,
+            next_attempt: now,
+            last_error: String::new(),
+        };
+        let entry = QueueEntry {
+            id,
+            reverse_path: Some(mailbox.address.clone()),
+            recipients: to.iter().map(recipient).collect(),
+            arrived: now,
+            // The store sets it.
+            size: 0,
+            eight_bit: !message.is_ascii(),
+            parameters: MailParameters::default(),
+        };
+        let operation = Operation::ForwardFromQuarantine {
+            mailbox: mailbox.id,
+            change,
+            entry,
+            origin: QueueOrigin::of(kind, mailbox),
+        };
+        let command = command.unwrap_or_else(groups::random_command);
+        Ok(self
+            .groups
+            .execute(Groups::group(mailbox.partition), command, operation, message, TIMEOUT)
+            .await?)
+    }
+}
+
+fn without_delivery_fields(message: &Bytes) -> Bytes {
+    let own = headers::fields(message).take_while(|field| DELIVERY_FIELDS.iter().any(|name| field.is(name)));
+    message.slice(own.map(|field| field.raw.len()).sum::<usize>()..)
+}
