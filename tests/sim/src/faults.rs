@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::corruption;
 use crate::network::Weather;
 use crate::random::Random;
+use crate::reads;
 use crate::world::{CALM, Started, World};
 
 /// A disk that is not full.
@@ -85,6 +86,10 @@ pub(crate) async fn nemesis(world: Arc<World>) {
     world.network.set_weather(usual);
     while Instant::now() < until {
         sleep(Duration::from_millis(random.within(20..900))).await;
+        if reads::is_enabled(world.seed) && random.chance(500) {
+            delay_replies(&world, &mut random).await;
+            continue;
+        }
         // Two at once now and then.
         for _ in 0..random.pick(&[1, 1, 2]).unwrap_or(1) {
             let fault = random.pick(&MENU).unwrap_or(Fault::Crash);
@@ -269,6 +274,30 @@ async fn strike(world: &Arc<World>, random: &mut Random, fault: Fault, usual: We
             }
         }
     }
+}
+
+/// Delays the replies to a node and then isolates it. The replies arrive during the partition, one peer at a time.
+async fn delay_replies(world: &World, random: &mut Random) {
+    let mut peers = world.ids();
+    let victim = random.pick(&peers).unwrap_or(0);
+    peers.retain(|id| *id != victim);
+    world.trace.event(format!("the replies to node {victim} are delayed"));
+    peers.iter().for_each(|peer| world.network.hold_replies(*peer, victim, true));
+    sleep(Duration::from_millis(random.within(0..1_000))).await;
+    world.trace.event(format!("node {victim} is cut off"));
+    for peer in &peers {
+        world.network.cut(victim, *peer);
+        world.network.cut(*peer, victim);
+    }
+    sleep(Duration::from_millis(random.within(800..2_500))).await;
+    while let Some(peer) = random.pick(&peers) {
+        peers.retain(|id| *id != peer);
+        world.trace.event(format!("the replies of node {peer} reach node {victim}"));
+        world.network.hold_replies(peer, victim, false);
+        sleep(Duration::from_millis(random.within(0..300))).await;
+    }
+    world.trace.event("the network is whole".to_owned());
+    world.network.heal();
 }
 
 fn heal_later(world: &Arc<World>, random: &mut Random) {

@@ -8,7 +8,7 @@
 //! injects failures; `membership` adds and removes nodes; `compaction` reclaims space; `corruption` corrupts disks and
 //! repairs them; `client` and `mailbox` generate load and track the expected contents; `moves` moves their mailboxes
 //! between partitions; `growth` adds partitions; `check` and `placement` hold the cluster-wide invariants; `trace`
-//! records the run.
+//! records the run; `reads` checks that reads are linearizable.
 //!
 //! What is not simulated: threads (all blocking work is done in place), TLS, and the index's own files (the index in
 //! memory keeps fjall's promises, and has no bugs of fjall's).
@@ -28,6 +28,7 @@ mod network;
 mod node;
 mod placement;
 mod random;
+mod reads;
 mod trace;
 mod world;
 
@@ -37,6 +38,7 @@ use std::sync::Once;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorumail_consensus::GroupId;
 pub use quorumail_journal::mutation::Mutation;
 use tokio::time::{sleep, timeout};
 
@@ -136,9 +138,13 @@ async fn history(world: &Arc<World>) {
     for id in world.ids() {
         tokio::spawn(faults::keep_running(world.clone(), id));
     }
-    let clients: Vec<_> = (0..world.shape.clients)
+    let mut clients: Vec<_> = (0..world.shape.clients)
         .map(|number| tokio::spawn(Client::new(world.clone(), number).run()))
         .collect();
+    if reads::is_enabled(world.seed) {
+        let partitions = (1..=world.shape.partitions).map(GroupId);
+        clients.extend(partitions.map(|group| tokio::spawn(reads::check(world.clone(), group))));
+    }
     let changing = tokio::spawn(membership::change(world.clone()));
     let moving = tokio::spawn(moves::administer(world.clone()));
     let growing = tokio::spawn(growth::administer(world.clone()));

@@ -56,6 +56,8 @@ struct State {
     random: Random,
     weather: Weather,
     cuts: BTreeSet<(NodeId, NodeId)>,
+    /// Whether the replies from one node to another are held back. Takes precedence over `cuts`.
+    held_replies: BTreeMap<(NodeId, NodeId), bool>,
     listeners: BTreeMap<NodeId, mpsc::UnboundedSender<End>>,
     down: BTreeMap<NodeId, Down>,
     pipes: Vec<Weak<Pipe>>,
@@ -73,6 +75,7 @@ impl Network {
             random,
             weather,
             cuts: BTreeSet::new(),
+            held_replies: BTreeMap::new(),
             listeners: BTreeMap::new(),
             down: BTreeMap::new(),
             pipes: Vec::new(),
@@ -133,9 +136,18 @@ impl Network {
         self.0.lock().cuts.insert((from, to));
     }
 
+    /// Holds back what `from` sends on the connections that `to` has opened, or lets it through even across a cut.
+    pub(crate) fn hold_replies(&self, from: NodeId, to: NodeId, is_held: bool) {
+        self.0.lock().held_replies.insert((from, to), is_held);
+        for pipe in self.pipes_of(|sender, receiver| (sender, receiver) == (from, to)) {
+            pipe.change(|_| {});
+        }
+    }
+
     /// All cuts are over.
     pub(crate) fn heal(&self) {
         self.0.lock().cuts.clear();
+        self.0.lock().held_replies.clear();
         for pipe in self.pipes_of(|_, _| true) {
             pipe.change(|_| {});
         }
@@ -165,8 +177,10 @@ impl Network {
         pipes.filter(|pipe| wanted(pipe.from, pipe.to)).collect()
     }
 
-    fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        self.0.lock().cuts.contains(&(from, to))
+    fn is_cut(&self, pipe: &Pipe) -> bool {
+        let (state, link) = (self.0.lock(), (pipe.from, pipe.to));
+        let is_held = state.held_replies.get(&link).filter(|_| pipe.carries_replies);
+        is_held.copied().unwrap_or_else(|| state.cuts.contains(&link))
     }
 
     fn delay(&self) -> Duration {
@@ -193,7 +207,7 @@ impl Network {
                     _ if !reachable => {}
                     Some(Down::Refusing) => return Err(io::ErrorKind::ConnectionRefused.into()),
                     None => {
-                        let (there, back) = (Pipe::new(from, to), Pipe::new(to, from));
+                        let (there, back) = (Pipe::new(from, to, false), Pipe::new(to, from, true));
                         state.pipes.extend([Arc::downgrade(&there), Arc::downgrade(&back)]);
                         let ours = End::new(self.clone(), back.clone(), there.clone(), is_peer_stream);
                         let theirs = End::new(self.clone(), there, back, is_peer_stream);
@@ -266,12 +280,14 @@ struct Ends {
 struct Pipe {
     from: NodeId,
     to: NodeId,
+    /// Whether `to` has opened the connection.
+    carries_replies: bool,
     ends: Mutex<Ends>,
 }
 
 impl Pipe {
-    fn new(from: NodeId, to: NodeId) -> Arc<Pipe> {
-        Arc::new(Pipe { from, to, ends: Mutex::default() })
+    fn new(from: NodeId, to: NodeId, carries_replies: bool) -> Arc<Pipe> {
+        Arc::new(Pipe { from, to, carries_replies, ends: Mutex::default() })
     }
 
     fn change(&self, change: impl FnOnce(&mut Ends)) {
@@ -320,7 +336,7 @@ impl AsyncRead for End {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
-            let cut = this.network.is_cut(this.read.from, this.read.to);
+            let cut = this.network.is_cut(&this.read);
             let mut ends = this.read.ends.lock();
             if ends.reader_reset {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
