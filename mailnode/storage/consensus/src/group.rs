@@ -1,5 +1,6 @@
 //! One replica on this node: its engine, its log, and what it knows about the group's leader.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::adapter::{Applied, Raft};
 use crate::log::GroupLog;
 use crate::machine::{GroupId, NodeId};
 use crate::quiescence_state::Quiet;
+use crate::read_quorum::ReadQuorum;
 use crate::snapshot_slot::Incoming;
 use crate::types::{AppendRequest, LogId, Membership, VoteRequest, term_of};
 
@@ -57,6 +59,7 @@ pub(crate) struct Group {
     released: Mutex<Option<Released>>,
     started: Instant,
     pub(crate) quiet: Quiet,
+    pub(crate) read_quorum: Arc<ReadQuorum>,
 }
 
 /// A lease that was released because its leader's process was lost.
@@ -74,6 +77,7 @@ impl Group {
         preferred: Option<NodeId>,
         stop: CancellationToken,
         applied: watch::Receiver<Applied>,
+        read_quorum: Arc<ReadQuorum>,
     ) -> Group {
         Group {
             id,
@@ -91,6 +95,7 @@ impl Group {
             released: Mutex::new(None),
             started: Instant::now(),
             quiet: Quiet::default(),
+            read_quorum,
         }
     }
 

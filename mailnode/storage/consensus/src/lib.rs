@@ -69,6 +69,7 @@ mod quiescence;
 mod quiescence_state;
 mod rate_limit;
 mod read_point;
+mod read_quorum;
 mod record;
 mod rejoin;
 mod replica_tasks;

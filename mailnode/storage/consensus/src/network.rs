@@ -12,7 +12,7 @@ use openraft::errors::{ReplicationClosed, StreamingError};
 use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
-use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse};
+use openraft::raft::{SnapshotResponse, StreamAppendError, TransferLeaderRequest, TransferLeaderResponse};
 use quorumail_proto::peer::{GroupCall, LaneFrame, lane_frame, lane_reply};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::MissedTickBehavior;
@@ -25,6 +25,7 @@ use crate::lane::{SESSION_REQUESTS, Session, SessionReply};
 use crate::link::{Link, Links};
 use crate::log::PURGED;
 use crate::machine::{GroupId, NodeId};
+use crate::read_quorum::ReadQuorum;
 use crate::snapshot_out;
 use crate::types::{
     AppendRequest, AppendResult, RpcError, TypeConfig, Unreachable, Vote, VoteRequest, VoteResponse,
@@ -46,6 +47,7 @@ pub(crate) struct Factory {
     pub(crate) links: Arc<Links>,
     /// How often a leader tells its followers that it is there.
     pub(crate) heartbeat: Duration,
+    pub(crate) read_quorum: Arc<ReadQuorum>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Factory {
@@ -56,7 +58,8 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, _node: &openraft::EmptyNode) -> Network {
-        Network { group: self.group, target, links: self.links.clone(), beats: Some(self.heartbeat) }
+        let beats = Some((self.heartbeat, self.read_quorum.clone()));
+        Network { group: self.group, target, links: self.links.clone(), beats }
     }
 }
 
@@ -65,8 +68,8 @@ pub(crate) struct Network {
     group: GroupId,
     target: NodeId,
     links: Arc<Links>,
-    /// Of a client for heartbeats: how often one is sent again until it is answered.
-    beats: Option<Duration>,
+    /// Of a client for heartbeats: how often one is sent again until it is answered, and where the answer is recorded.
+    beats: Option<(Duration, Arc<ReadQuorum>)>,
 }
 
 fn unreachable(reason: impl ToString) -> RpcError {
@@ -265,10 +268,15 @@ impl NetStreamAppend<TypeConfig> for Network {
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            if let Some(every) = self.beats {
+            if let Some((every, read_quorum)) = &self.beats {
                 let link = self.link()?;
                 let heartbeat = input.next().await.ok_or_else(|| unreachable("there is nothing to send"))?;
-                let answer = beat(&link, self.group, heartbeat, every).await.map_err(unreachable);
+                let (term, sequence) = (heartbeat.vote.leader_id.term, read_quorum.begin());
+                let answer = beat(&link, self.group, heartbeat, *every).await.map_err(unreachable);
+                // A follower whose log conflicts has accepted the leader all the same.
+                if matches!(answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) {
+                    read_quorum.acknowledge(self.target, term, sequence);
+                }
                 return Ok(Box::pin(futures::stream::iter([answer])) as BoxStream<'s, _>);
             }
             let opened = async {

@@ -28,10 +28,12 @@ use crate::machine::{GroupId, NodeId};
 use crate::node_core::Core;
 use crate::quiescence;
 use crate::read_point::{ReadPoint, split_index, with_index};
+use crate::read_quorum::Sequence;
 use crate::runtime::offload;
-use crate::types::{Command, TypeConfig};
+use crate::types::{Command, LogId, TypeConfig, term_of};
 use crate::wire::MAX_MESSAGE_BYTES;
 
+const UNCONFIRMED: &str = "no majority confirmed the leader in time";
 /// Largest command: leaves room for its head in a message and a journal record.
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (1 << 20);
 /// First and longest pause before the next attempt. The pause ends early when the group has a new leader.
@@ -467,13 +469,42 @@ impl Proposer {
         {
             return Attempt::Done(applied(group));
         }
-        match timeout(within, group.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
-            Ok(Ok(linearizer)) => Attempt::Done(linearizer.read_log_id().index()),
+        let (read, deadline) = (group.read_quorum.begin(), Instant::now() + within);
+        match timeout_at(deadline, group.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
+            Ok(Ok(linearizer)) => {
+                self.confirm_read(group, read, *linearizer.read_log_id().log_id(), deadline).await
+            }
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 not_leader(forward)
             }
             Ok(Err(error)) => Attempt::Failed(error.to_string()),
-            Err(_) => Attempt::Failed("no majority confirmed the leader in time".into()),
+            Err(_) => Attempt::Failed(UNCONFIRMED.into()),
+        }
+    }
+
+    /// Returns the engine's read index once heartbeats have confirmed it; see [`crate::read_quorum`].
+    async fn confirm_read(
+        &self,
+        group: &Group,
+        read: Sequence,
+        at: LogId,
+        deadline: Instant,
+    ) -> Attempt<u64> {
+        let config = &self.core.config;
+        // Leaves the caller time to find a new leader.
+        let deadline = deadline.min(Instant::now() + config.lease());
+        loop {
+            let members = group.membership();
+            // The read index is never below the leader's first entry, so it has the leader's term.
+            let confirmed =
+                group.read_quorum.confirmed(config.node, term_of(&at), read, members.get_joint_config());
+            if timeout_at(deadline.min(Instant::now() + config.heartbeat), confirmed).await.is_ok() {
+                return Attempt::Done(at.index);
+            }
+            // The heartbeat may be lost, and a busy group sends no periodic ones.
+            if Instant::now() >= deadline || group.raft.trigger().heartbeat().await.is_err() {
+                return Attempt::Failed(UNCONFIRMED.into());
+            }
         }
     }
 

@@ -18,6 +18,7 @@ use crate::network::Factory;
 use crate::node_core::Core;
 use crate::open::RecoveredLog;
 use crate::propose::{Attempt, Proposer};
+use crate::read_quorum::ReadQuorum;
 use crate::replica_tasks;
 use crate::runtime::{ShortWork, offload};
 use crate::start_error::StartError;
@@ -110,8 +111,13 @@ impl Replicas {
             let (applied, purged) = (here.map_or(0, |id| id.index), purged.map_or(0, |id| id.index));
             return Err(StartError::Lost { group: id.0, applied, purged });
         }
-        let factory =
-            Factory { group: id, links: self.core.links.clone(), heartbeat: self.core.config.heartbeat };
+        let read_quorum = Arc::new(ReadQuorum::default());
+        let factory = Factory {
+            group: id,
+            links: self.core.links.clone(),
+            heartbeat: self.core.config.heartbeat,
+            read_quorum: read_quorum.clone(),
+        };
         let raft = Raft::new(self.core.config.node, self.engine.clone(), factory, log.clone(), adapter)
             .await
             .map_err(|error| failed(error.to_string()))?;
@@ -121,7 +127,7 @@ impl Replicas {
         // As long as nothing was ever changed, everything is where it was founded.
         let original = self.core.topology().is_original();
         let preferred = self.core.founding.get(&id).filter(|_| original).map(|placed| placed.voters[0]);
-        Ok(Arc::new(Group::new(id, raft, log, preferred, self.core.stop.child_token(), applied)))
+        Ok(Arc::new(Group::new(id, raft, log, preferred, self.core.stop.child_token(), applied, read_quorum)))
     }
 
     /// What one group's log may keep in memory: as much as if the groups were spread evenly.
