@@ -223,6 +223,8 @@ impl Node {
         tokio::spawn(tls::watch(Arc::clone(&public_tls), Arc::clone(&internal_tls), rest.clone()));
 
         let (journal, groups) = start_groups(&config, sizing, &data, &internal_tls, peer, &rest).await?;
+        quorumail_access::sealing::start(Arc::clone(&groups), config.tls.internal.key.clone(), rest.clone())
+            .await;
         public.open(groups.store.directory());
         let disk = Disk::watch(&config.data_dir, config.disk, rest.clone());
         let trace = Trace::start(&config, Arc::clone(&disk), metrics.trace.clone())?;
@@ -255,7 +257,8 @@ impl Node {
         };
         let scrub = Arc::clone(&scrubbing.totals);
         let backups = Arc::new(Backups::new(MailLoad::new(journal.clone())));
-        let archiver = Archiver::new(groups.consensus.clone(), config.node());
+        let archiver =
+            Archiver::with_keyring(groups.consensus.clone(), config.node(), Arc::clone(&groups.keyring));
         metrics.sample(Sources {
             groups: Arc::clone(&groups),
             journal,

@@ -1,7 +1,10 @@
 //! Keys of the values in the Secrets that the operator reads and writes.
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
-pub use quorumail_password::strip_bom;
+pub use quorumail_password::{
+    sealing::{KEY_FILE as SEALING_KEY, SealingKey},
+    strip_bom,
+};
 
 /// Keys of TLS Secrets.
 pub const CA_KEY: &str = "ca.crt";

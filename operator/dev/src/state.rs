@@ -12,7 +12,7 @@
 //! sample.yaml        the resources of `--sample`
 //! sources.json       the files that the overlay applies to
 //! console/           state of the support desks that is kept outside the mailnodes
-//! pki/*/             ca.crt, tls.crt, tls.key of authority, node, operator and public
+//! pki/*/             ca.crt, tls.crt, tls.key of authority, node, operator and public; sealing.key of node
 //! relay-password     of the relay's Secret, where there is one
 //! relay-N/           username and password of entry N of spec.smtp.relays
 //! sso-client, sso-ca the client's secret and the CA of spec.sso
@@ -32,7 +32,7 @@ use quorumail_client::pki::{self, CertifiedPem, PkiError, Role};
 use quorumail_core::{
     dkim::StoredKey,
     scaling::Shape,
-    secret_keys::{CA_KEY, CERT_KEY, KEY_KEY},
+    secret_keys::{CA_KEY, CERT_KEY, KEY_KEY, SEALING_KEY, SealingKey},
 };
 use quorumail_crds::maildomain::DnsRecord;
 use serde::{Deserialize, Serialize};
@@ -235,6 +235,10 @@ impl State {
             None => pki::issue(&authority, role, now),
         };
         self.keep("node", &leaf("node", Role::Node)?, Some(&authority))?;
+        let sealing_key = self.pki_dir("node").join(SEALING_KEY);
+        if !sealing_key.exists() {
+            write(&sealing_key, SealingKey::generate().to_line().as_bytes())?;
+        }
         let operator = leaf("operator", Role::Operator)?;
         self.keep("operator", &operator, Some(&authority))?;
         let has_names = |public: &CertifiedPem| {

@@ -192,8 +192,10 @@ impl Accounts for AccountService {
             ));
         }
         let ops = restore_ops(&self.current_directory().await?, request.into_inner().accounts);
-        let propose =
-            |op| self.groups.propose(DIRECTORY, groups::random_command(), op, Bytes::new(), TIMEOUT);
+        let propose = |op| {
+            let operation = quorumail_access::sealing::sealed(&self.groups, op);
+            self.groups.execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), TIMEOUT)
+        };
         let proposals: Vec<_> = ops.into_iter().map(propose).collect();
         let outcomes = futures::stream::iter(proposals).buffer_unordered(CONCURRENT_RESTORES);
         outcomes.try_collect::<Vec<_>>().await.map_err(failed)?;

@@ -195,6 +195,9 @@ impl Job {
         cancel: CancellationToken,
     ) -> Result<GroupManifest, RepositoryError> {
         let repository = Repository::open(self.config.clone()).await?;
+        if self.group == quorumail_access::groups::DIRECTORY {
+            repository.keep_sealing_keys(&self.groups.keyring.keys()).await?;
+        }
         let source = Source {
             store: &self.groups.store,
             group: self.group.0,

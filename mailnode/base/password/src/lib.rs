@@ -2,11 +2,12 @@
 //!
 //! The operator, `quorumail dev` and the CLI [`classify`] what a user supplies; the mailnodes verify passwords against
 //! a [`Hash`]. Both use one parser, so a hash that is accepted can be verified. Mailnodes [`create`] the hashes
-//! of passwords that users set.
+//! of passwords that users set. Credentials that cannot be hashed are encrypted by [`sealing`].
 
 mod create;
 mod hash;
 mod scheme;
+pub mod sealing;
 #[cfg(test)]
 mod tests;
 

@@ -67,6 +67,8 @@ pub struct Groups {
     /// partition when the cluster grows. For the current number, see [`Groups::partition_count`].
     pub partitions: u32,
     memory: Arc<Budget>,
+    /// The keys that second factors are encrypted with.
+    pub keyring: Arc<crate::sealing::Keyring>,
     barrier: Barrier,
     spread: AtomicU64,
     pub(crate) uploads: crate::shared_body::Uploads,
@@ -97,6 +99,7 @@ impl Groups {
             store,
             partitions,
             memory: Arc::default(),
+            keyring: Arc::default(),
             barrier: Barrier::default(),
             spread: AtomicU64::new(rand::random()),
             uploads: Default::default(),

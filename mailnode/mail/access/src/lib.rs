@@ -25,6 +25,7 @@ pub mod recent_logins;
 mod revocation;
 mod routing;
 pub mod scripts;
+pub mod sealing;
 pub mod security;
 mod shared_body;
 pub mod signer;

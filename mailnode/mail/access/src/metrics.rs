@@ -7,6 +7,7 @@ use quorumail_store::{QueueClass, Usage};
 use crate::{
     disk::Disk,
     groups::{self, Groups, Waits},
+    sealing::{self, KeyState},
 };
 
 /// Writes the metrics of the data's file system.
@@ -191,6 +192,13 @@ pub fn sample_store(text: &mut Exposition, groups: &Groups) {
     text.gauge("directory_mailboxes", "Mailboxes, excluding deleted ones.")
         .value(directory.mailboxes().len());
     text.gauge("directory_lists", "Mailing lists.").value(directory.lists().len());
+    let states = sealing::states(groups);
+    let count = |wanted: KeyState| states.iter().filter(|(_, state)| *state == wanted).count();
+    text.gauge("totp_keys", "Keys of second factors, by how they are stored.")
+        .labelled("state", "encrypted", count(KeyState::Encrypted))
+        .labelled("state", "outdated", count(KeyState::Outdated))
+        .labelled("state", "plain", count(KeyState::Plain))
+        .labelled("state", "unreadable", count(KeyState::Unreadable));
     let (held, expanding) = groups.list_totals();
     text.gauge("list_waiting", "Pending mailing list posts in partitions led by this node.")
         .labelled("state", "held", held)

@@ -14,6 +14,7 @@ use crate::{
     generated::{APP_PASSWORD, RECOVERY_CODE},
     groups::{self, CommandFailure, DIRECTORY, Groups},
     password_change::Passwords,
+    sealing,
     totp::TotpKey,
 };
 
@@ -75,8 +76,11 @@ pub async fn commit(
     if groups.consensus.level() < TAGGED_LEVEL {
         return Err(CommandFailure::Unavailable(format!("the cluster is below format level {TAGGED_LEVEL}")));
     }
-    let op = Op::ChangeSecurity { mailbox, by, change };
-    groups.propose(DIRECTORY, groups::random_command(), op, Bytes::new(), WRITE_TIMEOUT).await.map(drop)
+    let operation = sealing::sealed(groups, Op::ChangeSecurity { mailbox, by, change });
+    groups
+        .execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), WRITE_TIMEOUT)
+        .await
+        .map(drop)
 }
 
 impl Passwords {

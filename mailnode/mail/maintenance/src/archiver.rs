@@ -20,7 +20,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorumail_access::groups;
+use quorumail_access::{groups, sealing::Keyring};
 use quorumail_backup::{
     Repository, RepositoryConfig, RepositoryError,
     archive::{MAX_LAG, RUN_BYTES, RunBuilder, Shipped},
@@ -123,6 +123,7 @@ pub struct Archiver(Arc<Inner>);
 struct Inner {
     consensus: Consensus,
     node: u64,
+    keyring: Arc<Keyring>,
     wanted: watch::Sender<Option<Target>>,
     /// When it is not wanted any more, unless it is asked for again; none: never.
     until: Mutex<Option<Instant>>,
@@ -167,7 +168,13 @@ fn end(wanted: &mut Option<Target>, policy: &str) -> bool {
 impl Archiver {
     /// Ships nothing until it is told where to.
     pub fn new(consensus: Consensus, node: u64) -> Self {
+        Self::with_keyring(consensus, node, Arc::default())
+    }
+
+    /// Like [`Archiver::new`], and also ships the keys that second factors in the log are encrypted with.
+    pub fn with_keyring(consensus: Consensus, node: u64, keyring: Arc<Keyring>) -> Self {
         Self(Arc::new(Inner {
+            keyring,
             consensus,
             node,
             wanted: watch::Sender::new(None),
@@ -249,12 +256,21 @@ impl Archiver {
             told: None,
             claims: None,
         };
+        let mut shipped_keys = Vec::new();
         while !self.0.is_over() {
             let failed = match Repository::open(target.repository.clone()).await {
                 Err(error) => error,
                 Ok(repository) => loop {
                     if self.0.is_over() {
                         return;
+                    }
+                    let keys = self.0.keyring.keys();
+                    let ids: Vec<_> = keys.iter().map(|key| key.id()).collect();
+                    if ids != shipped_keys && self.0.consensus.leads(groups::DIRECTORY) {
+                        if let Err(error) = repository.keep_sealing_keys(&keys).await {
+                            break error;
+                        }
+                        shipped_keys = ids;
                     }
                     if let Err(error) = rounds.next(&repository).await {
                         break error;

@@ -35,6 +35,7 @@ mod repository;
 pub mod retention;
 mod s3;
 mod seal;
+mod sealing_keys;
 mod take;
 mod transport;
 mod twice;

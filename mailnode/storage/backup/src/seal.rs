@@ -41,6 +41,7 @@ pub(crate) enum Kind {
     Contents = 6,
     Manifest = 7,
     Archive = 8,
+    SealingKey = 9,
 }
 
 impl Kind {

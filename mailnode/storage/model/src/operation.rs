@@ -14,6 +14,19 @@ use crate::{
 pub enum Operation {
     /// An operation of format levels 1 to 3.
     Base(Op),
+    /// Stores the key of a mailbox's second factor in encrypted form. ADR 42.
+    SealTotp {
+        /// The mailbox, which may be deleted.
+        mailbox: MailboxId,
+        /// Applied first: the operation that turns the second factor on or restores it.
+        after: Option<Box<Op>>,
+        /// The BLAKE3 hash of the stored [`Totp::secret`](crate::Totp::secret). If that differs, nothing is sealed.
+        replaces: [u8; 32],
+        /// The [placeholder](crate::Totp::placeholder) that takes the secret's place.
+        placeholder: [u8; 20],
+        /// The encrypted key.
+        sealed: Bytes,
+    },
     /// Like [`Op::WithUpload`], for an operation that [takes a body](Operation::takes_body).
     WithUpload {
         /// The upload that holds the body.
@@ -61,6 +74,7 @@ impl Operation {
                 Some(*mailbox)
             }
             Self::Base(op) => op.mailbox(),
+            Self::SealTotp { .. } => None,
             Self::WithUpload { operation, .. } => operation.mailbox(),
         }
     }
@@ -72,6 +86,7 @@ impl Operation {
                 Vec::new()
             }
             Self::Base(op) => op.uploads(),
+            Self::SealTotp { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
         }
     }
@@ -83,6 +98,7 @@ impl Operation {
                 false
             }
             Self::Base(op) => op.is_directory(),
+            Self::SealTotp { .. } => true,
             Self::WithUpload { .. } => false,
         }
     }
@@ -90,6 +106,7 @@ impl Operation {
     /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
     pub fn takes_body(&self) -> bool {
         match self {
+            Self::SealTotp { .. } => false,
             Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
             Self::CountRedirects { .. } => false,
             Self::ForwardFromQuarantine { .. } => true,

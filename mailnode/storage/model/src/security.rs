@@ -16,6 +16,8 @@ pub const MAX_SECURITY_LABEL_BYTES: usize = 256;
 /// Consecutive wrong codes after which each further one must wait.
 pub const FREE_CODE_ATTEMPTS: u32 = 5;
 
+const PLACEHOLDER_PREFIX: &[u8; 8] = b"\0sealed\0";
+
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
@@ -43,7 +45,7 @@ pub struct AccountSecurity {
 /// A second factor of time-based one-time codes (RFC 6238).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totp {
-    /// Shared with the user's authenticator app. Never printed.
+    /// Shared with the user's authenticator app, unless it [is sealed](Totp::is_sealed). Never printed.
     pub secret: [u8; 20],
     /// When it was turned on.
     pub enabled_at: Timestamp,
@@ -58,6 +60,19 @@ pub struct Totp {
 }
 
 impl Totp {
+    /// A value for `secret` that marks the key as stored separately, in encrypted form.
+    pub fn placeholder(random: [u8; 12]) -> [u8; 20] {
+        let mut placeholder = [0; 20];
+        placeholder[..8].copy_from_slice(PLACEHOLDER_PREFIX);
+        placeholder[8..].copy_from_slice(&random);
+        placeholder
+    }
+
+    /// Whether `secret` is a [placeholder](Totp::placeholder) rather than the key.
+    pub fn is_sealed(&self) -> bool {
+        self.secret.starts_with(PLACEHOLDER_PREFIX)
+    }
+
     /// Whether codes are refused at this time because too many were wrong. Recovery codes still work.
     pub fn is_locked(&self, now: Timestamp) -> bool {
         self.failures.checked_sub(FREE_CODE_ATTEMPTS).is_some_and(|further| {

@@ -99,6 +99,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
         (keys::LOGINS, DirectoryChange::Logins(mailbox, None)),
         (keys::MAIL_SETTINGS, DirectoryChange::MailSettings(mailbox, None)),
         (keys::SECURITY, DirectoryChange::Security(mailbox, None)),
+        (keys::SEALED_TOTP, DirectoryChange::SealedTotp(mailbox, None)),
         (keys::SESSIONS, DirectoryChange::Sessions(mailbox, Vec::new())),
     ];
     for (tag, change) in changes {

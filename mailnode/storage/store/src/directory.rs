@@ -74,6 +74,7 @@ pub(crate) enum DirectoryChange {
     Logins(MailboxId, Option<LoginHistory>),
     MailSettings(MailboxId, Option<Arc<MailSettings>>),
     Security(MailboxId, Option<Arc<AccountSecurity>>),
+    SealedTotp(MailboxId, Option<Arc<[u8]>>),
     Sessions(MailboxId, Vec<BrowserSession>),
     Move(MailboxId, Option<MoveRecord>),
     Acl(MailboxId, Vec<AclEntry>),
@@ -166,6 +167,22 @@ impl Directory {
     /// A mailbox's second factor and app passwords; `None` if it never had any.
     pub fn security(&self, mailbox: MailboxId) -> Option<Arc<AccountSecurity>> {
         self.0.read().security.accounts.get(&mailbox).cloned()
+    }
+
+    /// The encrypted key of a mailbox's second factor.
+    pub fn sealed_totp(&self, mailbox: MailboxId) -> Option<Arc<[u8]>> {
+        self.0.read().security.sealed_totp.get(&mailbox).cloned()
+    }
+
+    /// The mailboxes that have a second factor, including deleted ones.
+    pub fn mailboxes_with_totp(&self) -> Vec<MailboxId> {
+        let maps = self.0.read();
+        maps.security
+            .accounts
+            .iter()
+            .filter(|(_, security)| security.totp.is_some())
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// The live mailbox that has this app password.
@@ -524,6 +541,10 @@ impl Maps {
             DirectoryChange::Password(id, None) => drop(self.passwords.remove(&id)),
             DirectoryChange::Password(id, Some(password)) => drop(self.passwords.insert(id, password)),
             DirectoryChange::Security(id, security) => self.security.set_account(id, security),
+            DirectoryChange::SealedTotp(id, None) => drop(self.security.sealed_totp.remove(&id)),
+            DirectoryChange::SealedTotp(id, Some(sealed)) => {
+                drop(self.security.sealed_totp.insert(id, sealed))
+            }
             DirectoryChange::Sessions(id, sessions) => self.security.set_sessions(id, sessions),
             DirectoryChange::MailSettings(id, None) => drop(self.mail_settings.remove(&id)),
             DirectoryChange::MailSettings(id, Some(settings)) => {

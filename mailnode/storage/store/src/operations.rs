@@ -18,6 +18,12 @@ pub(crate) fn execute(
     apply::require_group(group, operation.is_directory())?;
     match operation {
         Operation::Base(op) => apply::execute(txn, group, at, encoded, op, arrived),
+        Operation::SealTotp { mailbox, after, replaces, placeholder, sealed } => {
+            if let Some(op) = after {
+                execute(txn, group, at, encoded, Operation::Base(*op), arrived)?;
+            }
+            crate::security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
+        }
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());

@@ -44,6 +44,11 @@ pub(crate) fn change(
         SecurityChange::DisableTotp => {
             totp_of(&mut security)?;
             security.totp = None;
+            let key = keys::mailbox(keys::SEALED_TOTP, mailbox);
+            if txn.get(&key)?.is_some() {
+                txn.remove(key);
+                txn.effects.directory.push(DirectoryChange::SealedTotp(mailbox, None));
+            }
         }
         SecurityChange::SetRecoveryCodes(codes) => totp_of(&mut security)?.recovery_codes = codes,
         SecurityChange::UseCode(step) => try_code(totp_of(&mut security)?, Some(step), at)?,
@@ -88,6 +93,24 @@ pub(crate) fn change(
     }
     if sessions != old_sessions {
         put_sessions(txn, mailbox, sessions);
+    }
+    Ok(Applied::Done)
+}
+
+/// Applies [`Operation::SealTotp`](crate::Operation::SealTotp). The second factor stays the same, so no session ends.
+pub(crate) fn seal_totp(
+    txn: &mut Txn<'_>,
+    mailbox: MailboxId,
+    replaces: [u8; 32],
+    placeholder: [u8; 20],
+    sealed: &[u8],
+) -> Result<Applied, Stop> {
+    let mut security = read::<AccountSecurity>(txn, keys::SECURITY, mailbox)?.unwrap_or_default();
+    if let Some(totp) = security.totp.as_mut().filter(|totp| blake3::hash(&totp.secret) == replaces) {
+        totp.secret = placeholder;
+        txn.put(keys::mailbox(keys::SEALED_TOTP, mailbox), sealed.to_vec());
+        txn.effects.directory.push(DirectoryChange::SealedTotp(mailbox, Some(sealed.into())));
+        put_security(txn, mailbox, security);
     }
     Ok(Applied::Done)
 }
@@ -211,6 +234,10 @@ pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Re
         all.push(DirectoryChange::Security(mailbox(key)?, Some(Arc::new(decode(value)?))));
         Ok(ControlFlow::Continue(()))
     })?;
+    view.scan(&[keys::SEALED_TOTP], &[keys::SEALED_TOTP], &mut |key, value| {
+        all.push(DirectoryChange::SealedTotp(mailbox(key)?, Some(value.into())));
+        Ok(ControlFlow::Continue(()))
+    })?;
     view.scan(&[keys::SESSIONS], &[keys::SESSIONS], &mut |key, value| {
         all.push(DirectoryChange::Sessions(mailbox(key)?, decode::<StoredSessions>(value)?.sessions));
         Ok(ControlFlow::Continue(()))
@@ -221,6 +248,7 @@ pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Re
 #[derive(Debug, Default)]
 pub(crate) struct SecurityIndex {
     pub(crate) accounts: HashMap<MailboxId, Arc<AccountSecurity>>,
+    pub(crate) sealed_totp: HashMap<MailboxId, Arc<[u8]>>,
     pub(crate) sessions: HashMap<MailboxId, Arc<[BrowserSession]>>,
     /// After a restore, a deleted mailbox and its successor may have the same app password.
     app_passwords: BTreeSet<(SecretHash, MailboxId)>,

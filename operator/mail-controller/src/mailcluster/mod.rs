@@ -11,6 +11,7 @@ pub mod network;
 pub mod objects;
 pub mod pod;
 pub mod rollout;
+mod sealing_key;
 mod service;
 pub mod status;
 pub mod update;
@@ -255,7 +256,8 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         seen.unguarded = guard(cluster, context, objects.budget.as_ref()).await?;
         if !is_blocked || is_founded {
             // Whatever else is wrong: mailnodes whose certificates have ended refuse each other.
-            apply_certificates(context, &objects.secrets, &stored).await?;
+            let secrets = sealing_key::add_to(&objects.secrets, cluster, context, &stored).await?;
+            apply_certificates(context, &secrets, &stored).await?;
         }
         if is_blocked {
             return Ok::<_, Error>(());

@@ -470,7 +470,16 @@ pub async fn restore(
     };
     let has_all = directory.loaded.damage().is_empty();
     accounts::restore(admin, &mut parts, request, was_lost, has_all, &tally).await?;
-    passwords::restore(admin, &directory.store().directory(), &parts, request, was_lost, &tally).await?;
+    passwords::restore(
+        admin,
+        &directory.repository,
+        &directory.store().directory(),
+        &parts,
+        request,
+        was_lost,
+        &tally,
+    )
+    .await?;
     mail_settings::restore(admin, &directory.store().directory(), &parts, request, &tally).await?;
     if request.scope == Scope::Cluster {
         tally.add(|restored| {

@@ -3,9 +3,13 @@
 //!
 //! A restore never undoes a later change: the mailnodes ignore the password of a mailbox that has had one set since.
 
+use std::collections::HashSet;
+
+use quorumail_backup::Repository;
 use quorumail_client::admin::{AdminClient, AdminError};
+use quorumail_password::sealing::{KeyId, SealingKey};
 use quorumail_proto::admin::RestoredAccount;
-use quorumail_store::{Directory, Timestamp, tagged::Message};
+use quorumail_store::{AccountSecurity, Directory, MailboxRecord, Timestamp, tagged::Message};
 use tonic::Code;
 
 use super::{RestoreError, RestoreRequest, Tally, retry::with_retries, scope::Parts};
@@ -17,6 +21,7 @@ const BATCH: usize = 400;
 /// hash means that the Secret has changed.
 pub(super) async fn restore(
     admin: &AdminClient,
+    repository: &Repository,
     backup: &Directory,
     parts: &Parts,
     request: &RestoreRequest,
@@ -26,11 +31,13 @@ pub(super) async fn restore(
     if request.into.is_some() || request.locked {
         return Ok(());
     }
+    let keys = sealing_keys(repository, backup).await?;
     let millis = |time: Option<Timestamp>| time.map_or(0, |time| time.0);
     let accounts = parts.mailboxes.iter().filter_map(|part| {
         let record = part.record.as_ref()?;
         let (password, logins) = (backup.password(record.id), backup.logins(record.id));
-        let security = backup.security(record.id).map(|security| security.to_tagged()).unwrap_or_default();
+        let security =
+            decrypted(backup, record, &keys, tally).map(|security| security.to_tagged()).unwrap_or_default();
         (password.is_some() || logins.is_some() || !security.is_empty()).then(|| RestoredAccount {
             address: record.address.to_string(),
             declared_hash: record.password_hash.clone(),
@@ -59,6 +66,43 @@ pub(super) async fn restore(
         }
     }
     Ok(())
+}
+
+/// The keys that the backup's second factors are encrypted with, as far as the repository has them.
+async fn sealing_keys(repository: &Repository, backup: &Directory) -> Result<Vec<SealingKey>, RestoreError> {
+    let ids: HashSet<KeyId> = backup
+        .mailboxes_with_totp()
+        .into_iter()
+        .filter_map(|id| KeyId::of(&backup.sealed_totp(id)?))
+        .collect();
+    let mut keys = Vec::new();
+    for id in ids {
+        keys.extend(repository.sealing_key(id).await?);
+    }
+    Ok(keys)
+}
+
+/// A mailbox's entry with its TOTP key decrypted; the mailnodes encrypt it with their own sealing key.
+fn decrypted(
+    backup: &Directory,
+    record: &MailboxRecord,
+    keys: &[SealingKey],
+    tally: &Tally<'_>,
+) -> Option<AccountSecurity> {
+    let mut security = backup.security(record.id)?.as_ref().clone();
+    if let Some(totp) = security.totp.as_mut().filter(|totp| totp.is_sealed()) {
+        let sealed = backup.sealed_totp(record.id).unwrap_or_default();
+        let opened = keys.iter().find_map(|key| key.open(&totp.secret, &sealed));
+        match opened.and_then(|key| <[u8; 20]>::try_from(key).ok()) {
+            Some(key) => totp.secret = key,
+            None => tally.problem(format!(
+                "the TOTP key of {} was not restored, because the repository lacks its sealing key; two-step \
+                 verification stays on, and recovery codes work",
+                record.address
+            )),
+        }
+    }
+    Some(security)
 }
 
 /// Returns whether the cluster supports it.

@@ -14,9 +14,8 @@ use crate::{
     credential::{Credential, Proof},
     generated::RECOVERY_CODE,
     groups::{self, CommandFailure},
-    security,
+    sealing, security,
     throttle::Throttle,
-    totp::TotpKey,
 };
 
 /// How long the user has to enter the code.
@@ -50,8 +49,10 @@ pub enum CodeError {
     /// The challenge is invalid or too old, or the account was changed since the password was checked.
     #[error("That took too long. Enter your password again.")]
     Expired,
-    /// The directory is unavailable.
-    #[error("Codes cannot be checked right now. Try again in a few minutes.")]
+    /// The directory is unavailable, or the key cannot be decrypted.
+    #[error(
+        "Codes cannot be checked right now. Try again in a few minutes. If this lasts, use a recovery code."
+    )]
     Unavailable,
 }
 
@@ -183,9 +184,13 @@ impl Authenticator {
         if totp.is_locked(now) {
             return Err(CodeError::Throttled);
         }
+        let Some(totp_key) = sealing::open(&self.groups, mailbox, totp) else {
+            tracing::error!(mailbox = %credential.record.address, "a TOTP key cannot be decrypted: its sealing key is missing");
+            return Err(CodeError::Unavailable);
+        };
         let attempt = self.codes.throttle.attempt(remote, &key, QUEUE_TIMEOUT).await;
         let attempt = attempt.ok_or(CodeError::Throttled)?;
-        let step = TotpKey(totp.secret).step_of(code, now);
+        let step = totp_key.step_of(code, now);
         let last_step = self.codes.used_locally.lock().get(&mailbox).copied().unwrap_or(0);
         if step.is_some_and(|step| step <= last_step.max(totp.last_step)) {
             return Err(CodeError::Used);

@@ -200,6 +200,7 @@ oneofs! {
         210 => WithOrigin { 1 => origin, 2 => op },
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },
+        229 => SealTotp { 1 => mailbox, 2 => after, 3 => replaces, 4 => placeholder, 5 => sealed },
     }
     Op {
         1 => PutDomain(record),

@@ -189,6 +189,7 @@ mod tests {
                         | SHARED_BODY
                         | ACL..=SHARE_BINDING
                         | SECURITY..=SESSIONS
+                        | SEALED_TOTP
                         | MAIL_SETTINGS
                         | MOVE..=MOVE_CLEANUP
                 )

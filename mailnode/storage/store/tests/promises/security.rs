@@ -238,3 +238,41 @@ fn the_entries_pass_through_a_snapshot_and_go_with_their_mailbox() {
     node.run_at(0, NOW, Op::ForgetMailbox(ALICE), b"").unwrap();
     assert_eq!(node.store.directory().security(ALICE), None);
 }
+
+fn seal(node: &mut Node, replaced: [u8; 20]) {
+    let operation = Operation::SealTotp {
+        mailbox: ALICE,
+        after: None,
+        replaces: blake3::hash(&replaced).into(),
+        placeholder: Totp::placeholder([1; 12]),
+        sealed: "sealed".into(),
+    };
+    node.index += 1;
+    let proposal = Proposal::new(CommandId(!u128::from(node.index)), Timestamp(NOW), operation, "".into());
+    let command = proposal.encode_at(ACCOUNTS_LEVEL).unwrap();
+    let record = node.bodies.record(0, node.index, command.clone());
+    let logged = LogCommand { index: node.index, command, record, offset: 0 };
+    node.store.apply(0, vec![logged], &node.index.to_be_bytes()).unwrap();
+}
+
+#[test]
+fn a_sealed_key_replaces_only_the_key_that_was_read_and_ends_with_its_factor() {
+    let ((_dir, mut node), (_other_dir, other)) = (node(), node());
+    let stored = |node: &Node| {
+        let directory = node.store.directory();
+        (directory.security(ALICE).unwrap().totp.clone(), directory.sealed_totp(ALICE).is_some())
+    };
+    change(&mut node, SecurityChange::EnableTotp(totp())).unwrap();
+
+    seal(&mut node, [8; 20]);
+    assert_eq!(stored(&node), (Some(totp()), false));
+
+    seal(&mut node, totp().secret);
+    assert_eq!(stored(&node), (Some(Totp { secret: Totp::placeholder([1; 12]), ..totp() }), true));
+    node.store.audit(0).unwrap();
+    transfer(&node.store, &other.store, 0);
+    assert_eq!(stored(&other), stored(&node));
+
+    change(&mut node, SecurityChange::DisableTotp).unwrap();
+    assert_eq!(stored(&node), (None, false));
+}
