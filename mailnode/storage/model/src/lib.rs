@@ -7,6 +7,7 @@ mod auto_reply;
 mod command;
 mod credentials;
 mod desk;
+mod edits;
 mod entries;
 mod error;
 mod filter_policy;
@@ -52,6 +53,7 @@ pub use desk::{
     MAX_COMMIT_BYTES, MAX_COMMIT_WRITES, MAX_PAGE_RECORDS, MAX_RECORD_BYTES, MAX_RECORD_KEY_BYTES,
     RecordCommit, RecordCondition, RecordPage, RecordQuery, RecordWrite, StoredRecord,
 };
+pub use edits::{CONCURRENT_CHANGE, MAX_EDITED, MessageEdit, Precondition, STATE_MISMATCH};
 pub use entries::{StoredEntry, StoredKeys, StoredMailbox, StoredRetiredList};
 pub use error::StoreError;
 pub use filter_policy::FilterPolicy;

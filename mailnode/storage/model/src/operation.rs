@@ -5,7 +5,8 @@
 use bytes::Bytes;
 
 use crate::{
-    ACCOUNTS_LEVEL, Command, CommandError, CommandId, MailboxId, Op, Timestamp, UploadId, command, tagged,
+    ACCOUNTS_LEVEL, Command, CommandError, CommandId, FolderId, MailboxId, MessageEdit, Op, Precondition,
+    Quota, Timestamp, Uid, UidValidity, UploadId, command, tagged,
 };
 
 /// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
@@ -35,6 +36,34 @@ pub enum Operation {
         chunks: u32,
         /// What to do with the body.
         operation: Box<Operation>,
+    },
+    /// Applies an operation on a mailbox only if all conditions hold.
+    Guarded {
+        /// Checked in order, in the operation's mailbox.
+        conditions: Vec<Precondition>,
+        /// What to do.
+        operation: Box<Operation>,
+    },
+    /// Applies all edits in order, or none. Returns [`Applied::Copied`](crate::Applied::Copied) with the pairs of all
+    /// copies in that order, and 0 as UIDVALIDITY.
+    EditMessages {
+        /// The mailbox.
+        mailbox: MailboxId,
+        /// Of at most [`MAX_EDITED`](crate::MAX_EDITED) messages.
+        edits: Vec<MessageEdit>,
+        /// Limits the net growth.
+        quota: Quota,
+    },
+    /// Like [`Op::Expunge`], whatever the flags of the messages.
+    RemoveMessages {
+        /// The mailbox.
+        mailbox: MailboxId,
+        /// The folder.
+        folder: FolderId,
+        /// Under which the UIDs were read. With another one, the folder counts as not found.
+        uid_validity: UidValidity,
+        /// At most [`MAX_EDITED`](crate::MAX_EDITED).
+        uids: Vec<Uid>,
     },
     /// Applies `op`, and sets the origin of its queue entry.
     WithOrigin {
@@ -75,6 +104,8 @@ impl Operation {
             }
             Self::Base(op) => op.mailbox(),
             Self::SealTotp { .. } => None,
+            Self::Guarded { operation, .. } => operation.mailbox(),
+            Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
         }
     }
@@ -87,6 +118,8 @@ impl Operation {
             }
             Self::Base(op) => op.uploads(),
             Self::SealTotp { .. } => Vec::new(),
+            Self::Guarded { operation, .. } => operation.uploads(),
+            Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
         }
     }
@@ -99,6 +132,7 @@ impl Operation {
             }
             Self::Base(op) => op.is_directory(),
             Self::SealTotp { .. } => true,
+            Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
         }
     }
@@ -107,6 +141,11 @@ impl Operation {
     pub fn takes_body(&self) -> bool {
         match self {
             Self::SealTotp { .. } => false,
+            Self::Guarded { operation, .. } => operation.takes_body(),
+            Self::EditMessages { edits, .. } => {
+                edits.iter().any(|edit| matches!(edit, MessageEdit::Append { .. }))
+            }
+            Self::RemoveMessages { .. } => false,
             Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
             Self::CountRedirects { .. } => false,
             Self::ForwardFromQuarantine { .. } => true,

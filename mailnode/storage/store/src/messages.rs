@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use crate::{
     Applied, Flags, FolderId, MailboxId, ModSeq, Quota, Refusal, StoreError, StoreFlags, Timestamp, Uid,
+    Usage,
     body_table::{self, Arrived},
     digests,
     error::Stop,
@@ -305,7 +306,7 @@ impl Mailbox<'_, '_> {
     }
 
     /// Those of the messages that exist, ascending.
-    fn existing(&self, folder: FolderId, uids: Vec<Uid>) -> Result<Vec<(Uid, Message)>, Stop> {
+    pub(crate) fn existing(&self, folder: FolderId, uids: Vec<Uid>) -> Result<Vec<(Uid, Message)>, Stop> {
         Ok(MessageReader::new(&*self.txn, self.id, folder).existing(&ascending(uids))?)
     }
 
@@ -417,6 +418,17 @@ impl Mailbox<'_, '_> {
                 self.txn.remove(mark);
             }
         }
+    }
+
+    /// Refuses a command that has raised the usage from `before` to more than the quota.
+    pub(crate) fn check_growth(&self, quota: Quota, before: Usage) -> Result<(), Stop> {
+        let exceeds = |limit: u64, before: u64, after: u64| limit != 0 && after > before.max(limit);
+        if exceeds(quota.bytes, before.bytes, self.head.bytes)
+            || exceeds(quota.messages, before.messages, self.head.messages)
+        {
+            return Err(Refusal::OverQuota.into());
+        }
+        Ok(())
     }
 
     pub(crate) fn check_quota(&self, quota: Quota, messages: u64, bytes: u64) -> Result<(), Stop> {

@@ -40,13 +40,7 @@ impl Mailbox<'_, '_> {
             self.take_out(folder, &[(uid, message)], Fate::Deleted)?;
         }
         // RFC 8508 3.4: only the net growth counts. A refusal rolls the whole command back.
-        let after = self.head.usage();
-        let exceeds = |limit: u64, before: u64, after: u64| limit != 0 && after > before.max(limit);
-        if exceeds(quota.bytes, before.bytes, after.bytes)
-            || exceeds(quota.messages, before.messages, after.messages)
-        {
-            return Err(Refusal::OverQuota.into());
-        }
+        self.check_growth(quota, before)?;
         Ok(first.ok_or_else(invalid)?)
     }
 }

@@ -24,6 +24,17 @@ pub(crate) fn execute(
             }
             crate::security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
         }
+        Operation::Guarded { conditions, operation } => {
+            crate::preconditions::check(txn, operation.mailbox(), &conditions)?;
+            execute(txn, group, at, encoded, *operation, arrived)
+        }
+        Operation::EditMessages { mailbox, edits, quota } => {
+            crate::folders::Mailbox::open(txn, group, mailbox, at)?.edit_messages(edits, quota, arrived)
+        }
+        Operation::RemoveMessages { mailbox, folder, uid_validity, uids } => crate::folders::Mailbox::open(
+            txn, group, mailbox, at,
+        )?
+        .remove_messages(folder, uid_validity, uids),
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());

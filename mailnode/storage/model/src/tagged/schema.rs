@@ -17,14 +17,14 @@ use crate::{
     AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BodyId, BrowserSession, Command,
     CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
     FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
-    LoginHistory, MailSettings, MailboxId, MailboxRecord, MessageKey, ModSeq, MoveChange, MoveId, MovePhase,
-    MoveRecord, MoveStep, MovedRecord, Op, Operation, PartitionId, PasswordChange, PasswordOverride,
-    Permissions, PostState, Posting, Proposal, QuarantineChange, QuarantineKey, QuarantineReason,
-    QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota, RecordCommit,
-    RecordCondition, RecordWrite, RestorePlace, Retention, Rights, SecretHash, SecurityChange, Share,
-    SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys, StoredMailbox, StoredReport,
-    StoredRetiredList, StoredSessions, StsMode, SubscriberChange, Subscription, Timestamp, Totp, Uid,
-    UidRange, UidValidity, UploadId, UploadedMessage,
+    LoginHistory, MailSettings, MailboxId, MailboxRecord, MessageEdit, MessageKey, ModSeq, MoveChange,
+    MoveId, MovePhase, MoveRecord, MoveStep, MovedRecord, Op, Operation, PartitionId, PasswordChange,
+    PasswordOverride, Permissions, PostState, Posting, Precondition, Proposal, QuarantineChange,
+    QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
+    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, Rights, SecretHash,
+    SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys,
+    StoredMailbox, StoredReport, StoredRetiredList, StoredSessions, StsMode, SubscriberChange, Subscription,
+    Timestamp, Totp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -194,9 +194,26 @@ messages! {
 }
 
 oneofs! {
+    Precondition {
+        1 => EmailState { 1 => viewer, 2 => state },
+        2 => Folders(hash),
+        3 => Records { 1 => prefix, 2 => count, 3 => version },
+        4 => Messages { 1 => viewer, 2 => state, 3 => present, 4 => unchanged },
+        5 => SameFolder { 1 => name, 2 => uid_validity },
+        6 => EmptyFolder(name),
+    }
+    MessageEdit {
+        1 => Append { 1 => folder, 2 => flags, 3 => internal_date },
+        2 => Copy { 1 => folder, 2 => uids, 3 => to, 4 => is_move, 5 => add, 6 => remove, 7 => rights },
+        3 => Flag { 1 => folder, 2 => uids, 3 => add, 4 => remove },
+        4 => Remove { 1 => folder, 2 => uids },
+    }
     Operation {
         1 => Base(op),
         2 => WithUpload { 1 => upload, 2 => chunks, 3 => operation },
+        190 => Guarded { 1 => conditions, 2 => operation },
+        191 => EditMessages { 1 => mailbox, 2 => edits, 3 => quota },
+        192 => RemoveMessages { 1 => mailbox, 2 => folder, 3 => uid_validity, 4 => uids },
         210 => WithOrigin { 1 => origin, 2 => op },
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },

@@ -6,6 +6,7 @@
 
 mod changes;
 mod filter;
+mod issued;
 mod layout;
 mod links;
 mod list;
@@ -22,6 +23,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+pub(crate) use self::issued::IssuedState;
 pub use self::{
     filter::{Comparator, Filter, MAX_THREAD_KEYWORDS, Search, SortBy, TextMatches, UidSet},
     query::{

@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
 
 /// A guest's state does not change with the folders that are hidden from them. It is never below the floor, so a state
 /// that was just issued is always valid.
-fn guest_point(
+pub(super) fn guest_point(
     view: &impl View,
     mailbox: MailboxId,
     visible: &BTreeSet<FolderId>,

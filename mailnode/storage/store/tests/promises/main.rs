@@ -12,6 +12,7 @@ mod desk;
 mod determinism;
 mod digests;
 mod directory;
+mod edits;
 mod email_model;
 mod emails;
 mod flag_ranges;
