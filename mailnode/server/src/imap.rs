@@ -34,6 +34,10 @@ impl quorumail_store::Digests for ImapDigests {
         DIGEST_VERSION
     }
 
+    fn thread_id(&self) -> Option<u8> {
+        Some(Digest::ThreadId.number())
+    }
+
     fn prefix(&self, kind: u8) -> Option<u32> {
         Digest::of_number(kind)?.prefix()
     }

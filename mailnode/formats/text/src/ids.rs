@@ -20,13 +20,23 @@ pub fn email_id_of(hash: [u8; 16], internal_date_millis: i64) -> String {
     id('M', &[&hash, &internal_date_millis.div_euclid(1000).to_be_bytes()])
 }
 
-/// The THREADID of a message, derived from the id of the thread's first message. `header` may be followed by the body.
+/// The THREADID of a message by its header alone, derived from the oldest ancestor that it names. `header` may be
+/// followed by the body.
 pub fn thread_id(header: &[u8]) -> String {
     let header = &header[..mime::header_end(header).unwrap_or(header.len())];
     let root = ["References", "In-Reply-To", "Message-ID"]
         .iter()
         .find_map(|name| first_message_id(&mime::field(header, name)?));
     id('T', &[root.as_deref().unwrap_or(header)])
+}
+
+/// For a reply: the [`thread_id`] of a message that names only this one, and its own. `None` for any other message, and
+/// if the header does not end within `start`.
+pub fn reply_ids(start: &[u8]) -> Option<(String, String)> {
+    let header = &start[..mime::header_end(start)?];
+    let first = |name: &str| first_message_id(&mime::field(header, name)?);
+    let ancestor = first("References").or_else(|| first("In-Reply-To"))?;
+    Some((id('T', &[first("Message-ID").as_deref().unwrap_or(header)]), id('T', &[ancestor.as_slice()])))
 }
 
 /// The MAILBOXID of a folder.

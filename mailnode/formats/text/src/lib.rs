@@ -19,7 +19,7 @@ pub use body::{MAX_PREVIEW_CHARS, body_text, part_text, preview};
 pub use charset::decode_charset;
 pub use fold::fold;
 pub use header::{decode_header, decode_parameter};
-pub use ids::{content_hash, email_id, email_id_of, folder_id, thread_id};
+pub use ids::{content_hash, email_id, email_id_of, folder_id, reply_ids, thread_id};
 pub use searchable::{Searchable, searchable_field, squeeze};
 pub use subject::{BaseSubject, base_subject, sort_key};
 pub use summary::Summary;

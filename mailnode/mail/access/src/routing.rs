@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use quorumail_consensus::GroupId;
-use quorumail_store::{Applied, CommandId, MailboxId, MailboxRecord, Op, Operation, Query, Refusal, Reply};
+use quorumail_store::{
+    Applied, CommandId, MailboxId, MailboxRecord, Op, Operation, Query, Refusal, Reply, ReplyLink, reply_link,
+};
 
 use crate::{
     groups::{CHUNK_BYTES, CommandFailure, Groups, QueryFailure},
@@ -106,12 +108,15 @@ impl<'a> Route<'a> {
         id: CommandId,
         operation: Operation,
         body: Bytes,
+        replies: Vec<ReplyLink>,
     ) -> Result<Applied, CommandFailure> {
         let groups = self.groups;
         loop {
             let group = self.group;
             let (upload, chunks) = groups.upload_chunks(group, &body, self.left()).await?;
-            let command = groups.proposal(id, operation.clone().with_upload(upload, chunks), Bytes::new());
+            let mut command =
+                groups.proposal(id, operation.clone().with_upload(upload, chunks), Bytes::new());
+            command.replies.clone_from(&replies);
             while self.group == group {
                 match groups.send(group, &command, self.left()).await {
                     outcome if self.must_repeat(&outcome) => {}
@@ -128,6 +133,12 @@ impl<'a> Route<'a> {
             groups.drop_uploads(group, vec![upload]);
         }
     }
+}
+
+/// The link of a reply that is new to a mailbox. A restored one keeps the thread that it had.
+fn replies_in(operation: &Operation, body: &[u8]) -> Vec<ReplyLink> {
+    let is_restored = matches!(operation, Operation::Base(Op::RestoreMessage { .. } | Op::BringBack(_)));
+    if is_restored || operation.mailbox().is_none() { Vec::new() } else { Vec::from_iter(reply_link(body)) }
 }
 
 impl Groups {
@@ -167,12 +178,27 @@ impl Groups {
         body: Bytes,
         within: Duration,
     ) -> BoxFuture<'_, Result<Applied, CommandFailure>> {
+        let replies = replies_in(&operation, &body);
+        self.execute_with_replies(group, id, operation, body, replies, within)
+    }
+
+    /// Like [`Groups::execute`], for an operation whose messages were staged: `replies` are their [`reply_link`]s.
+    pub fn execute_with_replies(
+        &self,
+        group: GroupId,
+        id: CommandId,
+        operation: Operation,
+        body: Bytes,
+        replies: Vec<ReplyLink>,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Applied, CommandFailure>> {
         Box::pin(async move {
             let mut route = Route::new(self, operation.mailbox(), group, within);
             if body.len() > CHUNK_BYTES {
-                return route.propose_in_chunks(id, operation, body).boxed().await;
+                return route.propose_in_chunks(id, operation, body, replies).boxed().await;
             }
-            let (command, mut staged_in) = (self.proposal(id, operation, body), group);
+            let (mut command, mut staged_in) = (self.proposal(id, operation, body), group);
+            command.replies = replies;
             loop {
                 if route.group != staged_in {
                     route.restage(staged_in, command.operation.uploads()).await?;

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorumail_consensus::GroupId;
 use quorumail_message::headers;
-use quorumail_store::{Applied, CommandId, ContentHash, MAILBOX_DATA_LEVEL, Op, Refusal, SharedBody};
+use quorumail_store::{
+    Applied, CommandId, ContentHash, MAILBOX_DATA_LEVEL, Op, Refusal, ReplyLink, SharedBody, reply_link,
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -81,8 +83,9 @@ impl Groups {
         let mut route = Route::new(self, op.mailbox(), group, within);
         let hash = hash(common.clone()).await?;
         let shared = SharedBody { hash, len, upload: None, chunks: 0 };
+        let reply = reply_link(&message);
         loop {
-            let outcome = self.propose_parts(&route, id, &op, shared, (&own, &common)).await;
+            let outcome = self.propose_parts(&route, id, &op, shared, (&own, &common), reply).await;
             if !route.must_repeat(&outcome) {
                 return outcome;
             }
@@ -98,12 +101,15 @@ impl Groups {
         op: &Op,
         shared: SharedBody,
         (own, common): (&Bytes, &Bytes),
+        reply: Option<ReplyLink>,
     ) -> Result<Applied, CommandFailure> {
         let (group, deadline) = (route.group, Instant::now() + route.left());
         let propose = |upload, chunks| {
             let shared = SharedBody { upload, chunks, ..shared };
             let op = Op::WithSharedBody { shared, op: Box::new(op.clone()) };
-            self.propose_in(group, id, op, own.clone(), route.left())
+            let mut command = self.proposal(id, op.into(), own.clone());
+            command.replies.extend(reply);
+            async move { self.send(group, &command, route.left()).await }
         };
         let count = self.uploads.count((group, shared.hash));
         let mut tried = 0;

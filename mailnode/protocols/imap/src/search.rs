@@ -56,6 +56,7 @@ pub(crate) struct Plan {
     pub(crate) indexed: Vec<TextKey>,
     pub(crate) needs_header: bool,
     pub(crate) needs_hash: bool,
+    pub(crate) needs_thread_id: bool,
     pub(crate) needs_list: bool,
     pub(crate) needs_recent: bool,
     pub(crate) needs_save_dates: bool,
@@ -101,6 +102,7 @@ pub(crate) struct Subject<'a> {
     pub(crate) message: Option<&'a Message>,
     pub(crate) header: Option<&'a [u8]>,
     pub(crate) content_hash: Option<[u8; 16]>,
+    pub(crate) thread_id: Option<&'a [u8]>,
     pub(crate) text: Option<&'a Searchable>,
 }
 
@@ -157,7 +159,7 @@ impl Plan {
                 Test::EmailId(id.clone())
             }
             Key::ThreadId(id) => {
-                self.needs_header = true;
+                self.needs_thread_id = true;
                 Test::ThreadId(id.clone())
             }
         }
@@ -241,7 +243,7 @@ impl Plan {
             Test::EmailId(id) => {
                 *id == quorumail_text::email_id_of(subject.content_hash?, subject.message?.internal_date)
             }
-            Test::ThreadId(id) => *id == quorumail_text::thread_id(subject.header?),
+            Test::ThreadId(id) => id.as_bytes() == subject.thread_id?,
         })
     }
 }
@@ -323,6 +325,7 @@ mod tests {
 
     fn found(keys: &str) -> bool {
         let (message, text) = (message(&["\\Seen", "Work"]), Searchable::of(MAIL.as_bytes()));
+        let thread_id = quorumail_text::thread_id(MAIL.as_bytes());
         let subject = Subject {
             number: 3,
             uid: 7,
@@ -332,6 +335,7 @@ mod tests {
             message: Some(&message),
             header: Some(&MAIL.as_bytes()[..mime::header_end(MAIL.as_bytes()).unwrap()]),
             content_hash: Some(quorumail_text::content_hash(MAIL.as_bytes())),
+            thread_id: Some(thread_id.as_bytes()),
             text: Some(&text),
         };
         plan(keys).matches(&subject).unwrap()

@@ -36,6 +36,7 @@ mod security;
 mod shared_body;
 mod sharing;
 pub mod tagged;
+mod threads;
 pub mod uids;
 
 use quorumail_message::Address;
@@ -102,4 +103,5 @@ pub use security::{
 };
 pub use shared_body::{ContentHash, SharedBody};
 pub use sharing::{AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, Share, StoredAcl};
+pub use threads::ReplyLink;
 pub use uids::FolderUids;

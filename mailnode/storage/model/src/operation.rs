@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     ACCOUNTS_LEVEL, Command, CommandError, CommandId, FolderId, MailboxId, MessageEdit, Op, Precondition,
-    Quota, Timestamp, Uid, UidValidity, UploadId, command, tagged,
+    Quota, ReplyLink, Timestamp, Uid, UidValidity, UploadId, command, tagged,
 };
 
 /// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
@@ -181,12 +181,14 @@ pub struct Proposal {
     pub operation: Operation,
     /// The message, for the operations that carry one; empty otherwise.
     pub body: Bytes,
+    /// The replies among the messages that it adds to its mailbox. Not encoded below [`ACCOUNTS_LEVEL`].
+    pub replies: Vec<ReplyLink>,
 }
 
 impl Proposal {
     /// A proposal from its parts.
     pub fn new(id: CommandId, at: Timestamp, operation: Operation, body: Bytes) -> Self {
-        Self { id, at, operation, body }
+        Self { id, at, operation, body, replies: Vec::new() }
     }
 
     /// The bytes to propose to a cluster at this format level. `None` if the operation needs a higher one.

@@ -65,6 +65,11 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
             }
             Err(Stop::Failed(error)) => return Err(error),
         };
+    if let Some(mailbox) = admission.mailbox.filter(|_| outcome.is_ok()) {
+        for link in command.replies {
+            crate::threads::record(txn, mailbox, link, command.at)?;
+        }
+    }
     let outcome = encode_outcome(&outcome);
     let mailbox = admission.mailbox.filter(|_| txn.level >= crate::MAILBOX_DATA_LEVEL);
     admission.finish(txn, id, index, &outcome)?;

@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::{
-    Applied, MAX_PAGE_RECORDS, RecordCommit, RecordPage, RecordQuery, Refusal, Store, StoreError,
-    StoredRecord, Timestamp,
+    Applied, MAX_PAGE_RECORDS, RecordCommit, RecordPage, RecordQuery, RecordWrite, Refusal, Store,
+    StoreError, StoredRecord, Timestamp,
     error::Stop,
     keys::{self, DESK_RECORD, DESK_SPACE},
     txn::{SnapshotView, Txn, View},
@@ -47,18 +47,30 @@ fn record(key: String, value: &[u8]) -> Result<StoredRecord, StoreError> {
 pub(crate) fn commit(txn: &mut Txn<'_>, commit: RecordCommit, at: Timestamp) -> Result<Applied, Stop> {
     commit.check().map_err(Refusal::Invalid)?;
     crate::data_cleanup::check_folders(txn, &commit)?;
+    crate::threads::reindex_if_restored(txn, &commit)?;
     let RecordCommit { space, conditions, writes } = commit;
     for condition in conditions {
         if version_at(txn, &record_key(&space, &condition.key))? != condition.version {
             return Err(Refusal::Conflict(condition.key).into());
         }
     }
-    let head = keys::text(DESK_SPACE, &space);
+    write(txn, &space, writes, at)?;
+    Ok(Applied::Done)
+}
+
+/// Applies writes under the space's next version.
+pub(crate) fn write(
+    txn: &mut Txn<'_>,
+    space: &str,
+    writes: Vec<RecordWrite>,
+    at: Timestamp,
+) -> Result<(), StoreError> {
+    let head = keys::text(DESK_SPACE, space);
     let clock = u64::try_from(at.0).unwrap_or(0).saturating_mul(1000);
     let next = clock.max(version_at(txn, &head)?.saturating_add(1));
     let mut highest = next;
     for write in writes {
-        let key = record_key(&space, &write.key);
+        let key = record_key(space, &write.key);
         let version = if write.version == 0 { next } else { write.version };
         highest = highest.max(version);
         match write.value {
@@ -67,7 +79,7 @@ pub(crate) fn commit(txn: &mut Txn<'_>, commit: RecordCommit, at: Timestamp) -> 
         }
     }
     txn.put(head, highest.to_be_bytes().to_vec());
-    Ok(Applied::Done)
+    Ok(())
 }
 
 /// Refuses if the mailbox has an active Sieve script or its user's out-of-office reply is enabled.

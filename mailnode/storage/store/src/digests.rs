@@ -46,6 +46,10 @@ pub trait Digests: Send + Sync {
     fn companion(&self, _kind: u8, _len: u32) -> Option<u8> {
         None
     }
+    /// The kind that is the THREADID by the header alone. The store corrects it for replies that joined another thread.
+    fn thread_id(&self) -> Option<u8> {
+        None
+    }
 }
 
 /// Reads a message, or so many of its first octets.
@@ -168,6 +172,11 @@ impl<'a> Answering<'a> {
     /// Whether any are wanted.
     pub(crate) fn any(&self) -> bool {
         !self.kinds.is_empty()
+    }
+
+    /// For each kind asked, whether it is the THREADID.
+    pub(crate) fn thread_ids(&self) -> impl Iterator<Item = bool> {
+        self.kinds.iter().map(|kind| self.digests.thread_id() == Some(*kind))
     }
 
     fn family(&self, kind: u8) -> u8 {

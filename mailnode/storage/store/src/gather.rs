@@ -48,7 +48,9 @@ impl<'a> Gather<'a> {
             reader.each(window, |uid, message| {
                 let found = match message {
                     Some(message) if self.is_full(&message) => return Ok(ControlFlow::Break(())),
-                    Some(message) => Some(self.take(view, uid, self.found.len() - before, &message)?),
+                    Some(message) => {
+                        Some(self.take(view, mailbox, uid, self.found.len() - before, &message)?)
+                    }
                     None => None,
                 };
                 self.found.push(found);
@@ -78,6 +80,7 @@ impl<'a> Gather<'a> {
     fn take<V: View>(
         &mut self,
         view: &V,
+        mailbox: MailboxId,
         uid: Uid,
         position: usize,
         message: &Message,
@@ -90,7 +93,12 @@ impl<'a> Gather<'a> {
             Octets::Prefix(_) => read(Some(self.wanted(message)))?,
             Octets::Whole => read(None)?,
         };
-        let digests = self.digests.of(uid, position, message.body.len, &octets, &mut read)?;
+        let mut digests = self.digests.of(uid, position, message.body.len, &octets, &mut read)?;
+        for (digest, is_thread_id) in digests.iter_mut().zip(self.digests.thread_ids()) {
+            if is_thread_id {
+                crate::threads::resolve(view, mailbox, digest, &mut read)?;
+            }
+        }
         let answered = octets.len() + digests.iter().map(Bytes::len).sum::<usize>();
         self.left = self.left.saturating_sub(answered as u64);
         self.any = true;

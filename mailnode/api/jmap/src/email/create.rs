@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorumail_access::{groups, mailbox::Rights};
 use quorumail_memory::Reservation;
 use quorumail_message::headers::header_section;
-use quorumail_store::{Flags, Timestamp};
+use quorumail_store::{Flags, Timestamp, reply_link};
 use quorumail_text::{content_hash, email_id_of, thread_id};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -232,7 +232,7 @@ impl<'a> Target<'a> {
             return Err(too_large(limit));
         }
         let content = raw.clone();
-        let (hash, thread) = blocking(move || (content_hash(&content), thread_id(&content))).await?;
+        let (hash, mut thread) = blocking(move || (content_hash(&content), thread_id(&content))).await?;
         let ids: Vec<String> = dates.iter().map(|date| email_id_of(hash, date.0)).collect();
         let Some(unused) = stored::locate(account, &ids).await?.1.iter().position(Option::is_none) else {
             return Err(SetError::new("alreadyExists").with("existingId", json!(ids.first())));
@@ -259,6 +259,12 @@ impl<'a> Target<'a> {
                     return Err(error.into());
                 }
             }
+        }
+        // The store may have joined a reply to another thread than its header names.
+        if reply_link(&raw).is_some()
+            && let Ok(Some(email)) = stored::find(account, &ids[unused]).await
+        {
+            thread = email.thread_id;
         }
         Ok(json!({"id": ids[unused], "blobId": ids[unused], "threadId": thread, "size": raw.len()}))
     }

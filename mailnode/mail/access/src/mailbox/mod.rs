@@ -283,21 +283,7 @@ impl Mailbox {
     async fn propose_in(&self, group: GroupId, op: Op, body: Bytes) -> Result<Applied, MailboxError> {
         self.record()?;
         let applied = self.groups.propose(group, groups::random_command(), op, body, WRITE_TIMEOUT).await;
-        applied.map_err(|failure| match failure {
-            CommandFailure::Refused(Refusal::NotFound(_)) => MailboxError::NonExistent,
-            CommandFailure::Refused(Refusal::AlreadyExists(_)) => MailboxError::AlreadyExists,
-            CommandFailure::Refused(Refusal::OverQuota) => MailboxError::OverQuota,
-            CommandFailure::Refused(Refusal::Conflict(text) | Refusal::Invalid(text)) => {
-                MailboxError::Cannot(text)
-            }
-            CommandFailure::Refused(Refusal::Incomplete | Refusal::Moving | Refusal::Moved) => {
-                MailboxError::Unavailable
-            }
-            CommandFailure::Unavailable(reason) => {
-                tracing::warn!(group = group.0, reason, "a mailbox command could not be completed");
-                MailboxError::Unavailable
-            }
-        })
+        applied.map_err(|failure| command_error(group, failure))
     }
 
     async fn query(&self, group: GroupId, query: Query) -> Result<Reply, MailboxError> {
@@ -327,6 +313,24 @@ impl Mailbox {
 
     async fn folder_in(&self, place: &Place, name: &str) -> Result<Folder, MailboxError> {
         Ok(place.shown(self.folder_info(place.group, place.mailbox, name).await?))
+    }
+}
+
+fn command_error(group: GroupId, failure: CommandFailure) -> MailboxError {
+    match failure {
+        CommandFailure::Refused(Refusal::NotFound(_)) => MailboxError::NonExistent,
+        CommandFailure::Refused(Refusal::AlreadyExists(_)) => MailboxError::AlreadyExists,
+        CommandFailure::Refused(Refusal::OverQuota) => MailboxError::OverQuota,
+        CommandFailure::Refused(Refusal::Conflict(text) | Refusal::Invalid(text)) => {
+            MailboxError::Cannot(text)
+        }
+        CommandFailure::Refused(Refusal::Incomplete | Refusal::Moving | Refusal::Moved) => {
+            MailboxError::Unavailable
+        }
+        CommandFailure::Unavailable(reason) => {
+            tracing::warn!(group = group.0, reason, "a mailbox command could not be completed");
+            MailboxError::Unavailable
+        }
     }
 }
 

@@ -5,11 +5,11 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorumail_store::{
-    Applied, Flags, MAILBOX_DATA_LEVEL, MAX_APPENDED, MessageKey, Op, Rights, StagedMessage, Timestamp, Uid,
-    UidValidity, UploadId,
+    Applied, Flags, MAILBOX_DATA_LEVEL, MAX_APPENDED, MessageKey, Op, ReplyLink, Rights, StagedMessage,
+    Timestamp, Uid, UidValidity, UploadId, reply_link,
 };
 
-use super::{FolderKey, Mailbox, MailboxError, place::Place, unexpected};
+use super::{FolderKey, Mailbox, MailboxError, WRITE_TIMEOUT, command_error, place::Place, unexpected};
 use crate::groups;
 
 /// Bodies that are replicated at a time.
@@ -34,6 +34,7 @@ pub struct AppendTransaction<'a> {
     /// The bodies are staged in its partition, even if the mailbox leaves that before the commit.
     place: Place,
     staged: Vec<StagedMessage>,
+    replies: Vec<ReplyLink>,
 }
 
 impl Mailbox {
@@ -76,7 +77,7 @@ impl Mailbox {
 impl<'a> AppendTransaction<'a> {
     fn new(mailbox: &'a Mailbox, folder: &str, mut place: Place) -> Self {
         place.group = mailbox.groups.partition_of(place.mailbox, place.group);
-        Self { mailbox, folder: folder.to_owned(), place, staged: Vec::new() }
+        Self { mailbox, folder: folder.to_owned(), place, staged: Vec::new(), replies: Vec::new() }
     }
 
     /// Replicates the bodies of further messages, up to [`MAX_APPENDED`] in all. After a failure, drop the transaction.
@@ -96,6 +97,7 @@ impl<'a> AppendTransaction<'a> {
                 flags: self.place.rights.permitted(flags),
                 internal_date,
             });
+            self.replies.extend(reply_link(&body));
             uploads.push(mailbox.propose_in(group, Op::Chunk { upload, number: 0 }, body));
         }
         let uploaded =
@@ -125,12 +127,20 @@ impl<'a> AppendTransaction<'a> {
             replaces,
             quota: self.mailbox.quota_of(&place)?,
         };
+        self.mailbox.record()?;
+        let (group, id, replies) = (self.place.group, groups::random_command(), self.replies.clone());
+        let applied = self
+            .mailbox
+            .groups
+            .execute_with_replies(group, id, op.into(), Bytes::new(), replies, WRITE_TIMEOUT)
+            .await;
         let Applied::Appended { uid_validity, uid, .. } =
-            self.mailbox.propose_in(self.place.group, op, Bytes::new()).await?
+            applied.map_err(|failure| command_error(group, failure))?
         else {
             return unexpected("AppendMessages");
         };
         self.staged.clear();
+        self.replies.clear();
         Ok((uid_validity, uid))
     }
 }

@@ -120,7 +120,7 @@ impl Matcher<'_> {
             open = self.decide(open).await;
         }
         let mut open: Runs = open.iter().map(|wanted| wanted.number).collect();
-        if self.plan.needs_list || self.plan.needs_hash {
+        if self.plan.needs_list || self.plan.needs_hash || self.plan.needs_thread_id {
             open = self.read(Stage::List, open).await?;
         }
         if self.plan.needs_header {
@@ -199,7 +199,8 @@ impl Matcher<'_> {
             Stage::Whole => Need::Whole,
         };
         let (shared, mailbox) = (self.shared.clone(), self.mailbox.clone());
-        let digests = self.plan.needs_hash.then_some(Digest::ContentHash).into_iter().collect();
+        let hash = self.plan.needs_hash.then_some(Digest::ContentHash);
+        let digests = hash.into_iter().chain(self.plan.needs_thread_id.then_some(Digest::ThreadId)).collect();
         let mut reading = Reading::new(shared, mailbox, self.view.folder.id, need, numbers).with(digests);
         let mut open = Runs::default();
         loop {
@@ -266,6 +267,7 @@ fn evaluate(plan: &Plan, stage: Stage, known: Subject<'_>, found: &Found) -> Opt
         message: Some(&found.message),
         header: (stage != Stage::List).then(header),
         content_hash: found.digests.first().and_then(|hash| hash.first_chunk().copied()),
+        thread_id: found.digests.last().map(|id| &id[..]),
         text: text.as_ref(),
         ..known
     })

@@ -21,10 +21,10 @@ use crate::{
     MoveId, MovePhase, MoveRecord, MoveStep, MovedRecord, Op, Operation, PartitionId, PasswordChange,
     PasswordOverride, Permissions, PostState, Posting, Precondition, Proposal, QuarantineChange,
     QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
-    Quota, RecordCommit, RecordCondition, RecordWrite, RestorePlace, Retention, Rights, SecretHash,
-    SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl, StoredKeys,
-    StoredMailbox, StoredReport, StoredRetiredList, StoredSessions, StsMode, SubscriberChange, Subscription,
-    Timestamp, Totp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
+    Quota, RecordCommit, RecordCondition, RecordWrite, ReplyLink, RestorePlace, Retention, Rights,
+    SecretHash, SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl,
+    StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StoredSessions, StsMode, SubscriberChange,
+    Subscription, Timestamp, Totp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
 };
 
 // Fields of a command's head.
@@ -33,6 +33,7 @@ const AT: u32 = 2;
 pub(super) const OP: u32 = 3;
 /// Replaces [`OP`] for all operations but [`Operation::Base`].
 const OPERATION: u32 = 4;
+const REPLIES: u32 = 5;
 
 // Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as
 // well.
@@ -188,6 +189,7 @@ messages! {
     MovedRecord { 1 => key, 2 => value }
     UidRange { 1 => first, 2 => last }
     MessageKey { 1 => folder, 2 => uid }
+    ReplyLink { 1 => own, 2 => ancestor }
     SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
     FolderSource { 1 => uid_validity, 2 => uid_next, 3 => highest_mod_seq, 4 => keep }
@@ -458,8 +460,8 @@ pub(crate) fn decode_head(head: &[u8], body: Bytes) -> Result<Command, CommandEr
     })
 }
 
-/// Like [`encode_head`], and the same bytes for an [`Operation::Base`].
-pub(crate) fn encode_proposal(Proposal { id, at, operation, body: _ }: &Proposal) -> Vec<u8> {
+/// Like [`encode_head`], and the same bytes for an [`Operation::Base`] without replies.
+pub(crate) fn encode_proposal(Proposal { id, at, operation, body: _, replies }: &Proposal) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     id.put(ID, &mut out);
     at.put(AT, &mut out);
@@ -467,6 +469,7 @@ pub(crate) fn encode_proposal(Proposal { id, at, operation, body: _ }: &Proposal
         Operation::Base(op) => op.put(OP, &mut out),
         other => other.put(OPERATION, &mut out),
     }
+    replies.put(REPLIES, &mut out);
     out
 }
 
@@ -477,7 +480,8 @@ pub(crate) fn decode_proposal(head: &[u8], body: Bytes) -> Result<Proposal, Comm
         Some(operation) => operation,
         None => Operation::Base(Field::get(&fields, OP)?),
     };
-    Ok(Proposal::new(Field::get(&fields, ID)?, Field::get(&fields, AT)?, operation, body))
+    let replies = Field::get(&fields, REPLIES)?;
+    Ok(Proposal { id: Field::get(&fields, ID)?, at: Field::get(&fields, AT)?, operation, body, replies })
 }
 
 /// The fields of the operation in a command's head.

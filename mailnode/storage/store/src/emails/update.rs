@@ -275,6 +275,7 @@ impl<'a> Update<'a> {
         let id = Kind::Email.parse(&email_id(&octets, received.0));
         let ids = id.zip(Kind::Thread.parse(&thread_id(&octets)));
         let (id, thread) = ids.expect("ids are a letter and 32 hexadecimal digits");
+        let thread = crate::threads::joined(self.view, self.mailbox, &octets)?.unwrap_or(thread);
         let email = load(&self.txn, &self.keys.object(Table::Email, id))?.unwrap_or_else(|| Email {
             thread,
             received,

@@ -40,6 +40,7 @@ mod security;
 mod shared_bodies;
 mod snapshots;
 mod tagged_formats;
+mod threads;
 mod unknown_fields;
 mod uploads;
 mod vault;
