@@ -14,8 +14,9 @@ use quorumail_store::{
 };
 
 use crate::{
-    groups::{self, CommandFailure, Groups},
+    groups::{CommandFailure, Groups},
     mailbox::MailboxError,
+    precondition,
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -88,8 +89,8 @@ impl MailboxData {
         if !self.is_available() {
             return Err(MailboxError::Unavailable);
         }
-        let (id, op) = (groups::random_command(), Op::CommitRecords(commit));
-        match self.groups.propose(self.group, id, op, Bytes::new(), WRITE_TIMEOUT).await {
+        let operation = Op::CommitRecords(commit).into();
+        match precondition::execute(&self.groups, self.group, operation, Bytes::new(), WRITE_TIMEOUT).await? {
             Ok(_) => Ok(true),
             Err(CommandFailure::Refused(Refusal::Conflict(_))) => Ok(false),
             Err(CommandFailure::Refused(Refusal::NotFound(_))) => Err(MailboxError::NonExistent),

@@ -8,6 +8,7 @@ mod acl;
 mod archives;
 mod body;
 mod copies;
+mod edits;
 pub mod emails;
 mod flag_ranges;
 mod flags;
@@ -33,8 +34,8 @@ use bytes::Bytes;
 use quorumail_consensus::GroupId;
 pub use quorumail_store::Rights;
 use quorumail_store::{
-    Applied, Flags, FolderUids, FoundMessage, MailboxId, MailboxRecord, Octets, Op, Query, Refusal, Reply,
-    Timestamp, Uid, UidValidity,
+    Applied, Flags, FolderUids, FoundMessage, MailboxId, MailboxRecord, Octets, Op, Operation, Query,
+    Refusal, Reply, Timestamp, Uid, UidValidity,
 };
 
 use self::place::{Place, is_shared};
@@ -42,6 +43,7 @@ pub use self::{
     archives::SHARED_NAMESPACE,
     body::Body,
     copies::{Copied, CopyObserver},
+    edits::{Edit, Edits},
     metadata::MetadataVersions,
     owners::VisibleFolder,
     place::{Located, USERS_NAMESPACE},
@@ -55,6 +57,7 @@ use crate::{
     data::MailboxData,
     disk::Disk,
     groups::{self, CommandFailure, Groups, INBOX, QueryFailure},
+    precondition,
     watch::Watchers,
 };
 
@@ -281,8 +284,17 @@ impl Mailbox {
     }
 
     async fn propose_in(&self, group: GroupId, op: Op, body: Bytes) -> Result<Applied, MailboxError> {
+        self.execute(group, op.into(), body).await
+    }
+
+    async fn execute(
+        &self,
+        group: GroupId,
+        operation: Operation,
+        body: Bytes,
+    ) -> Result<Applied, MailboxError> {
         self.record()?;
-        let applied = self.groups.propose(group, groups::random_command(), op, body, WRITE_TIMEOUT).await;
+        let applied = precondition::execute(&self.groups, group, operation, body, WRITE_TIMEOUT).await?;
         applied.map_err(|failure| command_error(group, failure))
     }
 

@@ -299,6 +299,15 @@ impl Mailbox {
         self.one_folder(group, Query::Folder { mailbox, name: name.to_owned() }).await
     }
 
+    /// A folder of a place's mailbox, without a check of rights.
+    pub(super) async fn folder_by_id(
+        &self,
+        place: &Place,
+        folder: FolderId,
+    ) -> Result<FolderInfo, MailboxError> {
+        self.one_folder(place.group, Query::FolderNumber { mailbox: place.mailbox, folder }).await
+    }
+
     async fn one_folder(&self, group: GroupId, query: Query) -> Result<FolderInfo, MailboxError> {
         match self.query(group, query).await? {
             Reply::Folder(folder) => folder.ok_or(MailboxError::NonExistent),

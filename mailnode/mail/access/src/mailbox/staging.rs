@@ -64,8 +64,9 @@ impl Mailbox {
             self.place(folder, Rights::READ | Rights::DELETE_MESSAGES | Rights::EXPUNGE).await?;
         let (place, name) = self.named(to, Rights::INSERT).await?;
         if source.mailbox != place.mailbox || self.groups.consensus.level() < MAILBOX_DATA_LEVEL {
+            let uid_validity = self.folder_by_id(&source, folder).await?.uid_validity;
             let appended = self.append_in(&place, name, message.flags, message.date, message.body).await?;
-            self.discard(&source, folder, vec![uid]).await?;
+            self.discard(&source, (folder, uid_validity), &[uid]).await?;
             return Ok(appended);
         }
         let mut transaction = AppendTransaction::new(self, to, place);

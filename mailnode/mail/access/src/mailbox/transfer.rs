@@ -4,9 +4,12 @@
 //! a move expunges the sources only after every copy is durable. A failure can leave a message in both, never in neither.
 
 use bytes::Bytes;
-use quorumail_store::{Applied, Flag, Flags, FolderId, Octets, Op, Rights, StoreFlags, Uid, UidValidity};
+use quorumail_store::{Applied, FolderId, Octets, Op, Rights, Uid, UidValidity};
 
-use super::{Copied, FolderKey, Mailbox, MailboxError, place::Place, unexpected};
+use super::{
+    Copied, FolderKey, Mailbox, MailboxError, WRITE_TIMEOUT, command_error, edits::REMOVAL_RIGHTS,
+    place::Place, unexpected,
+};
 use crate::groups::WHOLE_READ_COPIES;
 
 /// The UIDVALIDITY of the target, and pairs of source and target UID.
@@ -26,13 +29,14 @@ impl Mailbox {
         remove: bool,
     ) -> Result<(UidValidity, Vec<(Uid, Uid)>), MailboxError> {
         let (target, to) = self.named(to, Rights::INSERT).await?;
-        // RFC 6851 4.2.
-        let removing = if remove { Rights::DELETE_MESSAGES | Rights::EXPUNGE } else { Rights::NONE };
+        let removing = if remove { REMOVAL_RIGHTS } else { Rights::NONE };
         let (source, from) = self.place(folder, Rights::READ | removing).await?;
         if source.mailbox != target.mailbox || !target.rights.contains(Rights::FLAGS) {
+            let uid_validity = self.folder_by_id(&source, from).await?.uid_validity;
             let copies = self.copy_between(folder, uids, &target, to).await?;
             if remove {
-                self.discard(&source, from, copies.1.iter().map(|(uid, _)| *uid).collect()).await?;
+                let copied: Vec<Uid> = copies.1.iter().map(|(uid, _)| *uid).collect();
+                self.discard(&source, (from, uid_validity), &copied).await?;
             }
             return Ok(copies);
         }
@@ -66,7 +70,8 @@ impl Mailbox {
         match self.append_each(folder, uids, (target, to, info.uid_validity), &mut pairs).await {
             Ok(()) => Ok((info.uid_validity, pairs)),
             Err(failure) => {
-                drop(self.discard(target, info.id, pairs.into_iter().map(|(_, uid)| uid).collect()).await);
+                let added: Vec<Uid> = pairs.into_iter().map(|(_, uid)| uid).collect();
+                drop(self.discard(target, (info.id, info.uid_validity), &added).await);
                 Err(failure)
             }
         }
@@ -104,18 +109,12 @@ impl Mailbox {
     pub(super) async fn discard(
         &self,
         place: &Place,
-        folder: FolderId,
-        uids: Vec<Uid>,
-    ) -> Result<(), MailboxError> {
-        if uids.is_empty() {
-            return Ok(());
-        }
-        let Place { group, mailbox, .. } = *place;
-        let (mode, flags) = (StoreFlags::Add, Flags::from([Flag("\\Deleted".to_owned())]));
-        let mark = Op::StoreFlags { mailbox, folder, uids: uids.clone(), mode, flags, unchanged_since: None };
-        self.propose_in(group, mark, Bytes::new()).await?;
-        self.propose_in(group, Op::Expunge { mailbox, folder, uids: Some(uids) }, Bytes::new())
-            .await
-            .map(drop)
+        folder: (FolderId, UidValidity),
+        uids: &[Uid],
+    ) -> Result<usize, MailboxError> {
+        self.record()?;
+        let removed =
+            self.groups.remove_messages((place.group, place.mailbox), folder, uids, WRITE_TIMEOUT).await;
+        removed.map_err(|failure| command_error(place.group, failure))
     }
 }
