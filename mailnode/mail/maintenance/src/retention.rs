@@ -10,8 +10,8 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups, INBOX};
 use quorumail_consensus::GroupId;
 use quorumail_store::{
-    Applied, Flag, FolderId, FolderInfo, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Octets, Op, Query,
-    Quota, Refusal, Reply, Retention, SpecialUse, StoreFlags, Timestamp, Uid,
+    Applied, FolderId, FolderInfo, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Octets, Op, Query, Quota,
+    Refusal, Reply, Retention, SpecialUse, Timestamp, Uid,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -181,18 +181,10 @@ impl Pass<'_> {
 
     /// Returns how many messages were expunged. They are kept as deleted mail.
     async fn expunge(&self, folder: &FolderInfo, uids: Vec<Uid>) -> Result<usize, Error> {
-        let mailbox = self.record.id;
-        let mark = Op::StoreFlags {
-            mailbox,
-            folder: folder.id,
-            uids: uids.clone(),
-            mode: StoreFlags::Add,
-            flags: [Flag("\\Deleted".to_owned())].into(),
-            unchanged_since: None,
-        };
-        self.propose(mark).await?;
-        let applied = self.propose(Op::Expunge { mailbox, folder: folder.id, uids: Some(uids) }).await?;
-        let count = if let Applied::Expunged(uids) = applied { uids.len() } else { 0 };
+        let count = self
+            .groups
+            .remove_messages((self.group, self.record.id), (folder.id, folder.uid_validity), &uids, TIMEOUT)
+            .await?;
         let label = if folder.special_use == Some(SpecialUse::Junk) { "junk" } else { "trash" };
         self.metrics.count_retention(label, count);
         Ok(count)

@@ -75,8 +75,7 @@ impl Inbox {
         }
     }
 
-    /// Returns the UIDs in the store's type.
-    async fn add_flag(&self, uids: &[u32], flag: &str) -> Result<Vec<Uid>, MailboxError> {
+    async fn add_flag(&self, uids: &[u32], flag: &str) -> Result<(), MailboxError> {
         // A restore may have given the UIDs to other messages since the login.
         if self.mailbox.folder(INBOX).await?.uid_validity != self.folder.uid_validity {
             return Err(MailboxError::NonExistent);
@@ -85,7 +84,7 @@ impl Inbox {
         self.mailbox
             .store(self.folder.id, &uids, StoreFlags::Add, [Flag(flag.to_owned())].into(), None)
             .await?;
-        Ok(uids)
+        Ok(())
     }
 }
 
@@ -109,12 +108,12 @@ impl Maildrop for Inbox {
     }
 
     async fn remove(&self, uids: &[u32]) -> Result<(), Unavailable> {
-        let uids = self.add_flag(uids, "\\Deleted").await.map_err(|_| Unavailable)?;
-        self.mailbox.expunge(self.folder.id, Some(uids.as_slice())).await.map(drop).map_err(|_| Unavailable)
+        let uids: Vec<Uid> = uids.iter().copied().map(Uid).collect();
+        self.mailbox.remove(&self.folder, &uids).await.map(drop).map_err(|_| Unavailable)
     }
 
     async fn mark_seen(&self, uids: &[u32]) -> Result<(), Unavailable> {
-        self.add_flag(uids, "\\Seen").await.map(drop).map_err(|_| Unavailable)
+        self.add_flag(uids, "\\Seen").await.map_err(|_| Unavailable)
     }
 }
 

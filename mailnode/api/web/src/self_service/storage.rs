@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use askama::Template;
 use quorumail_access::mailbox::{Folder, FolderKey, Mailbox, MailboxError, QuotaRoot, Since};
-use quorumail_store::{Flag, ModSeq, Octets, SpecialUse, StoreFlags, Uid};
+use quorumail_store::{ModSeq, Octets, SpecialUse, Uid};
 
 use super::{
     forms::{Fields, folder_label, own_folders},
@@ -17,8 +17,6 @@ const SHOWN_FOLDERS: usize = 10;
 const SHOWN_MESSAGES: usize = 20;
 /// Reads of 1,000 messages each that one page spends on finding the largest.
 const MAX_SCAN_STEPS: usize = 200;
-/// Messages that one command deletes.
-const DELETE_BATCH: usize = 1000;
 /// Messages that one request removes from Trash or Junk.
 const MAX_EMPTIED: usize = 50_000;
 
@@ -152,20 +150,13 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     }))
 }
 
-/// Returns how many of the messages existed.
-async fn expunge(mailbox: &Mailbox, folder: FolderKey, uids: &[Uid]) -> Result<u64, MailboxError> {
-    let deleted = [Flag("\\Deleted".to_owned())].into();
-    mailbox.store(folder, uids, StoreFlags::Add, deleted, None).await?;
-    Ok(mailbox.expunge(folder, Some(uids)).await?.len() as u64)
-}
-
 pub(super) async fn delete(Submitted(visit, form): Submitted<Fields>) -> PageResult {
     let mailbox = visit.mailbox().await?;
     let (folders, own) = (own_folders(&mailbox).await?, format!("{}-", visit.user.account.id));
     let locate = |id: &str| {
         let (folder, uid) = id.strip_prefix(&own)?.split_once('-')?;
         let folder = FolderKey(folder.parse().ok()?);
-        folders.iter().any(|known| known.id == folder).then_some((folder, Uid(uid.parse().ok()?)))
+        Some((folders.iter().find(|known| known.id == folder)?, Uid(uid.parse().ok()?)))
     };
     let selected: Option<Vec<_>> = form.all("message").take(SHOWN_MESSAGES).map(locate).collect();
     let selected = selected.ok_or_else(|| PageError::not_found("These messages are not in your mailbox."))?;
@@ -174,7 +165,7 @@ pub(super) async fn delete(Submitted(visit, form): Submitted<Fields>) -> PageRes
     }
     let mut deleted = 0;
     for (folder, uid) in selected {
-        deleted += expunge(&mailbox, folder, &[uid]).await?;
+        deleted += mailbox.remove(folder, &[uid]).await? as u64;
     }
     Ok(done(PATH, &format!("Deleted {}.", format::count(deleted, "message"))))
 }
@@ -187,12 +178,12 @@ pub(super) async fn empty(Submitted(visit, form): Submitted<Fields>) -> PageResu
         .into_iter()
         .find(|folder| Some(folder.id) == wanted && is_emptiable(folder));
     let folder = folder.ok_or(MailboxError::NonExistent)?;
-    let ranges = mailbox.select(&folder.name).await?.uids;
-    let uids: Vec<Uid> =
-        ranges.into_iter().flat_map(|(first, last)| first.0..=last.0).take(MAX_EMPTIED).map(Uid).collect();
-    let mut deleted = 0;
-    for batch in uids.chunks(DELETE_BATCH) {
-        deleted += expunge(&mailbox, folder.id, batch).await?;
+    let selection = mailbox.select(&folder.name).await?;
+    if selection.folder.id != folder.id {
+        return Err(MailboxError::NonExistent.into());
     }
+    let uids: Vec<Uid> =
+        selection.uids.iter().flat_map(|(first, last)| first.0..=last.0).take(MAX_EMPTIED).map(Uid).collect();
+    let deleted = mailbox.remove(&selection.folder, &uids).await? as u64;
     Ok(done(PATH, &format!("Deleted {} from {}.", format::count(deleted, "message"), folder.name)))
 }

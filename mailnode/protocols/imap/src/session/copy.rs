@@ -8,7 +8,7 @@ use super::{
     or_try_create,
 };
 use crate::{
-    FlagChange, Flags, Mailbox, SHARED_NAMESPACE, USERS_NAMESPACE,
+    Failure, FlagChange, Flags, Mailbox, SHARED_NAMESPACE, USERS_NAMESPACE,
     response::put,
     sequence::{Runs, SequenceSet},
 };
@@ -40,6 +40,11 @@ impl Session {
         {
             for uids in uids.chunks(at_once) {
                 match self.ask(mailbox.copy(from, uids, folder, remove)).await {
+                    // The name now refers to another folder, so the earlier copies may be gone.
+                    Ok((uid_validity, _)) if validity != 0 && uid_validity != validity => {
+                        failed = Some(Failure::Unavailable);
+                        break;
+                    }
                     Ok((uid_validity, pairs)) => {
                         validity = uid_validity;
                         for (source, target) in pairs {
@@ -55,7 +60,7 @@ impl Session {
             }
         }
         if failed.is_some() && !remove && !targets.is_empty() {
-            self.take_back(&mailbox, folder, &targets).await;
+            self.take_back(&mailbox, folder, validity, &targets).await;
             targets = Runs::default();
         }
         let mut code = String::new();
@@ -76,8 +81,12 @@ impl Session {
 
     /// RFC 9051 6.4.7: a COPY that fails leaves the target as it was. Of one that was made in several steps, the copies
     /// are expunged again, as far as the target can be asked.
-    async fn take_back(&mut self, mailbox: &Arc<dyn Mailbox>, folder: &str, copies: &Runs) {
+    async fn take_back(&mut self, mailbox: &Arc<dyn Mailbox>, folder: &str, validity: u32, copies: &Runs) {
         let Ok(target) = self.ask(mailbox.folder(folder)).await else { return };
+        // In another folder of this name, the UIDs belong to other messages.
+        if target.uid_validity != validity {
+            return;
+        }
         let copies: Vec<u32> = copies.iter().collect();
         for uids in copies.chunks(CHANGED_AT_ONCE) {
             let deleted = Flags::from(["\\Deleted".to_owned()]);
