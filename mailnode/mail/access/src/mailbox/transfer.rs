@@ -4,7 +4,7 @@
 //! a move expunges the sources only after every copy is durable. A failure can leave a message in both, never in neither.
 
 use bytes::Bytes;
-use quorumail_store::{Applied, FolderId, Octets, Op, Rights, Uid, UidValidity};
+use quorumail_store::{Applied, FolderId, Octets, Op, Quota, Rights, SpecialUse, Uid, UidValidity};
 
 use super::{
     Copied, FolderKey, Mailbox, MailboxError, WRITE_TIMEOUT, command_error, edits::REMOVAL_RIGHTS,
@@ -14,6 +14,12 @@ use crate::groups::WHOLE_READ_COPIES;
 
 /// The UIDVALIDITY of the target, and pairs of source and target UID.
 type Copies = (UidValidity, Vec<(Uid, Uid)>);
+
+/// The limit for a copy to Trash, which is how some clients delete. It leaves space for a copy of every message of a full
+/// mailbox. Copies share their bodies, so they take almost no disk space.
+fn trash_quota(quota: Quota) -> Quota {
+    Quota { bytes: quota.bytes.saturating_mul(2), messages: quota.messages.saturating_mul(2) }
+}
 
 impl Mailbox {
     /// Copies messages to the folder `to`, or moves them if `remove` is set: all or, on failure, none. Returns the
@@ -45,8 +51,16 @@ impl Mailbox {
         }
         let Place { group, mailbox, .. } = target;
         let quota = self.quota_of(&target)?;
-        let op = Op::Copy { mailbox, folder: from, uids: uids.to_vec(), to: to.to_owned(), remove, quota };
-        match self.propose_in(group, op, Bytes::new()).await? {
+        let op =
+            |quota| Op::Copy { mailbox, folder: from, uids: uids.to_vec(), to: to.to_owned(), remove, quota };
+        let mut applied = self.propose_in(group, op(quota), Bytes::new()).await;
+        if applied == Err(MailboxError::OverQuota) {
+            let info = self.folder_info(group, mailbox, to).await?;
+            if info.special_use == Some(SpecialUse::Trash) && info.id != from {
+                applied = self.propose_in(group, op(trash_quota(quota)), Bytes::new()).await;
+            }
+        }
+        match applied? {
             Applied::Copied { uid_validity, uids } => {
                 if let Some(observer) = &self.copy_observer {
                     observer.copied(Copied { group, mailbox, from, to, uids: &uids });
