@@ -41,7 +41,8 @@ impl Session {
                 ..Reply::ok("conditional STORE failed for some messages")
             });
         }
-        if found < asked && !store.uid {
+        // RFC 2180 4.2.1: with .SILENT, expunged messages are no error.
+        if found < asked && !store.uid && !store.silent {
             return Err(Reply::no("[EXPUNGEISSUED]", "some of the requested messages no longer exist").into());
         }
         Ok(Reply::ok("stored"))

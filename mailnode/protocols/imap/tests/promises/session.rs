@@ -133,6 +133,8 @@ async fn numbers_do_not_change_while_a_command_by_number_runs() {
     let (lines, tagged) = client.command("FETCH 1:2 BODY.PEEK[TEXT]").await;
     assert_eq!(lines, ["* 2 FETCH (BODY[TEXT] {6}\r\nbody\r\n)"]);
     assert!(tagged.starts_with("NO [EXPUNGEISSUED]"));
+    assert!(client.ok("STORE 1:2 +FLAGS.SILENT (\\Seen)").await.is_empty());
+    assert!(client.command("STORE 1:2 +FLAGS (\\Flagged)").await.1.starts_with("NO [EXPUNGEISSUED]"));
     assert_eq!(client.ok("SEARCH ALL").await, ["* SEARCH 2 3 4"]);
     assert_eq!(client.ok("NOOP").await, ["* 1 EXPUNGE"]);
     assert_eq!(
