@@ -282,14 +282,19 @@ impl<'a> Lexer<'a> {
     }
 }
 
+const INVALID_UTF7: &str = "folder name is not valid modified UTF-7";
+const CONTROL_IN_NAME: &str = "folder name contains control characters";
+
+/// Whether a command was rejected for a name that no folder can have, rather than for its syntax.
+pub(crate) fn is_invalid_name(why: &str) -> bool {
+    matches!(why, INVALID_UTF7 | CONTROL_IN_NAME)
+}
+
 fn folder_name(wire: String, utf8: bool) -> Parsed<String> {
-    let name = if !utf8 && wire.is_ascii() {
-        mutf7::decode(&wire).ok_or(ParseError("folder name is not valid modified UTF-7"))?
-    } else {
-        wire
-    };
+    let name =
+        if !utf8 && wire.is_ascii() { mutf7::decode(&wire).ok_or(ParseError(INVALID_UTF7))? } else { wire };
     if name.chars().any(char::is_control) {
-        return Err(ParseError("folder name contains control characters"));
+        return Err(ParseError(CONTROL_IN_NAME));
     }
     Ok(if name.eq_ignore_ascii_case("INBOX") { "INBOX".to_owned() } else { name })
 }

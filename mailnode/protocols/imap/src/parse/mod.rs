@@ -15,7 +15,7 @@ mod sort;
 
 use bytes::Bytes;
 
-pub(crate) use lexer::SYSTEM_FLAGS;
+pub(crate) use lexer::{SYSTEM_FLAGS, is_invalid_name};
 
 use crate::command::Tagged;
 use lexer::{Lexer, ParseError};

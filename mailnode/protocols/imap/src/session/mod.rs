@@ -216,6 +216,11 @@ impl Session {
                 Some(mailbox) => Box::pin(self.append(mailbox, frame)).await?,
                 None => match self.parse(&frame) {
                     Ok(tagged) => self.tagged(tagged).await?,
+                    Err(parse::Rejected { tag: Some(tag), why })
+                        if self.mailbox.is_some() && parse::is_invalid_name(why) =>
+                    {
+                        self.refuse_name(&frame, &tag, why)
+                    }
                     Err(rejected) => self.not_understood(rejected.tag, rejected.why)?,
                 },
             },
@@ -233,6 +238,16 @@ impl Session {
             }
             tag => self.not_understood(tag, refusal.why),
         }
+    }
+
+    /// The command is well-formed, so it gets NO. Some clients disconnect on BAD.
+    fn refuse_name(&mut self, frame: &[u8], tag: &str, why: &str) {
+        if codec::is_command(frame, "SELECT") || codec::is_command(frame, "EXAMINE") {
+            self.deselect();
+        }
+        self.shared.observer.observe(Event::Protocol);
+        self.connection.command_completed();
+        put!(&mut self.connection.out, "{tag} NO [CANNOT] {why}\r\n");
     }
 
     fn not_understood(&mut self, tag: Option<String>, why: &str) -> Result<(), Closed> {

@@ -13,11 +13,7 @@ impl Session {
         read_only: bool,
         condstore: bool,
     ) -> Done {
-        // RFC 9051 6.3.2: the folder selected before is left, whether this one can be selected or not.
-        if self.view.take().is_some() {
-            // RFC 7162 3.2.11.
-            self.connection.out.line("* OK [CLOSED] the previous folder is closed");
-        }
+        self.deselect();
         let (selection, marks) = self.open(&mailbox, folder).await?;
         // RFC 9051 6.3.2: what cannot be changed is opened as by EXAMINE.
         let read_only = read_only || selection.folder.read_only;
@@ -44,6 +40,14 @@ impl Session {
         put!(out, "* OK [MAILBOXID ({object_id})] stable id\r\n");
         let code = if read_only { "[READ-ONLY]" } else { "[READ-WRITE]" };
         Ok(Reply { code: code.to_owned(), ..Reply::ok("selected") })
+    }
+
+    /// RFC 9051 6.3.2: a SELECT closes the current folder even if it fails.
+    pub(super) fn deselect(&mut self) {
+        if self.view.take().is_some() {
+            // RFC 7162 3.2.11.
+            self.connection.out.line("* OK [CLOSED] the previous folder is closed");
+        }
     }
 
     async fn open(

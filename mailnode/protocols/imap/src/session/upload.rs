@@ -281,7 +281,9 @@ impl Session {
 
     fn malformed(&self, why: &str) -> Stop {
         self.shared.observer.observe(Event::Protocol);
-        Reply::bad(why).into()
+        let reply =
+            if crate::parse::is_invalid_name(why) { Reply::no("[CANNOT]", why) } else { Reply::bad(why) };
+        reply.into()
     }
 
     /// Discards the rest of a refused command, if the client sends it unasked.

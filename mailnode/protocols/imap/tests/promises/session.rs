@@ -513,3 +513,15 @@ async fn messages_that_cannot_be_read_do_not_keep_the_others_from_being_fetched(
     assert!(client.refused("FETCH 1:* BODY.PEEK[]").await.starts_with("NO [UNAVAILABLE]"));
     assert!(calls() - before <= 120, "{} calls", calls() - before);
 }
+
+#[tokio::test]
+async fn a_name_that_is_not_modified_utf7_is_refused_with_no() {
+    let server = Server::start().await;
+    server.memory.deliver("INBOX", MAIL);
+    let mut client = server.inbox().await;
+    for command in ["STATUS R&D (MESSAGES)", "CREATE R&D", "COPY 1 R&D", "APPEND R&D {1+}\r\nx", "SELECT R&D"]
+    {
+        assert!(client.command(command).await.1.starts_with("NO [CANNOT]"), "{command}");
+    }
+    assert!(client.refused("FETCH 1 UID").await.starts_with("BAD"), "the failed SELECT has closed INBOX");
+}
