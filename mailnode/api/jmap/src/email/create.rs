@@ -237,8 +237,25 @@ impl<'a> Target<'a> {
         let Some(unused) = stored::locate(account, &ids).await?.1.iter().position(Option::is_none) else {
             return Err(SetError::new("alreadyExists").with("existingId", json!(ids.first())));
         };
-        let (mailbox, flags, date) =
-            (&account.mailbox, self.flags.clone().unwrap_or_default(), Some(dates[unused]));
+        let flags = self.flags.clone().unwrap_or_default();
+        if account.mailbox.has_atomic_edits() {
+            let folders = self.folders.iter().map(|folder| folder.folder.id).collect();
+            account.mailbox.append_to_all(folders, flags, dates[unused], raw.clone()).await?;
+        } else {
+            self.add_stepwise(&raw, flags, dates[unused]).await?;
+        }
+        // The store may have joined a reply to another thread than its header names.
+        if reply_link(&raw).is_some()
+            && let Ok(Some(email)) = stored::find(account, &ids[unused]).await
+        {
+            thread = email.thread_id;
+        }
+        Ok(json!({"id": ids[unused], "blobId": ids[unused], "threadId": thread, "size": raw.len()}))
+    }
+
+    /// With the commands of format level 3, during a rolling update.
+    async fn add_stepwise(&self, raw: &Bytes, flags: Flags, date: Timestamp) -> Result<(), SetError> {
+        let (account, mailbox, date) = (self.account, &self.account.mailbox, Some(date));
         let mut added = Vec::new();
         for folder in &self.folders {
             let name = &folder.folder.name;
@@ -254,19 +271,13 @@ impl<'a> Target<'a> {
                 Ok(uid) => added.extend(uid.map(|uid| (folder.folder.id, uid))),
                 Err(error) => {
                     for (folder, uid) in added {
-                        drop(update::expunge(mailbox, folder, &[uid]).await);
+                        drop(update::stepwise::expunge(mailbox, folder, &[uid]).await);
                     }
                     return Err(error.into());
                 }
             }
         }
-        // The store may have joined a reply to another thread than its header names.
-        if reply_link(&raw).is_some()
-            && let Ok(Some(email)) = stored::find(account, &ids[unused]).await
-        {
-            thread = email.thread_id;
-        }
-        Ok(json!({"id": ids[unused], "blobId": ids[unused], "threadId": thread, "size": raw.len()}))
+        Ok(())
     }
 }
 
