@@ -3,22 +3,25 @@
 //! There is one for every address that the directory allows, so they follow the Mailbox resource. A record holds only
 //! what the user has changed or added. An identity whose address is no longer allowed is hidden.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use quorumail_access::{groups, mailbox::MailboxError};
 use quorumail_message::Address;
+use quorumail_store::RecordWrite;
 use serde_json::{Value, json};
 
 use crate::{
     args::{Args, Changes, ChangesArgs, GetArgs, MethodResult, Object, SetArgs},
     call::Call,
     email::headers::{NamedAddress, check_atom},
-    error::SetError,
+    error::{MethodError, SetError},
     patch,
     records::{self, content_state},
 };
 
 const KEY_PREFIX: &str = "jmap/identity/";
+/// Rewritten by each change, on the condition that it has not changed since the identities were read.
+const VERSION_KEY: &str = "state/jmap/identities";
 const PROPERTIES: [&str; 8] =
     ["id", "name", "email", "replyTo", "bcc", "textSignature", "htmlSignature", "mayDelete"];
 /// Identities that a user has changed or added.
@@ -32,8 +35,8 @@ const MAX_LISTED_IN_STATE: usize = 32;
 /// A user's identities: the own address first, and those that the user has added last.
 struct Identities {
     list: Vec<Object>,
-    /// The ids that have a record.
-    stored: HashSet<String>,
+    /// The records by id.
+    stored: BTreeMap<String, Object>,
     /// Records of identities that no longer exist.
     hidden: Vec<String>,
 }
@@ -61,24 +64,46 @@ pub(crate) async fn changes(call: &mut Call<'_>, args: Args) -> MethodResult {
 pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     let args: SetArgs = args.parse()?;
     call.require_own_account(&args.account_id).await?;
+    for _ in 0..records::MAX_ATTEMPTS {
+        if let Some(response) = try_set(call, &args).await? {
+            return Ok(response);
+        }
+    }
+    Err(MethodError::unavailable())
+}
+
+/// `None` if another request has written in the meantime, and nothing was changed.
+async fn try_set(call: &Call<'_>, args: &SetArgs) -> Result<Option<Value>, MethodError> {
+    let data = call.mailbox.data();
+    let unchanged = records::as_now(&data, VERSION_KEY).await?;
     let mut identities = Identities::read(call).await?;
     let mut response = args.begin(&identities.state())?;
+    let before = identities.stored.clone();
     for (creation_id, object) in &args.create {
-        let outcome = identities.create(call, object).await;
-        if let Some(id) = outcome.as_ref().ok().and_then(|created| created["id"].as_str()) {
-            call.created(creation_id, id);
-        }
-        response.create(creation_id, outcome);
+        response.create(creation_id, identities.create(call, object));
     }
+    // The new ids become known to the request only with the response, after the commit.
+    let created = response.created.clone();
+    let resolve = |id: &str| {
+        let own = id.strip_prefix('#').and_then(|creation_id| created.get(creation_id)?["id"].as_str());
+        own.map_or_else(|| call.resolve(id), str::to_owned)
+    };
     for (id, patch) in &args.update {
-        let id = call.resolve(id);
-        response.update(&id, identities.update(call, &id, patch).await);
+        let id = resolve(id);
+        response.update(&id, identities.update(&id, patch));
     }
     for id in &args.destroy {
-        let id = call.resolve(id);
-        response.destroy(&id, identities.destroy(call, &id).await);
+        let id = resolve(id);
+        response.destroy(&id, identities.destroy(&id));
     }
-    Ok(response.finish(Some(&identities.state())))
+    let mut writes = identities.writes_since(&before);
+    if !writes.is_empty() {
+        writes.push(records::put(VERSION_KEY, &0));
+        if !data.commit(vec![unchanged], writes).await? {
+            return Ok(None);
+        }
+    }
+    Ok(Some(response.finish(Some(&identities.state()))))
 }
 
 /// The address of one of the user's identities. Its local part may be `*`.
@@ -94,7 +119,7 @@ impl Identities {
             let object = serde_json::from_slice(&record.value).unwrap_or_default();
             saved.insert(record.key[KEY_PREFIX.len()..].to_owned(), object);
         }
-        let stored = saved.keys().cloned().collect();
+        let stored = saved.clone();
         let (pipeline, user) = (&call.jmap.pipeline, &call.user.account);
         let mut list = Vec::new();
         for (name, address) in pipeline.sender_addresses(user) {
@@ -125,11 +150,20 @@ impl Identities {
         if entries.len() > MAX_LISTED_IN_STATE { content_state(&json!(entries)) } else { entries.join("_") }
     }
 
+    fn writes_since(&self, before: &BTreeMap<String, Object>) -> Vec<RecordWrite> {
+        let removed = before.keys().filter(|id| !self.stored.contains_key(*id));
+        let changed = self.stored.iter().filter(|(id, own)| before.get(*id) != Some(*own));
+        removed
+            .map(|id| records::delete(&key(id)))
+            .chain(changed.map(|(id, own)| records::put(&key(id), own)))
+            .collect()
+    }
+
     fn position(&self, id: &str) -> Result<usize, SetError> {
         self.list.iter().position(|identity| id_of(identity) == id).ok_or_else(SetError::not_found)
     }
 
-    async fn create(&mut self, call: &Call<'_>, given: &Object) -> Result<Value, SetError> {
+    fn create(&mut self, call: &Call<'_>, given: &Object) -> Result<Value, SetError> {
         let address =
             address_of(given).ok_or_else(|| SetError::invalid("email", "email must be an address"))?;
         if !call.jmap.pipeline.may_send_as(&call.user.account, &address) {
@@ -143,13 +177,13 @@ impl Identities {
         let mut created = identity.clone();
         created.retain(|name, _| !given.contains_key(name));
         own.insert("email".to_owned(), address.to_string().into());
-        self.save(call, &id, &own).await?;
+        self.save(&id, &own)?;
         identity.extend(own);
         self.list.push(identity);
         Ok(created.into())
     }
 
-    async fn update(&mut self, call: &Call<'_>, id: &str, patch: &Object) -> Result<(), SetError> {
+    fn update(&mut self, id: &str, patch: &Object) -> Result<(), SetError> {
         let at = self.position(id)?;
         let (before, mut identity) = (self.list[at].clone(), self.list[at].clone());
         patch::apply(&mut identity, patch)?;
@@ -158,43 +192,37 @@ impl Identities {
             identity.entry(name).or_insert(default);
         }
         // Only what differs is stored, so that an untouched name keeps following the resource.
-        let record = call.mailbox.data().get(&[&key(id)]).await?.pop();
-        let mut own: Object =
-            record.and_then(|record| serde_json::from_slice(&record.value).ok()).unwrap_or_default();
+        let mut own = self.stored.get(id).cloned().unwrap_or_default();
         for (name, value) in identity.iter().filter(|(name, value)| before.get(*name) != Some(*value)) {
             check(name, value)?;
             own.insert(name.clone(), value.clone());
         }
-        self.save(call, id, &own).await?;
+        self.save(id, &own)?;
         self.list[at] = identity;
         Ok(())
     }
 
-    async fn destroy(&mut self, call: &Call<'_>, id: &str) -> Result<(), SetError> {
+    fn destroy(&mut self, id: &str) -> Result<(), SetError> {
         let at = self.position(id)?;
         if self.list[at].get("mayDelete") != Some(&Value::Bool(true)) {
             return Err(SetError::forbidden("this identity is set by an administrator"));
         }
-        call.mailbox.data().commit(Vec::new(), vec![records::delete(&key(id))]).await?;
         self.stored.remove(id);
         self.list.remove(at);
         Ok(())
     }
 
-    async fn save(&mut self, call: &Call<'_>, id: &str, own: &Object) -> Result<(), SetError> {
-        let mut writes = vec![records::put(&key(id), own)];
-        if writes[0].value.as_ref().is_some_and(|value| value.len() > MAX_RECORD_BYTES) {
+    fn save(&mut self, id: &str, own: &Object) -> Result<(), SetError> {
+        if json!(own).to_string().len() > MAX_RECORD_BYTES {
             let text = format!("an identity with its signatures may have at most {MAX_RECORD_BYTES} bytes");
             return Err(SetError::new("tooLarge").describe(text));
         }
-        if self.stored.len() >= MAX_RECORDS && !self.stored.contains(id) {
+        if self.stored.len() >= MAX_RECORDS && !self.stored.contains_key(id) {
             let text = format!("at most {MAX_RECORDS} identities can be changed or added");
             let unused = self.hidden.pop().ok_or_else(|| SetError::new("overQuota").describe(text))?;
-            writes.push(records::delete(&key(&unused)));
             self.stored.remove(&unused);
         }
-        call.mailbox.data().commit(Vec::new(), writes).await?;
-        self.stored.insert(id.to_owned());
+        self.stored.insert(id.to_owned(), own.clone());
         Ok(())
     }
 }

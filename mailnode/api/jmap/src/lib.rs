@@ -8,6 +8,7 @@ mod api;
 mod args;
 mod blobs;
 mod call;
+mod conditional;
 mod contacts;
 mod dates;
 mod display;

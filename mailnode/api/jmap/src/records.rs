@@ -1,8 +1,17 @@
 //! JSON objects in a mailbox's key-value data.
 
+use quorumail_access::{data::MailboxData, mailbox::MailboxError};
 use quorumail_store::{RecordCondition, RecordWrite};
 use serde::Serialize;
 use serde_json::Value;
+
+/// Attempts of a call whose commit is refused because other requests write too.
+pub(crate) const MAX_ATTEMPTS: usize = 32;
+
+/// The condition that a record stays as it is now. Take it before reading what the record covers.
+pub(crate) async fn as_now(data: &MailboxData, key: &str) -> Result<RecordCondition, MailboxError> {
+    Ok(unchanged(key, data.get(&[key]).await?.pop().map_or(0, |record| record.version)))
+}
 
 pub(crate) fn put(key: &str, value: &impl Serialize) -> RecordWrite {
     let value = serde_json::to_vec(value).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! VacationResponse: the user's out-of-office reply. RFC 8621 8.
 
 use quorumail_access::auto_reply::{self, MAX_BODY_CHARS, MAX_SUBJECT_CHARS, OutOfOffice};
+use quorumail_store::{RecordCondition, mailbox_data::AUTO_REPLY_KEY};
 use serde_json::{Value, json};
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
     dates,
     error::{MethodError, SetError},
     patch,
-    records::content_state,
+    records::{self, content_state},
 };
 
 const ID: &str = "singleton";
@@ -23,20 +24,37 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
 
 pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     let args: SetArgs = args.parse()?;
+    for _ in 0..records::MAX_ATTEMPTS {
+        if let Some(response) = try_set(call, &args).await? {
+            return Ok(response);
+        }
+    }
+    Err(MethodError::unavailable())
+}
+
+/// `None` if another request has written in the meantime, and nothing was changed.
+async fn try_set(call: &Call<'_>, args: &SetArgs) -> Result<Option<Value>, MethodError> {
+    let unchanged = records::as_now(&call.mailbox.data(), AUTO_REPLY_KEY).await?;
     let mut object = current(call, &args.account_id).await?;
     let mut response = args.begin(&content_state(&object))?;
     for creation_id in args.create.keys() {
         response.create(creation_id, Err(SetError::new("singleton")));
     }
     for (id, patch) in &args.update {
-        let outcome =
-            if id == ID { update(call, &mut object, patch).await } else { Err(SetError::not_found()) };
-        response.update(id, outcome);
+        let outcome = if id == ID {
+            update(call, &mut object, patch, unchanged.clone()).await
+        } else {
+            Err(SetError::not_found())
+        };
+        if outcome == Ok(false) {
+            return Ok(None);
+        }
+        response.update(id, outcome.map(drop));
     }
     for id in &args.destroy {
         response.destroy(id, Err(if id == ID { SetError::new("singleton") } else { SetError::not_found() }));
     }
-    Ok(response.finish(Some(&content_state(&object))))
+    Ok(Some(response.finish(Some(&content_state(&object)))))
 }
 
 async fn current(call: &Call<'_>, account_id: &str) -> Result<Value, MethodError> {
@@ -44,13 +62,21 @@ async fn current(call: &Call<'_>, account_id: &str) -> Result<Value, MethodError
     Ok(to_json(&auto_reply::get(&call.mailbox.data(), &call.user.account).await?))
 }
 
-async fn update(call: &Call<'_>, object: &mut Value, patch: &Object) -> Result<(), SetError> {
+/// Returns whether the condition held.
+async fn update(
+    call: &Call<'_>,
+    object: &mut Value,
+    patch: &Object,
+    unchanged: RecordCondition,
+) -> Result<bool, SetError> {
     let mut patched = object.as_object().cloned().unwrap_or_default();
     patch::apply(&mut patched, patch)?;
     let setting = from_json(&patched)?;
-    auto_reply::set(&call.mailbox.data(), &call.user.account, setting.clone()).await?;
+    let is_saved =
+        auto_reply::set_if(&call.mailbox.data(), &call.user.account, setting.clone(), vec![unchanged])
+            .await?;
     *object = to_json(&setting);
-    Ok(())
+    Ok(is_saved)
 }
 
 fn to_json(setting: &OutOfOffice) -> Value {

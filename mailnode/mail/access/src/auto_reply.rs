@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use quorumail_store::{
-    AutoReply, MailboxRecord, RecordWrite, Timestamp,
+    AutoReply, MailboxRecord, RecordCondition, RecordWrite, Timestamp,
     mailbox_data::{AUTO_REPLY_ENABLED_KEY, AUTO_REPLY_KEY},
 };
 use serde::{Deserialize, Serialize};
@@ -92,13 +92,23 @@ pub async fn set(
     mailbox: &MailboxRecord,
     reply: OutOfOffice,
 ) -> Result<(), MailboxError> {
+    set_if(data, mailbox, reply, Vec::new()).await.map(drop)
+}
+
+/// Like [`set`], if the conditions hold. Returns whether they did.
+pub async fn set_if(
+    data: &MailboxData,
+    mailbox: &MailboxRecord,
+    reply: OutOfOffice,
+    conditions: Vec<RecordCondition>,
+) -> Result<bool, MailboxError> {
     reply.check().map_err(MailboxError::Cannot)?;
     let marker = reply.enabled.then(Bytes::new);
     let saved = Saved { reply, replaces: mailbox.auto_reply.as_ref().map(fingerprint).unwrap_or_default() };
     let value = serde_json::to_vec(&saved).map_err(|error| MailboxError::Cannot(error.to_string()))?;
     let write = |key: &str, value| RecordWrite { key: key.to_owned(), value, version: 0 };
     let writes = vec![write(AUTO_REPLY_KEY, Some(value.into())), write(AUTO_REPLY_ENABLED_KEY, marker)];
-    data.commit(Vec::new(), writes).await.map(drop)
+    data.commit(conditions, writes).await
 }
 
 fn in_force(saved: Option<Saved>, resource: Option<&AutoReply>, now: Timestamp) -> OutOfOffice {

@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use quorumail_access::{groups, mailbox::Rights};
+use quorumail_access::{
+    groups,
+    mailbox::{Rights, emails::Email},
+};
 use quorumail_memory::Reservation;
 use quorumail_message::headers::header_section;
 use quorumail_store::{Flags, Timestamp, reply_link};
@@ -23,7 +26,7 @@ use crate::{
     args::{Args, MethodResult, Object, SetArgs, SetResponse, or_default},
     blobs,
     call::Call,
-    dates,
+    conditional, dates,
     error::{MethodError, SetError},
 };
 
@@ -83,10 +86,14 @@ pub(crate) async fn import(call: &mut Call<'_>, args: Args) -> MethodResult {
     let account = call.account(&account_id).await?;
     let state = stored::state(&account).await?;
     let mut response = SetResponse::begin(&account_id, emails.len(), if_in_state.as_deref(), &state)?;
-    for (creation_id, object) in &emails {
-        response.create(creation_id, import_one(call, &account, object).await);
-    }
-    Ok(only_creations(response.finish(stored::state(&account).await.ok().as_deref())))
+    let conditions = account.mailbox.if_email_state(account.owner.id, if_in_state.as_deref());
+    let changes = async {
+        for (creation_id, object) in &emails {
+            response.create(creation_id, import_one(call, &account, object).await);
+        }
+        only_creations(response.finish(stored::state(&account).await.ok().as_deref()))
+    };
+    conditional::run(conditions, Box::pin(changes)).await
 }
 
 pub(crate) async fn copy(call: &mut Call<'_>, args: Args) -> MethodResult {
@@ -99,22 +106,29 @@ pub(crate) async fn copy(call: &mut Call<'_>, args: Args) -> MethodResult {
         "accountNotFound" => MethodError::new("fromAccountNotFound"),
         _ => error,
     })?;
-    if let Some(expected) = &args.if_from_in_state
-        && *expected != stored::state(&from).await?
-    {
-        return Err(MethodError::new("stateMismatch"));
-    }
     let state = stored::state(&account).await?;
     let mut response =
         SetResponse::begin(&args.account_id, args.create.len(), args.if_in_state.as_deref(), &state)?;
-    let mut originals = Vec::new();
-    for (creation_id, object) in &args.create {
-        let id = call.resolve(object.get("id").and_then(Value::as_str).unwrap_or_default());
-        let outcome = copy_one(call, (&from, &id), &account, object).await;
-        originals.extend(outcome.is_ok().then_some(id));
-        response.create(creation_id, outcome);
+    let ids: Vec<String> = args
+        .create
+        .values()
+        .map(|object| call.resolve(object.get("id").and_then(Value::as_str).unwrap_or_default()))
+        .collect();
+    let (from_state, found) = stored::locate(&from, &ids).await?;
+    if args.if_from_in_state.as_ref().is_some_and(|expected| *expected != from_state) {
+        return Err(MethodError::new("stateMismatch"));
     }
-    let mut response = only_creations(response.finish(stored::state(&account).await.ok().as_deref()));
+    let conditions = account.mailbox.if_email_state(account.owner.id, args.if_in_state.as_deref());
+    let mut originals = Vec::new();
+    let changes = async {
+        for (((creation_id, object), id), original) in args.create.iter().zip(ids).zip(found) {
+            let outcome = copy_one(call, (&from, original), &account, object).await;
+            originals.extend(outcome.is_ok().then_some(id));
+            response.create(creation_id, outcome);
+        }
+        only_creations(response.finish(stored::state(&account).await.ok().as_deref()))
+    };
+    let mut response = conditional::run(conditions, Box::pin(changes)).await?;
     response["fromAccountId"] = args.from_account_id.as_str().into();
     if args.on_success_destroy_original {
         let destroy = SetArgs {
@@ -148,13 +162,13 @@ async fn import_one(call: &Call<'_>, account: &Account, object: &Object) -> Resu
 
 async fn copy_one(
     call: &Call<'_>,
-    (from, id): (&Account, &str),
+    (from, original): (&Account, Option<Email>),
     account: &Account,
     object: &Object,
 ) -> Result<Value, SetError> {
     only_metadata_and("id", object)?;
     let mut target = Target::new(call, account, object)?;
-    let original = stored::find(from, id).await?.ok_or_else(SetError::not_found)?;
+    let original = original.ok_or_else(SetError::not_found)?;
     let size = original.size as usize;
     let _memory = account.jmap.memory().replicate(size, 2).await?;
     let raw = stored::read(from, &original, 0..size).await?.ok_or_else(SetError::not_found)?;

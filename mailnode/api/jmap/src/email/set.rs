@@ -1,8 +1,10 @@
 //! Email/set. RFC 8621 4.6.
 //!
-//! `ifInState` is checked once, before the first change: a call is not a transaction.
+//! `ifInState` is decided together with the first change. Each email changes atomically, but a call is not a transaction.
 
 use std::collections::BTreeSet;
+
+use serde_json::Value;
 
 use super::{
     create::create,
@@ -10,8 +12,10 @@ use super::{
     update::{self, Change},
 };
 use crate::{
-    args::{Args, MethodResult, SetArgs},
+    account::Account,
+    args::{Args, MethodResult, SetArgs, SetResponse},
     call::Call,
+    conditional,
     error::SetError,
 };
 
@@ -22,9 +26,14 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
 /// Also serves the implicit calls of `Email/copy` and `EmailSubmission/set`.
 pub(crate) async fn apply(call: &mut Call<'_>, args: SetArgs) -> MethodResult {
     let account = call.account(&args.account_id).await?;
-    let mut response = args.begin(&stored::state(&account).await?)?;
+    let response = args.begin(&stored::state(&account).await?)?;
+    let conditions = account.mailbox.if_email_state(account.owner.id, args.if_in_state.as_deref());
+    conditional::run(conditions, Box::pin(change(call, &account, args, response))).await
+}
+
+async fn change(call: &mut Call<'_>, account: &Account, args: SetArgs, mut response: SetResponse) -> Value {
     for (creation_id, object) in args.create {
-        let outcome = create(call, &account, object).await;
+        let outcome = create(call, account, object).await;
         if let Some(id) = outcome.as_ref().ok().and_then(|created| created["id"].as_str()) {
             call.created(&creation_id, id);
         }
@@ -35,19 +44,19 @@ pub(crate) async fn apply(call: &mut Call<'_>, args: SetArgs) -> MethodResult {
     let mut changes = Vec::new();
     for (id, patch) in args.update {
         let id = call.resolve(&id);
-        match Change::of_patch(call, &account, &patch) {
+        match Change::of_patch(call, account, &patch) {
             Ok(_) if destroyed.contains(&id) => response.update(&id, Err(SetError::new("willDestroy"))),
             Ok(change) => changes.push((id, change)),
             Err(error) => response.update(&id, Err(error)),
         }
     }
     changes.extend(destroyed.iter().map(|id| (id.clone(), Change::destruction())));
-    for (id, outcome) in update::run(&account, changes).await {
+    for (id, outcome) in update::run(account, changes).await {
         if destroyed.contains(&id) {
             response.destroy(&id, outcome);
         } else {
             response.update(&id, outcome);
         }
     }
-    Ok(response.finish(stored::state(&account).await.ok().as_deref()))
+    response.finish(stored::state(account).await.ok().as_deref())
 }

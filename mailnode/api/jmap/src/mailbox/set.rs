@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorumail_access::{
     emails::Counts,
     mailbox::{MailboxError, Rights, USERS_NAMESPACE},
+    precondition::Conditions,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -12,8 +13,9 @@ use serde_json::Value;
 use super::{COUNTS, MAX_NAME_BYTES, Node, Tree, object, tree::write_order};
 use crate::{
     account::{Account, ROLES},
-    args::{Args, MethodResult, Object, SetArgs, or_default},
+    args::{Args, MethodResult, Object, SetArgs, SetResponse, or_default},
     call::Call,
+    conditional,
     error::SetError,
     patch,
 };
@@ -31,10 +33,26 @@ struct MailboxSetArgs {
 
 pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     let MailboxSetArgs { standard: args, on_destroy_remove_emails } = args.parse()?;
-    let account = call.account(&args.account_id).await?;
-    let mut editor = Editor { tree: Tree::read(&account).await?, account, is_outdated: false };
-    let mut response = args.begin(&editor.tree.snapshot().encode())?;
+    let mut account = call.account(&args.account_id).await?;
+    let mut conditions = Conditions::default();
+    if args.if_in_state.is_some() {
+        // The conditions come first, so that they cover what the state is computed from.
+        conditions = account.mailbox.if_folders_unchanged(account.owner.id).await?;
+        account.refresh().await?;
+    }
+    let editor = Editor { tree: Tree::read(&account).await?, account, is_outdated: false };
+    let response = args.begin(&editor.tree.snapshot().encode())?;
+    conditional::run(conditions, Box::pin(change(call, editor, args, on_destroy_remove_emails, response)))
+        .await
+}
 
+async fn change(
+    call: &mut Call<'_>,
+    mut editor: Editor,
+    args: SetArgs,
+    on_destroy_remove_emails: bool,
+    mut response: SetResponse,
+) -> Value {
     for (creation_id, properties) in parents_first(&args.create) {
         let outcome = editor.create(call, properties).await;
         if let Some(id) = outcome.as_ref().ok().and_then(|created| created["id"].as_str()) {
@@ -69,7 +87,7 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
         response.destroy(id, outcome);
     }
     let state = editor.refresh().await.ok().map(|()| editor.tree.snapshot().encode());
-    Ok(response.finish(state.as_deref()))
+    response.finish(state.as_deref())
 }
 
 /// RFC 8620 5.3: a creation comes after the one that it refers to. Those in a cycle come last, and fail.

@@ -15,6 +15,8 @@ use crate::{args::Changes, dates, records};
 const KEY_PREFIX: &str = "state/jmap/submission/";
 /// Rewritten whenever old records are dropped. Changes from before its version are unknown.
 const PRUNED_KEY: &str = "state/jmap/submission/pruned";
+/// Rewritten by a call with `ifInState`. Its version is part of the state.
+const CLAIM_KEY: &str = "state/jmap/submission/claim";
 /// Rewritten with every new record, on the condition that it has not changed since the history was read.
 pub(super) const ADDED_KEY: &str = "state/jmap/submission-added";
 /// Attempts of a conditional write while other requests write too.
@@ -62,6 +64,7 @@ pub(super) struct History {
     records: Vec<Record>,
     bytes: usize,
     pruned: u64,
+    claimed: u64,
     now: Timestamp,
 }
 
@@ -134,17 +137,37 @@ impl Record {
 
 impl History {
     pub(super) async fn read(data: &MailboxData) -> Result<Self, MailboxError> {
-        let mut history = Self { records: Vec::new(), bytes: 0, pruned: 0, now: groups::now() };
+        let mut history = Self { records: Vec::new(), bytes: 0, pruned: 0, claimed: 0, now: groups::now() };
         for stored in data.scan(KEY_PREFIX).await? {
             history.bytes += stored.value.len();
             if stored.key == PRUNED_KEY {
                 history.pruned = stored.version;
+            } else if stored.key == CLAIM_KEY {
+                history.claimed = stored.version;
             } else if let Ok(record) = serde_json::from_slice::<Record>(&stored.value) {
                 history.records.push(Record { version: stored.version, ..record });
             }
         }
         history.records.sort_by_key(|record| record.first_version.unwrap_or(record.version));
         Ok(history)
+    }
+
+    /// Ends `state` if it is the current one, and returns whether it was. A submission becomes visible only after its
+    /// message was accepted, which is too late to exclude another call that requires the same state.
+    pub(super) async fn claim(data: &MailboxData, state: &str) -> Result<bool, MailboxError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let added = records::as_now(data, ADDED_KEY).await?;
+            let history = Self::read(data).await?;
+            if history.state() != state {
+                return Ok(false);
+            }
+            let mut conditions = vec![added, records::unchanged(CLAIM_KEY, history.claimed)];
+            conditions.extend(history.records.iter().map(Record::unchanged));
+            if data.commit(conditions, vec![records::put(CLAIM_KEY, &0)]).await? {
+                return Ok(true);
+            }
+        }
+        Err(MailboxError::Unavailable)
     }
 
     pub(super) fn now(&self) -> Timestamp {
@@ -198,7 +221,7 @@ impl History {
 
     /// Of the latest change that clients can see.
     pub(super) fn version(&self) -> u64 {
-        self.accepted().map(|record| record.version).fold(self.pruned, u64::max)
+        self.accepted().map(|record| record.version).fold(self.pruned.max(self.claimed), u64::max)
     }
 
     /// The latest version, and the latest release that has passed: a submission becomes final without a write.
@@ -263,7 +286,7 @@ mod tests {
     }
 
     fn history(records: Vec<Record>, now: i64) -> History {
-        History { records, bytes: 0, pruned: 0, now: Timestamp(now) }
+        History { records, bytes: 0, pruned: 0, claimed: 0, now: Timestamp(now) }
     }
 
     #[test]

@@ -67,6 +67,14 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     let (state, since) =
         read(call, &args.account_id).await.map(|history| (history.state(), history.version()))?;
     let mut response = args.begin(&state)?;
+    let has_changes = !(args.create.is_empty() && args.update.is_empty() && args.destroy.is_empty());
+    if args.if_in_state.is_some()
+        && has_changes
+        && call.mailbox.has_atomic_edits()
+        && !History::claim(&call.mailbox.data(), &state).await?
+    {
+        return Err(MethodError::new("stateMismatch"));
+    }
     let account = call.account(&args.account_id).await?;
     // The email of each submission that was created, updated or destroyed.
     let mut emails = HashMap::new();
