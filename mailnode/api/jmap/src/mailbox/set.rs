@@ -240,7 +240,7 @@ impl Editor {
         self.check_free(path)?;
         self.is_outdated = true;
         let mailbox = &self.account.mailbox;
-        mailbox.rename(&self.name_of(&node.path), &self.name_of(path)).await?;
+        mailbox.rename_if(&self.name_of(&node.path), node.uid_validity(), &self.name_of(path)).await?;
         // In IMAP a subscription stays with the name; in JMAP it moves with the Mailbox. A failure here loses no mail.
         for moved in self.tree.nodes.values() {
             if moved.is_subscribed
@@ -278,7 +278,6 @@ impl Editor {
         Ok(())
     }
 
-    /// Messages that arrive after the check are deleted with the folder, and kept as deleted mail like all others.
     async fn destroy(&mut self, id: &str, with_emails: bool) -> Result<(), SetError> {
         self.refresh().await?;
         let node = self.tree.find(id).ok_or_else(SetError::not_found)?.clone();
@@ -293,7 +292,10 @@ impl Editor {
         }
         let name = self.name_of(&node.path);
         self.is_outdated = true;
-        self.account.mailbox.delete(&name).await?;
+        match self.account.mailbox.delete_if(&name, node.uid_validity(), !with_emails).await {
+            Err(error) if error.is_conflict() => return Err(SetError::new("mailboxHasEmail")),
+            result => result?,
+        }
         if node.is_subscribed {
             // Otherwise IMAP clients go on listing the name.
             let _ = self.account.mailbox.subscribe(&name, false).await;

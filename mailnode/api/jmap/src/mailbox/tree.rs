@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use quorumail_access::mailbox::{FolderKey, Mailbox, MailboxError, Rights};
-use quorumail_store::{RecordCondition, RecordWrite, mailbox_data::FOLDER_ORDER_KEY};
+use quorumail_store::{RecordCondition, RecordWrite, UidValidity, mailbox_data::FOLDER_ORDER_KEY};
 use serde_json::json;
 
 use super::snapshot::{Snapshot, Version};
@@ -92,6 +92,11 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn name(&self) -> &str {
         self.path.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// `None` for a placeholder.
+    pub(super) fn uid_validity(&self) -> Option<UidValidity> {
+        u32::try_from(self.key).ok().map(UidValidity)
     }
 
     pub(super) fn is_below(&self, path: &str) -> bool {

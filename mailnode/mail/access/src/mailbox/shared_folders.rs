@@ -5,7 +5,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use quorumail_store::{
-    AclChange, Applied, FolderId, FolderInfo, Grants, MailboxRecord, Op, Query, Reply, Rights, SpecialUse,
+    AclChange, Applied, FolderId, FolderInfo, Grants, MailboxRecord, Op, Precondition, Query, Reply, Rights,
+    SpecialUse, UidValidity,
 };
 
 use super::{
@@ -55,14 +56,30 @@ impl Mailbox {
 
     /// Deletes a folder with its messages and its ACL.
     pub async fn delete(&self, folder: &str) -> Result<(), MailboxError> {
-        let (Place { group, mailbox, .. }, name) = self.named(folder, Rights::DELETE_FOLDER).await?;
+        self.delete_if(folder, None, false).await
+    }
+
+    /// Like [`Mailbox::delete`], but fails with [`MailboxError::NonExistent`] unless the folder has the `expected`
+    /// UIDVALIDITY, and with a [conflict](MailboxError::is_conflict) if it `must_be_empty` and is not.
+    pub async fn delete_if(
+        &self,
+        folder: &str,
+        expected: Option<UidValidity>,
+        must_be_empty: bool,
+    ) -> Result<(), MailboxError> {
+        let (place, name) = self.named(folder, Rights::DELETE_FOLDER).await?;
+        let mailbox = place.mailbox;
         let acl = self.groups.directory().acl(mailbox);
-        let id = if acl.is_empty() { None } else { Some(self.folder_info(group, mailbox, name).await?.id) };
+        let FolderInfo { id, uid_validity, .. } = self.folder_info(place.group, mailbox, name).await?;
+        // Another folder may get the name between two steps.
+        let uid_validity = expected.unwrap_or(uid_validity);
+        let mut conditions = vec![Precondition::SameFolder { name: name.to_owned(), uid_validity }];
+        conditions.extend(must_be_empty.then(|| Precondition::EmptyFolder(name.to_owned())));
         self.keep_subscriptions(folder, false).await?;
         let mut begun = false;
         loop {
             let op = Op::DeleteFolder { mailbox, folder: name.to_owned() };
-            match self.propose_in(group, op, Bytes::new()).await {
+            match self.propose_if(&place, conditions.clone(), op).await {
                 Ok(Applied::More) => begun = true,
                 Ok(_) => break,
                 // Another session has finished it.
@@ -70,7 +87,7 @@ impl Mailbox {
                 Err(error) => return Err(error),
             }
         }
-        if let Some(id) = id.filter(|id| acl.iter().any(|entry| entry.folder == *id)) {
+        if acl.iter().any(|entry| entry.folder == id) {
             // Entries that stay grant nothing, since ids are not reused. The next SETACL drops them.
             drop(self.change_acl(mailbox, AclChange::Forget(vec![id])).await);
         }
@@ -80,6 +97,16 @@ impl Mailbox {
     /// Renames a folder and its children within their mailbox; they keep their ACLs. Renaming the user's own INBOX moves
     /// its messages instead.
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), MailboxError> {
+        self.rename_if(from, None, to).await
+    }
+
+    /// Like [`Mailbox::rename`], but fails with [`MailboxError::NonExistent`] unless the folder has the `expected` UIDVALIDITY.
+    pub async fn rename_if(
+        &self,
+        from: &str,
+        expected: Option<UidValidity>,
+        to: &str,
+    ) -> Result<(), MailboxError> {
         let (source, from) = self.named(from, Rights::DELETE_FOLDER).await?;
         let target = self.target(to).await?;
         let tree = self.tree_for(&target).await?;
@@ -93,8 +120,10 @@ impl Mailbox {
         if source.mailbox == self.id {
             self.keep_subscriptions(&from, true).await?;
         }
+        let same =
+            expected.map(|uid_validity| Precondition::SameFolder { name: from.to_string(), uid_validity });
         let op = Op::RenameFolder { mailbox: source.mailbox, from: from.into(), to: target.name.to_string() };
-        if self.propose_in(source.group, op, Bytes::new()).await? == Applied::More {
+        if self.propose_if(&source, Vec::from_iter(same), op).await? == Applied::More {
             self.move_rest_of_inbox(to).await?;
         }
         self.inherit(&target, &tree, false).await
