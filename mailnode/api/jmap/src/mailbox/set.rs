@@ -10,9 +10,9 @@ use quorumail_access::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{COUNTS, MAX_NAME_BYTES, Node, Tree, object, tree::write_order};
+use super::{COUNTS, MAX_NAME_BYTES, Node, Preferences, Tree, object, tree::write_order};
 use crate::{
-    account::{Account, ROLES},
+    account::{Account, AccountFolder, ROLES},
     args::{Args, MethodResult, Object, SetArgs, SetResponse, or_default},
     call::Call,
     conditional,
@@ -40,7 +40,9 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
         conditions = account.mailbox.if_folders_unchanged(account.owner.id).await?;
         account.refresh().await?;
     }
-    let editor = Editor { tree: Tree::read(&account).await?, account, is_outdated: false };
+    let preferences = Preferences::read(&account.mailbox).await?;
+    let tree = Tree::new(&account, &preferences);
+    let editor = Editor { account, preferences, tree, orders: BTreeMap::new(), is_outdated: false };
     let response = args.begin(&editor.tree.snapshot().encode())?;
     conditional::run(conditions, Box::pin(change(call, editor, args, on_destroy_remove_emails, response)))
         .await
@@ -60,6 +62,16 @@ async fn change(
         }
         response.create(creation_id, outcome);
     }
+    // The folders exist, so their creation has succeeded. The response reports the order that they have instead.
+    if let Err((ids, _)) = editor.save_orders().await {
+        for created in response.created.values_mut() {
+            if let Some(node) =
+                ids.iter().find(|id| created["id"] == id.as_str()).and_then(|id| editor.tree.find(id))
+            {
+                created["sortOrder"] = node.sort_order.into();
+            }
+        }
+    }
     let mut destroyed: Vec<String> = args.destroy.iter().map(|id| call.resolve(id)).collect();
     for (id, changes) in &args.update {
         let id = call.resolve(id);
@@ -69,6 +81,12 @@ async fn change(
             editor.update(call, &id, changes).await
         };
         response.update(&id, outcome);
+    }
+    if let Err((ids, error)) = editor.save_orders().await {
+        for id in ids {
+            response.updated.remove(&id);
+            response.update(&id, Err(error.clone().into()));
+        }
     }
     // Children first, so that one call can destroy a whole branch. A failure to read shows in each destruction.
     let _ = editor.refresh().await;
@@ -86,6 +104,7 @@ async fn change(
         };
         response.destroy(id, outcome);
     }
+    editor.is_outdated = true;
     let state = editor.refresh().await.ok().map(|()| editor.tree.snapshot().encode());
     response.finish(state.as_deref())
 }
@@ -110,10 +129,14 @@ struct Wanted {
     is_subscribed: Option<bool>,
 }
 
+/// Updates its tree in place where it can: reading all folders after each change would take quadratic time.
 struct Editor {
     account: Account,
     tree: Tree,
-    /// Whether a change may have been made since `tree` was read.
+    preferences: Preferences,
+    /// Sort orders by key that are yet to be saved. They share one record.
+    orders: BTreeMap<u64, u32>,
+    /// Whether a change may have been made that `tree` lacks.
     is_outdated: bool,
 }
 
@@ -121,10 +144,27 @@ impl Editor {
     async fn refresh(&mut self) -> Result<(), MailboxError> {
         if self.is_outdated {
             self.account.refresh().await?;
-            self.tree = Tree::read(&self.account).await?;
+            self.preferences = Preferences::read(&self.account.mailbox).await?;
+            self.tree = Tree::new(&self.account, &self.preferences);
             self.is_outdated = false;
         }
         Ok(())
+    }
+
+    /// Fails with the ids of the Mailboxes whose order was not saved.
+    async fn save_orders(&mut self) -> Result<(), (Vec<String>, MailboxError)> {
+        let orders = std::mem::take(&mut self.orders);
+        if orders.is_empty() {
+            return Ok(());
+        }
+        // The orders of folders that the tree lacks are dropped, so it must include those of other clients.
+        self.is_outdated = true;
+        let saved = match self.refresh().await {
+            Ok(()) => write_order(&self.account, &self.tree, &orders).await,
+            failed => failed,
+        };
+        self.is_outdated = true;
+        saved.map_err(|error| (orders.keys().map(|key| self.tree.id_of(*key)).collect(), error))
     }
 
     /// The name of a folder in the mailbox API.
@@ -192,6 +232,16 @@ impl Editor {
         let name = self.name_of(&wanted.path);
         self.is_outdated = true;
         self.account.mailbox.create(&name, special_use).await?;
+        if special_use.is_none()
+            && !self.tree.involves_placeholder(&wanted.path)
+            && let Ok(new) = self.account.mailbox.visible_folder(&name).await
+        {
+            let id = self.tree.id_of(new.folder.uid_validity.0.into());
+            let entry =
+                AccountFolder { id, folder: new.folder, path: new.path, role: None, rights: new.rights };
+            self.tree.insert(Node::new(&self.account, &entry, &self.preferences));
+            self.is_outdated = false;
+        }
         self.refresh().await?;
         // Without the right to look it up, its creator does not see it.
         let node = self.tree.nodes.get(&wanted.path).cloned().ok_or(MailboxError::ReadOnly)?;
@@ -200,6 +250,9 @@ impl Editor {
             self.set_preferences(&node, wanted.sort_order, Some(wanted.is_subscribed.unwrap_or(true))).await;
         let _ = self.refresh().await;
         let mut created = object(&self.tree, self.tree.find(&node.id).unwrap_or(&node), Counts::default());
+        if let Some(order) = self.orders.get(&node.key) {
+            created["sortOrder"] = (*order).into();
+        }
         if let Some(members) = created.as_object_mut() {
             members.retain(|name, value| properties.get(name) != Some(&*value));
         }
@@ -270,10 +323,11 @@ impl Editor {
             }
             self.is_outdated = true;
             self.account.mailbox.subscribe(&self.name_of(&node.path), wanted).await?;
+            self.tree.nodes.entry(node.path.clone()).and_modify(|node| node.is_subscribed = wanted);
+            self.is_outdated = false;
         }
         if let Some(wanted) = sort_order.filter(|wanted| *wanted != node.sort_order) {
-            self.is_outdated = true;
-            write_order(&self.account, &self.tree, node.key, wanted).await?;
+            self.orders.insert(node.key, wanted);
         }
         Ok(())
     }
@@ -281,7 +335,7 @@ impl Editor {
     async fn destroy(&mut self, id: &str, with_emails: bool) -> Result<(), SetError> {
         self.refresh().await?;
         let node = self.tree.find(id).ok_or_else(SetError::not_found)?.clone();
-        if self.tree.nodes.values().any(|other| other.is_below(&node.path)) {
+        if self.tree.has_children(&node) {
             return Err(SetError::new("mailboxHasChild"));
         }
         check_movable(&node)?;
@@ -300,6 +354,8 @@ impl Editor {
             // Otherwise IMAP clients go on listing the name.
             let _ = self.account.mailbox.subscribe(&name, false).await;
         }
+        self.tree.nodes.remove(&node.path);
+        self.is_outdated = self.tree.involves_placeholder(&node.path);
         Ok(())
     }
 }

@@ -1,13 +1,13 @@
 //! An account's folders as a tree of Mailbox objects, with the user's own subscriptions and sort order.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use quorumail_access::mailbox::{FolderKey, Mailbox, MailboxError, Rights};
 use quorumail_store::{RecordCondition, RecordWrite, UidValidity, mailbox_data::FOLDER_ORDER_KEY};
 use serde_json::json;
 
 use super::snapshot::{Snapshot, Version};
-use crate::account::Account;
+use crate::account::{Account, AccountFolder};
 
 /// Marks the key of a placeholder; the other bits are a hash of its path. A folder's key is its UIDVALIDITY.
 const PLACEHOLDER: u64 = 1 << 48;
@@ -30,6 +30,10 @@ pub(crate) struct Preferences {
 type Order = BTreeMap<String, BTreeMap<u64, u32>>;
 
 impl Preferences {
+    fn order_of(&self, account: &Account, key: u64) -> Option<u32> {
+        self.order.get(&account.id)?.get(&key).copied()
+    }
+
     pub(crate) async fn read(mailbox: &Mailbox) -> Result<Self, MailboxError> {
         let subscriptions = mailbox.subscriptions().await?.into_iter().collect();
         Ok(Self { subscriptions, order: read_order(mailbox).await?.0 })
@@ -43,19 +47,18 @@ async fn read_order(mailbox: &Mailbox) -> Result<(Order, u64), MailboxError> {
     Ok((serde_json::from_slice(&record.value).unwrap_or_default(), record.version))
 }
 
-/// Sets the `sortOrder` of a Mailbox, and forgets that of the account's Mailboxes that are gone.
+/// Sets the `sortOrder` of Mailboxes by key, and forgets that of the account's Mailboxes that are gone.
 pub(super) async fn write_order(
     account: &Account,
     tree: &Tree,
-    key: u64,
-    sort_order: u32,
+    changed: &BTreeMap<u64, u32>,
 ) -> Result<(), MailboxError> {
     let existing: HashSet<u64> = tree.nodes.values().map(|node| node.key).collect();
     for _ in 0..ATTEMPTS {
         let (mut order, version) = read_order(&account.mailbox).await?;
         let of_account = order.entry(account.id.clone()).or_default();
         of_account.retain(|key, _| existing.contains(key));
-        of_account.insert(key, sort_order);
+        of_account.extend(changed);
         if order.values().map(BTreeMap::len).sum::<usize>() > MAX_ORDERED {
             return Err(MailboxError::Cannot(format!("at most {MAX_ORDERED} folders can have a sortOrder")));
         }
@@ -90,6 +93,25 @@ pub(super) struct Node {
 }
 
 impl Node {
+    pub(super) fn new(account: &Account, entry: &AccountFolder, preferences: &Preferences) -> Self {
+        let key = u64::from(entry.folder.uid_validity.0);
+        let by_role = (1..).zip(ROLE_ORDER).find(|(_, role)| entry.role == Some(*role));
+        Self {
+            id: entry.id.clone(),
+            key,
+            path: entry.path.clone(),
+            folder: Some(entry.folder.id),
+            role: entry.role,
+            rights: entry.rights,
+            is_subscribed: entry.folder.subscribed || preferences.subscriptions.contains(&entry.folder.name),
+            sort_order: preferences
+                .order_of(account, key)
+                .unwrap_or(by_role.map_or(DEFAULT_ORDER, |(position, _)| position)),
+            // The activity in a folder is not for those who may only see its name.
+            mod_seq: if entry.rights.contains(Rights::READ) { entry.folder.highest_mod_seq.0 } else { 0 },
+        }
+    }
+
     pub(super) fn name(&self) -> &str {
         self.path.rsplit('/').next().unwrap_or_default()
     }
@@ -109,30 +131,16 @@ pub(crate) struct Tree {
     owner: String,
     /// By path. Every parent is there.
     pub(super) nodes: BTreeMap<String, Node>,
+    /// The paths by id.
+    paths: HashMap<String, String>,
 }
 
 impl Tree {
     pub(crate) fn new(account: &Account, preferences: &Preferences) -> Self {
-        let mut tree = Self { owner: account.owner.address.to_string(), nodes: BTreeMap::new() };
-        let order = preferences.order.get(&account.id);
-        let chosen = |key: u64| order.and_then(|order| order.get(&key)).copied();
+        let mut tree =
+            Self { owner: account.owner.address.to_string(), nodes: BTreeMap::new(), paths: HashMap::new() };
         for entry in &account.folders {
-            let key = u64::from(entry.folder.uid_validity.0);
-            let by_role = (1..).zip(ROLE_ORDER).find(|(_, role)| entry.role == Some(*role));
-            let node = Node {
-                id: entry.id.clone(),
-                key,
-                path: entry.path.clone(),
-                folder: Some(entry.folder.id),
-                role: entry.role,
-                rights: entry.rights,
-                is_subscribed: entry.folder.subscribed
-                    || preferences.subscriptions.contains(&entry.folder.name),
-                sort_order: chosen(key).unwrap_or(by_role.map_or(DEFAULT_ORDER, |(position, _)| position)),
-                // The activity in a folder is not for those who may only see its name.
-                mod_seq: if entry.rights.contains(Rights::READ) { entry.folder.highest_mod_seq.0 } else { 0 },
-            };
-            tree.nodes.insert(node.path.clone(), node);
+            tree.insert(Node::new(account, entry, preferences));
         }
         for entry in &account.folders {
             for (end, _) in entry.path.rmatch_indices('/') {
@@ -150,10 +158,10 @@ impl Tree {
                     rights: if account.is_own() { Rights::CREATE } else { Rights::NONE },
                     // A client that hides unsubscribed Mailboxes must still reach the children.
                     is_subscribed: true,
-                    sort_order: chosen(key).unwrap_or(DEFAULT_ORDER),
+                    sort_order: preferences.order_of(account, key).unwrap_or(DEFAULT_ORDER),
                     mod_seq: 0,
                 };
-                tree.nodes.insert(node.path.clone(), node);
+                tree.insert(node);
             }
         }
         tree
@@ -172,7 +180,26 @@ impl Tree {
     }
 
     pub(super) fn find(&self, id: &str) -> Option<&Node> {
-        self.nodes.values().find(|node| node.id == id)
+        self.nodes.get(self.paths.get(id)?).filter(|node| node.id == id)
+    }
+
+    /// Adds or replaces the Mailbox at a path.
+    pub(super) fn insert(&mut self, node: Node) {
+        self.paths.insert(node.id.clone(), node.path.clone());
+        self.nodes.insert(node.path.clone(), node);
+    }
+
+    pub(super) fn has_children(&self, node: &Node) -> bool {
+        self.nodes
+            .range(format!("{}/", node.path)..)
+            .next()
+            .is_some_and(|(_, next)| next.is_below(&node.path))
+    }
+
+    /// Whether creating or deleting a folder at this path may change another Mailbox.
+    pub(super) fn involves_placeholder(&self, path: &str) -> bool {
+        let mut lineage = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
+        lineage.any(|path| self.nodes.get(path).is_some_and(|node| node.folder.is_none()))
     }
 
     pub(super) fn parent(&self, node: &Node) -> Option<&Node> {

@@ -39,6 +39,12 @@ impl Mailbox {
         Ok(owners)
     }
 
+    /// One folder by name, as [`Mailbox::folders_of`] returns it.
+    pub async fn visible_folder(&self, name: &str) -> Result<VisibleFolder, MailboxError> {
+        let (place, name) = self.named(name, Rights::LOOKUP).await?;
+        Ok(VisibleFolder::new(&place, self.folder_info(place.group, place.mailbox, name).await?))
+    }
+
     /// The account of a mailbox, which may be the user's own, and its folders that the user may see. Fails with
     /// [`MailboxError::NonExistent`] if the user has no grant there.
     pub async fn folders_of(

@@ -20,6 +20,8 @@ use crate::groups::INBOX;
 const MAX_LISTED_OWNERS: usize = 1000;
 /// No further users' folders are listed once there are this many.
 const MAX_LISTED_FOLDERS: usize = 20_000;
+/// Folders that are looked up one by one, rather than by listing all.
+const MAX_LOOKUPS: usize = 16;
 /// Mailboxes that are read at a time.
 const AT_ONCE: usize = 16;
 /// A mailbox that cannot be read in this time is left out of a listing, so that the user's own folders are listed.
@@ -43,7 +45,7 @@ impl Mailbox {
     /// Creates a folder and its missing parents. They inherit the ACL of the nearest existing parent.
     pub async fn create(&self, folder: &str, special_use: Option<SpecialUse>) -> Result<(), MailboxError> {
         let target = self.target(folder).await?;
-        let tree = self.tree_for(&target).await?;
+        let tree = if self.needs_tree(&target) { self.lineage(&target).await? } else { Tree::new() };
         target.check_create(&tree)?;
         if special_use.is_some() && target.grants.is_some() {
             return Err(MailboxError::Cannot("only its owner can give a folder a special use".to_owned()));
@@ -109,7 +111,7 @@ impl Mailbox {
     ) -> Result<(), MailboxError> {
         let (source, from) = self.named(from, Rights::DELETE_FOLDER).await?;
         let target = self.target(to).await?;
-        let tree = self.tree_for(&target).await?;
+        let tree = if self.needs_tree(&target) { self.tree(&target.place).await? } else { Tree::new() };
         target.check_create(&tree)?;
         if source.mailbox != target.place.mailbox {
             let text = "a folder cannot be renamed into another mailbox; move its messages instead";
@@ -188,12 +190,28 @@ impl Mailbox {
         }
     }
 
-    /// The target's folders; empty where neither rights nor inheritance depend on them.
-    async fn tree_for(&self, target: &Target<'_>) -> Result<Tree, MailboxError> {
-        if matches!(target.place.holder, Holder::Own) && self.groups.directory().acl(self.id).is_empty() {
-            return Ok(Tree::new());
+    /// Whether rights or inheritance depend on the other folders of the target's mailbox.
+    fn needs_tree(&self, target: &Target<'_>) -> bool {
+        !matches!(target.place.holder, Holder::Own) || !self.groups.directory().acl(self.id).is_empty()
+    }
+
+    /// The target and its ancestors, as far as they exist.
+    async fn lineage(&self, target: &Target<'_>) -> Result<Tree, MailboxError> {
+        let names: Vec<&str> = parents(&target.name).chain([&*target.name]).collect();
+        if names.len() > MAX_LOOKUPS {
+            return self.tree(&target.place).await;
         }
-        self.tree(&target.place).await
+        let mut tree = Tree::new();
+        for name in names {
+            match self.folder_info(target.place.group, target.place.mailbox, name).await {
+                Ok(folder) => {
+                    tree.insert(folder.name, folder.id);
+                }
+                Err(MailboxError::NonExistent) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(tree)
     }
 
     async fn tree(&self, place: &Place) -> Result<Tree, MailboxError> {
@@ -211,7 +229,7 @@ impl Mailbox {
         if new.is_empty() || !self.groups.directory().acl(mailbox).iter().any(|entry| entry.folder == from) {
             return Ok(());
         }
-        let after = self.tree(&target.place).await?;
+        let after = self.lineage(target).await?;
         let to = new.into_iter().filter_map(|name| after.get(name).copied()).collect();
         self.change_acl(mailbox, AclChange::Inherit { from, to }).await.map_err(|error| match error {
             MailboxError::Cannot(why) => {
