@@ -219,7 +219,7 @@ async fn act_on(
     for recipient in chosen {
         match action {
             Action::Delete | Action::Bounce => done.push(recipient.address),
-            _ => changed.extend(changed_recipient(groups, &entry, origin.as_ref(), recipient, action)),
+            _ => changed.extend(changed_recipient(groups, &entry, origin.as_ref(), recipient, action, by_id)),
         }
     }
     if done.is_empty() && changed.is_empty() {
@@ -333,10 +333,15 @@ fn changed_recipient(
     origin: Option<&QueueOrigin>,
     mut recipient: QueueRecipient,
     action: Action,
+    by_id: bool,
 ) -> Option<QueueRecipient> {
     let waits_for_a_person = matches!(recipient.class, QueueClass::Held | QueueClass::Bad);
     let now = groups::now();
-    let due = entry.scheduled().map_or(now, |scheduled| scheduled.max(now));
+    // Only a retry that names the entry overrides its schedule.
+    let due = entry
+        .scheduled()
+        .filter(|_| !(by_id && action == Action::Retry))
+        .map_or(now, |scheduled| scheduled.max(now));
     match action {
         Action::Retry if !waits_for_a_person && due == now => {}
         Action::Hold if recipient.class != QueueClass::Held => {
