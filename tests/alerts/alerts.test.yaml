@@ -283,6 +283,32 @@ tests:
               runbook_url: RUNBOOKS/SendingLimitExceeded.md
       - {eval_time: 75m, alertname: SendingLimitExceeded}
 
+  - name: mail that waits where nobody looks
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_queue_recipients{namespace="mail", mailcluster="mc", pod="mc-0", class="held"}', values: '1x100'}
+      - {series: 'quorumail_screening_unforwarded_total{namespace="mail", mailcluster="mc", pod="mc-0", reason="spam"}', values: '0+1x100'}
+      - {series: 'quorumail_screening_unforwarded_total{namespace="mail", mailcluster="mc", pod="mc-0", reason="suspect"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: MailHeld}
+      - eval_time: 70m
+        alertname: MailHeld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
+            exp_annotations:
+              summary: "Mail on mail/mc has been held for an hour"
+              description: "It waits until an administrator releases or deletes it. Its senders and recipients are not notified."
+              runbook_url: RUNBOOKS/MailHeld.md
+      - {eval_time: 10m, alertname: MailNotForwarded}
+      - eval_time: 12m
+        alertname: MailNotForwarded
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
+            exp_annotations:
+              summary: "A mailbox of mail/mc that only forwards has kept mail"
+              description: "The mail could not be forwarded, and waits in a mailbox that nobody may be reading."
+              runbook_url: RUNBOOKS/MailNotForwarded.md
+
   - name: a big receiver that refuses what others take, and a small one
     interval: 1m
     input_series:

@@ -255,6 +255,21 @@ groups:
           summary: "An account of {{ $labels.namespace }}/{{ $labels.mailcluster }} exceeded its sending limit within the last hour"
           description: "Its mail is held until an administrator releases or deletes it. Its password may be stolen."
           runbook_url: RUNBOOKS/SendingLimitExceeded.md
+      - alert: MailHeld
+        expr: sum by (namespace, mailcluster) (quorumail_queue_recipients{class="held"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Mail on {{ $labels.namespace }}/{{ $labels.mailcluster }} has been held for an hour"
+          description: "It waits until an administrator releases or deletes it. Its senders and recipients are not notified."
+          runbook_url: RUNBOOKS/MailHeld.md
+      - alert: MailNotForwarded
+        expr: sum by (namespace, mailcluster) (increase(quorumail_screening_unforwarded_total{reason!="spam"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A mailbox of {{ $labels.namespace }}/{{ $labels.mailcluster }} that only forwards has kept mail"
+          description: "The mail could not be forwarded, and waits in a mailbox that nobody may be reading."
+          runbook_url: RUNBOOKS/MailNotForwarded.md
   - name: quorumail-filters
     rules:
       - alert: FilterFailing

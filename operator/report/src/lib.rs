@@ -363,6 +363,8 @@ const ALERTS: &[(&str, &str)] = &[
     ("FilterFailing", "FilterFailing"),
     ("LocalQueueStuck", "QueueStuck"),
     ("MailClusterNotReady", "MailClusterNotReady"),
+    ("MailHeld", "MailHeld"),
+    ("MailNotForwarded", "MailNotForwarded"),
     ("MailboxFull", "MailboxNearQuota"),
     ("MailboxNearQuota", "MailboxNearQuota"),
     ("MailnodeNotReady", "MailnodeNotReady"),
