@@ -1,5 +1,6 @@
 //! The parts of a message that `body` compares. RFC 5173.
 
+use mail_parser::decoders::html::add_html_token;
 use quorumail_message::mime::{self, Content, Part};
 use quorumail_text::{decode_charset, part_text};
 
@@ -80,7 +81,20 @@ fn without_markup(html: &str) -> String {
         }
         text.push_str(after);
     }
-    let entities =
-        [("&nbsp;", " "), ("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#39;", "'"), ("&amp;", "&")];
-    entities.into_iter().fold(text, |text, (entity, character)| text.replace(entity, character))
+    decode_references(&text).replace('\u{a0}', " ").replace('\u{ad}', "")
+}
+
+/// Decodes named and numeric character references, each once. HTML standard 13.1.4.
+fn decode_references(text: &str) -> String {
+    let (mut decoded, mut done) = (String::with_capacity(text.len()), 0);
+    for (start, _) in text.match_indices('&') {
+        let after_name =
+            text[start + 1..].trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '#');
+        if let Some(rest) = after_name.strip_prefix(';') {
+            decoded.push_str(&text[done..start]);
+            done = text.len() - rest.len();
+            add_html_token(&mut decoded, &text.as_bytes()[start..done], false);
+        }
+    }
+    decoded + &text[done..]
 }

@@ -356,3 +356,17 @@ proptest! {
         prop_assert_eq!(result.is_empty(), backtracking_match(&pattern, &value));
     }
 }
+
+#[test]
+fn body_text_decodes_each_character_reference_once() {
+    for (html, text) in [
+        ("K&ouml;ln K&#246;ln K&#xF6;ln", "Köln Köln Köln"),
+        ("5&nbsp;&euro;&#160;Rech&shy;nung", "5 € Rechnung"),
+        ("&amp;ouml; &lt;b&gt;", "&ouml; <b>"),
+        ("R&D &; &#; &nothing; &é", "R&D &; &#; &nothing; &é"),
+    ] {
+        let message = Some(format!("Content-Type: text/html; charset=utf-8\r\n\r\n<p>{html}</p>\r\n"));
+        let rule = format!(r#"if body :text :contains "{text}" {{ fileinto "hit"; }}"#);
+        assert_eq!(World { message, ..World::default() }.actions(&[&rule]), "hit", "{html}");
+    }
+}
