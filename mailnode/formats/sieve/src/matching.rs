@@ -12,7 +12,7 @@ const COMPARISON_WORK: usize = 64;
 /// Bytes that a substring search handles for one unit of work.
 const SEARCHED_BYTES_PER_WORK: usize = 8;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Comparator {
     Octet,
     AsciiCasemap,
@@ -27,12 +27,19 @@ impl Comparator {
 
     fn normalize<'a>(self, text: &'a str, budget: &mut Budget) -> Result<Cow<'a, str>, String> {
         let is_slow = self == Self::UnicodeCasemap && !text.is_ascii();
-        budget.spend(if is_slow { text.len() * 8 } else { text.len() / SEARCHED_BYTES_PER_WORK })?;
+        if self != Self::Octet {
+            budget.spend(if is_slow { text.len() * 8 } else { text.len() / SEARCHED_BYTES_PER_WORK })?;
+        }
         Ok(match self {
             Self::Octet | Self::AsciiNumeric => text.into(),
             Self::AsciiCasemap => text.to_ascii_uppercase().into(),
             Self::UnicodeCasemap => quorumail_text::fold(text).into(),
         })
+    }
+
+    /// The texts in a form in which [`Comparator::Octet`] compares them as this one does, unless this one is numeric.
+    pub(crate) fn fold_all(self, texts: &[String], budget: &mut Budget) -> Result<Vec<String>, String> {
+        texts.iter().map(|text| self.normalize(text, budget).map(Cow::into_owned)).collect()
     }
 
     /// Orders normalized strings.

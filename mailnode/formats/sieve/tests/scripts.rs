@@ -370,3 +370,16 @@ fn body_text_decodes_each_character_reference_once() {
         assert_eq!(World { message, ..World::default() }.actions(&[&rule]), "hit", "{html}");
     }
 }
+
+#[test]
+fn a_thousand_body_tests_fold_the_text_once() {
+    let text = "Grüße aus Köln\r\n".repeat(11_000);
+    let message = Some(format!("Content-Type: text/plain; charset=utf-8\r\n\r\n{text}"));
+    let rule = |comparator: &str, key: &str| {
+        format!(r#"if body :comparator "i;{comparator}" :text :contains "{key}" {{ fileinto "{key}"; }}"#)
+    };
+    let mut rules: Vec<_> =
+        (0..1000).map(|number| rule("unicode-casemap", &format!("word{number}"))).collect();
+    rules.extend([rule("unicode-casemap", "KÖLN"), rule("octet", "grüße"), rule("octet", "Grüße")]);
+    assert_eq!(World { message, ..World::default() }.actions(&[&rules.concat()]), "KÖLN, Grüße");
+}

@@ -11,7 +11,7 @@ use crate::{
     addresses::{self, AddressPart},
     body, date,
     limits::MAX_DUPLICATE_TESTS,
-    matching::{MatchType, find_match},
+    matching::{Comparator, MatchType, find_match},
     outcome::{DuplicateCheck, TrackingKey},
     script::{BodyTransform, Comparison, DuplicateId, Fields, Source, Test},
     strings::Text,
@@ -20,14 +20,14 @@ use crate::{
 /// Header fields that a script sees.
 const MAX_FIELDS: usize = 10_000;
 /// Decoded bodies that a run keeps for later tests.
-const MAX_CACHED_BODIES: usize = 4;
+const MAX_CACHED_BODIES: usize = 6;
 /// The work of decoding, for each byte of a header field.
 const DECODING_WORK: usize = 4;
 
 /// The raw values of the header fields, by their names in lower case.
 pub(super) type FieldIndex<'a> = HashMap<Vec<u8>, Vec<&'a [u8]>>;
-/// By the transform's name and content types.
-pub(super) type BodyCache = HashMap<(&'static str, Vec<String>), Rc<[String]>>;
+/// By the transform's name and content types, and the comparator that has folded the text.
+pub(super) type BodyCache = HashMap<(&'static str, Vec<String>, Comparator), Rc<[String]>>;
 
 pub(super) fn index_fields(message: &[u8]) -> FieldIndex<'_> {
     let mut index = FieldIndex::new();
@@ -115,6 +115,18 @@ impl<'a> Run<'a> {
 
     fn compare(&mut self, comparison: &Comparison) -> Result<bool, String> {
         let Comparison { source, comparator, match_type, keys } = comparison;
+        if let Source::Body(transform) = source
+            && matches!(comparator, Comparator::AsciiCasemap | Comparator::UnicodeCasemap)
+            && *match_type != MatchType::Regex
+        {
+            // Folding costs far more than searching, so all tests share the folded text.
+            let values = self.body(transform, *comparator)?;
+            let keys = self.expand_all(keys)?;
+            let keys = comparator.fold_all(&keys, &mut self.budget)?;
+            return Ok(
+                find_match((Comparator::Octet, *match_type), &values, &keys, &mut self.budget)?.is_some()
+            );
+        }
         let values = self.values(source, matches!(match_type, MatchType::Count(_)))?;
         let mut keys = self.expand_all(keys)?;
         if matches!(source, Source::Flags(_)) {
@@ -135,7 +147,7 @@ impl<'a> Run<'a> {
 
     fn values(&mut self, source: &Source, for_count: bool) -> Result<Rc<[String]>, String> {
         let values: Vec<String> = match source {
-            Source::Body(transform) => return self.body(transform),
+            Source::Body(transform) => return self.body(transform, Comparator::Octet),
             Source::Header(fields) => self.field_values(fields)?.into_iter().map(decode_header).collect(),
             Source::Address(fields, part) => {
                 let values = self.field_values(fields)?;
@@ -210,21 +222,22 @@ impl<'a> Run<'a> {
         date::part(&self.expand(part)?, instant, zone).map(Some)
     }
 
-    fn body(&mut self, transform: &BodyTransform) -> Result<Rc<[String]>, String> {
+    fn body(&mut self, transform: &BodyTransform, comparator: Comparator) -> Result<Rc<[String]>, String> {
         let key = match transform {
-            BodyTransform::Raw => ("raw", Vec::new()),
-            BodyTransform::Text => ("text", vec!["text".to_owned()]),
-            BodyTransform::Content(types) => ("content", self.expand_all(types)?),
+            BodyTransform::Raw => ("raw", Vec::new(), comparator),
+            BodyTransform::Text => ("text", vec!["text".to_owned()], comparator),
+            BodyTransform::Content(types) => ("content", self.expand_all(types)?, comparator),
         };
         if let Some(parts) = self.bodies.get(&key) {
             return Ok(Rc::clone(parts));
         }
         let message = self.input.message;
         self.budget.spend(message.len() / 4 + 1000 * key.1.len())?;
-        let parts: Rc<[String]> = match key.0 {
-            "raw" => body::raw(message).into(),
-            kind => body::content(message, &key.1, kind == "text").into(),
+        let parts = match key.0 {
+            "raw" => body::raw(message),
+            kind => body::content(message, &key.1, kind == "text"),
         };
+        let parts: Rc<[String]> = comparator.fold_all(&parts, &mut self.budget)?.into();
         if self.bodies.len() < MAX_CACHED_BODIES {
             self.bodies.insert(key, Rc::clone(&parts));
         }
