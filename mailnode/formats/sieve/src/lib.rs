@@ -19,6 +19,7 @@ mod run;
 mod script;
 mod strings;
 mod syntax;
+mod upload;
 pub mod vacation;
 
 pub use compile::compile;
@@ -29,6 +30,7 @@ pub use limits::{
 pub use outcome::{DuplicateCheck, FileInto, Outcome, TrackingKey};
 pub use run::{Folder, Input, run};
 pub use script::Script;
+pub use upload::compile_upload;
 
 /// The capabilities that `require` accepts.
 pub const EXTENSIONS: &[&str] = &[

@@ -5,7 +5,8 @@ use std::collections::{HashMap, HashSet};
 use proptest::prelude::*;
 use quorumail_message::{Address, headers, mime};
 use quorumail_sieve::{
-    EXTENSIONS, Folder, Input, MAX_SCRIPT_BYTES, Outcome, RunError, Script, TrackingKey, compile, run,
+    EXTENSIONS, Folder, Input, MAX_SCRIPT_BYTES, Outcome, RunError, Script, TrackingKey, compile,
+    compile_upload, run,
     vacation::{ReplyHeader, Vacation},
 };
 
@@ -382,4 +383,43 @@ fn a_thousand_body_tests_fold_the_text_once() {
         (0..1000).map(|number| rule("unicode-casemap", &format!("word{number}"))).collect();
     rules.extend([rule("unicode-casemap", "KÖLN"), rule("octet", "grüße"), rule("octet", "Grüße")]);
     assert_eq!(World { message, ..World::default() }.actions(&[&rules.concat()]), "KÖLN, Grüße");
+}
+
+#[test]
+fn folder_names_of_other_servers_are_found_and_an_exact_name_wins() {
+    let folders = ["INBOX", "INBOX/Sub", "Sub", "Work", "Work/2024", "a.b", "a/b"]
+        .map(|name| Folder { name: name.to_owned(), special_use: None });
+    for (name, found) in [
+        ("INBOX.Work", Some("Work")),
+        ("inbox/Work", Some("Work")),
+        ("INBOX.Work.2024", Some("Work/2024")),
+        ("Work.2024", Some("Work/2024")),
+        ("INBOX.Sub", Some("INBOX/Sub")),
+        ("a.b", Some("a.b")),
+        ("INBOX.", None),
+        ("Other.Work", None),
+    ] {
+        assert!(Folder::is_ambiguous(name));
+        assert_eq!(Folder::find(&folders, name).map(|folder| folder.name.as_str()), found, "{name}");
+        assert_eq!(
+            script(&format!("fileinto {name:?};")).missing_folder(&folders).is_some(),
+            found.is_none()
+        );
+    }
+    assert_eq!(actions(r#"if mailboxexists "INBOX.Spam" { fileinto "hit"; }"#), "hit");
+}
+
+#[test]
+fn a_command_that_cannot_succeed_is_refused_at_upload_but_a_stored_script_still_compiles() {
+    let source = |command: &str| format!("require {EXTENSIONS:?};\nif true {{\n{command}\n}}");
+    for (command, cause) in [
+        ("include :global \"spam\";", "no global scripts"),
+        ("fileinto \"#users/bob@example.org/INBOX\";", "own folders"),
+        ("fileinto :create \"#lists/news@example.org\";", "own folders"),
+    ] {
+        let error = compile_upload(&source(command)).unwrap_err();
+        assert!(error.line == 3 && error.message.contains(cause), "{error}");
+        compile(&source(command)).unwrap();
+    }
+    compile_upload(&source("include :global :optional \"spam\"; fileinto \"#usersgroup\";")).unwrap();
 }

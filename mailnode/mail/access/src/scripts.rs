@@ -242,7 +242,8 @@ async fn check(name: &str, script: &str) -> Result<(), ScriptError> {
     check_name(name)?;
     check_size(script.len() as u64)?;
     let source = script.to_owned();
-    let compiled = tokio::task::spawn_blocking(move || quorumail_sieve::compile(&source).map(drop)).await;
+    let compiled =
+        tokio::task::spawn_blocking(move || quorumail_sieve::compile_upload(&source).map(drop)).await;
     Ok(compiled.map_err(|_| ScriptError::Unavailable)??)
 }
 

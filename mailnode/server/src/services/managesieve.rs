@@ -78,7 +78,8 @@ impl Scripts for UserScripts {
 
     async fn check(&self, text: &str) -> Result<(), Failure> {
         let text = text.to_owned();
-        let compiled = tokio::task::spawn_blocking(move || quorumail_sieve::compile(&text).map(drop)).await;
+        let compiled =
+            tokio::task::spawn_blocking(move || quorumail_sieve::compile_upload(&text).map(drop)).await;
         compiled
             .map_err(|_| failure(ScriptError::Unavailable))?
             .map_err(|error| failure(ScriptError::Invalid(error)))

@@ -585,7 +585,11 @@ fn judge_mailbox(
 
 /// Removes a Sieve script that does not compile, so that the mailbox's other changes are applied, and returns the condition.
 fn remove_invalid_script(mailbox: &mut DesiredMailbox) -> Option<Observed> {
-    let error = quorumail_sieve::compile(&mailbox.sieve).err()?;
+    let error = quorumail_sieve::compile_upload(&mailbox.sieve).err()?;
+    if quorumail_sieve::compile(&mailbox.sieve).is_ok() {
+        let message = format!("spec.sieve is applied, but one of its commands always fails: {error}");
+        return Some(Observed::no(kind::READY, reason::INVALID_SIEVE, message));
+    }
     mailbox.sieve.clear();
     Some(Observed::no(kind::READY, reason::INVALID_SIEVE, format!("spec.sieve is not applied: {error}")))
 }

@@ -6,7 +6,7 @@ use jiff::{Timestamp, tz::Offset};
 use quorumail_message::headers;
 use quorumail_text::{decode_charset, decode_header};
 
-use super::Run;
+use super::{Folder, Run};
 use crate::{
     addresses::{self, AddressPart},
     body, date,
@@ -60,14 +60,16 @@ impl<'a> Run<'a> {
             }
             Test::MailboxExists(names) => {
                 self.budget.spend(names.len() * folders.len())?;
-                self.expand_all(names)?.iter().all(|name| folders.iter().any(|folder| folder.is_named(name)))
+                self.expand_all(names)?.iter().all(|name| Folder::find(folders, name).is_some())
             }
             Test::SpecialUseExists { folder, uses } => {
                 self.budget.spend(uses.len() * folders.len())?;
                 let name = self.expand_optional(folder.as_ref())?;
-                let named =
-                    folders.iter().filter(|folder| name.as_ref().is_none_or(|name| folder.is_named(name)));
-                self.expand_all(uses)?.iter().all(|wanted| named.clone().any(|folder| folder.has_use(wanted)))
+                let named = match name {
+                    Some(name) => Folder::find(folders, &name).map(std::slice::from_ref).unwrap_or_default(),
+                    None => folders,
+                };
+                self.expand_all(uses)?.iter().all(|wanted| named.iter().any(|folder| folder.has_use(wanted)))
             }
             Test::Duplicate { handle, id, seconds, last } => self.duplicate(handle, id, *seconds, *last)?,
             Test::Compare(comparison) => self.compare(comparison)?,

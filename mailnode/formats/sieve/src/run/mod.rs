@@ -54,10 +54,32 @@ impl Folder {
         }
     }
 
+    /// The folder that a script means. If none has exactly this name, the name is read as on Dovecot, Courier and Cyrus
+    /// servers, which may have `.` between levels and all folders below INBOX.
+    pub fn find<'a>(folders: &'a [Self], name: &str) -> Option<&'a Self> {
+        let named = |name: &str| folders.iter().find(|folder| folder.is_named(name));
+        named(name).or_else(|| {
+            let with_slashes = name.replace('.', "/");
+            named(&with_slashes)
+                .or_else(|| named(below_inbox(name)?))
+                .or_else(|| named(below_inbox(&with_slashes)?))
+        })
+    }
+
+    /// Whether [`Folder::find`] may return a folder with another name.
+    pub fn is_ambiguous(name: &str) -> bool {
+        name.contains('.') || below_inbox(name).is_some()
+    }
+
     /// Whether it has this special-use attribute.
     pub fn has_use(&self, attribute: &str) -> bool {
         self.special_use.is_some_and(|own| own.eq_ignore_ascii_case(attribute))
     }
+}
+
+fn below_inbox(name: &str) -> Option<&str> {
+    let (first, rest) = name.split_once(['.', '/'])?;
+    first.eq_ignore_ascii_case("INBOX").then_some(rest)
 }
 
 /// Runs scripts, given with their names, for one message. Each further script runs only if those before it have neither

@@ -10,7 +10,7 @@ use quorumail_access::{
     data::MailboxData,
     groups::{CommandFailure, Groups},
 };
-use quorumail_sieve::{Folder, Input, MAX_INCLUDED_SCRIPTS, Outcome, Script, TrackingKey};
+use quorumail_sieve::{FileInto, Folder, Input, MAX_INCLUDED_SCRIPTS, Outcome, Script, TrackingKey};
 use quorumail_store::{
     MailboxRecord, Query, Reply, SpecialUse, StoredRecord,
     mailbox_data::{ACTIVE_SCRIPT_KEY, SCRIPT_PREFIX},
@@ -55,7 +55,7 @@ impl Program {
     }
 }
 
-/// The outcome of the scripts as they are now. `:specialuse` is resolved to folder names.
+/// The outcome of the scripts as they are now. `:specialuse` and the names of other servers are resolved to folders.
 pub(super) async fn evaluate(
     groups: &Groups,
     data: &MailboxData,
@@ -71,12 +71,17 @@ pub(super) async fn evaluate(
         program.folders = folders(groups, mailbox, timeout).await?;
     }
     let mut outcome = run_with_duplicates(Arc::new(program), data, delivery).await?;
-    if outcome.copies.iter().any(|copy| copy.special_use.is_some()) {
+    let needs_folders = |copy: &FileInto| {
+        copy.special_use.is_some() || copy.folder.as_deref().is_some_and(Folder::is_ambiguous)
+    };
+    if outcome.copies.iter().any(needs_folders) {
         let folders = folders(groups, mailbox, timeout).await?;
         for copy in &mut outcome.copies {
             let has_use =
                 |folder: &&Folder| copy.special_use.as_ref().is_some_and(|wanted| folder.has_use(wanted));
-            if let Some(folder) = folders.iter().find(has_use) {
+            if let Some(folder) =
+                folders.iter().find(has_use).or_else(|| Folder::find(&folders, copy.folder.as_deref()?))
+            {
                 copy.folder = Some(folder.name.clone());
             }
         }
