@@ -69,6 +69,15 @@ pub struct FailedRecipient {
     pub is_reply: bool,
 }
 
+impl FailedRecipient {
+    /// A local reason that is not ASCII, such as that of a Sieve script. Only the text part can hold it.
+    fn unicode_reason(&self) -> Option<String> {
+        let printable = |c: char| if c.is_control() { ' ' } else { c };
+        (!self.is_reply && !self.diagnostic.is_ascii())
+            .then(|| self.diagnostic.chars().take(MAX_DIAGNOSTIC).map(printable).collect())
+    }
+}
+
 /// What a report tells.
 #[derive(Debug, Clone)]
 pub struct Report<'a> {
@@ -220,7 +229,8 @@ impl Report<'_> {
             if let Some(host) = &recipient.remote_mta {
                 line(out, &format!("    The host {} said:", plain(host)));
             }
-            folded(out, "    ", &plain(&recipient.diagnostic), "    ");
+            let diagnostic = recipient.unicode_reason().unwrap_or_else(|| plain(&recipient.diagnostic));
+            folded(out, "    ", &diagnostic, "    ");
         }
     }
 
@@ -248,7 +258,11 @@ impl Report<'_> {
             }
             // RFC 3464 2.3.6: the type says whose words these are.
             let kind = if recipient.is_reply { "smtp" } else { "x-quorumail" };
-            folded(out, &format!("Diagnostic-Code: {kind}; "), &plain(&recipient.diagnostic), "\t");
+            let diagnostic = match recipient.unicode_reason() {
+                Some(_) => format!("{} the reason is in the first part of this report", recipient.status),
+                None => plain(&recipient.diagnostic),
+            };
+            folded(out, &format!("Diagnostic-Code: {kind}; "), &diagnostic, "\t");
             if let Action::Delayed { until_millis } = form.action {
                 line(out, &format!("Will-Retry-Until: {}", rfc5322_date(until_millis)));
             }

@@ -15,6 +15,7 @@ mod limits;
 mod matching;
 mod outcome;
 mod posix_regex;
+mod reason;
 mod run;
 mod script;
 mod strings;
@@ -28,6 +29,7 @@ pub use limits::{
     MAX_COPIES, MAX_DUPLICATE_TESTS, MAX_INCLUDED_SCRIPTS, MAX_NESTING, MAX_REDIRECTS, MAX_SCRIPT_BYTES,
 };
 pub use outcome::{DuplicateCheck, FileInto, Outcome, TrackingKey};
+pub use reason::ascii_reason;
 pub use run::{Folder, Input, run};
 pub use script::Script;
 pub use upload::compile_upload;

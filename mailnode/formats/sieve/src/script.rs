@@ -61,7 +61,11 @@ pub(crate) enum CommandKind {
         address: Text,
         copy: bool,
     },
-    Reject(Text),
+    Reject {
+        reason: Text,
+        /// `ereject`, which prefers an SMTP reply to the exact reason (RFC 5429 2.1).
+        as_ascii: bool,
+    },
     Vacation(Box<VacationCommand>),
     Set {
         variable: Variable,

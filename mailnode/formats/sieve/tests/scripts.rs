@@ -423,3 +423,10 @@ fn a_command_that_cannot_succeed_is_refused_at_upload_but_a_stored_script_still_
     }
     compile_upload(&source("include :global :optional \"spam\"; fileinto \"#usersgroup\";")).unwrap();
 }
+
+#[test]
+fn reject_keeps_its_reason_and_ereject_spells_it_in_ascii() {
+    assert_eq!(actions(r#"reject "Grüße";"#), "reject Grüße");
+    assert_eq!(actions(r#"ereject "Grüße – Ärger, désolé";"#), "reject Gruesse - Aerger, desole");
+    assert_eq!(actions(r#"ereject "Нет, 1";"#), "reject ");
+}

@@ -44,7 +44,10 @@ impl Compiler {
                 copy: arguments.flag("copy"),
                 address: self.checked(arguments.string("an address")?, addresses::parse_one)?,
             },
-            "reject" | "ereject" => CommandKind::Reject(self.text(arguments.string("a reason")?)?),
+            "reject" | "ereject" => CommandKind::Reject {
+                reason: self.text(arguments.string("a reason")?)?,
+                as_ascii: name == "ereject",
+            },
             "vacation" => CommandKind::Vacation(Box::new(self.vacation(&mut arguments)?)),
             "set" => self.set(&mut arguments)?,
             "setflag" => self.change_flags(FlagChange::Set, &mut arguments)?,

@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::{
-    addresses, flags,
+    addresses, ascii_reason, flags,
     limits::{MAX_COPIES, MAX_REDIRECTS},
     outcome::{FileInto, Outcome},
     script::{FlagChange, Store, VacationCommand},
@@ -67,7 +67,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) fn reject(&mut self, reason: &Text) -> Result<(), String> {
+    pub(super) fn reject(&mut self, reason: &Text, as_ascii: bool) -> Result<(), String> {
         let Outcome { copies, redirects, has_denied_redirect, reject, vacation, .. } = &self.outcome;
         let has_redirect = *has_denied_redirect || !redirects.is_empty();
         if !copies.is_empty() || has_redirect || reject.is_some() || vacation.is_some() {
@@ -75,7 +75,8 @@ impl Run<'_> {
                 "reject cannot be combined with keep, fileinto, redirect, vacation or reject".to_owned()
             );
         }
-        self.outcome.reject = Some(self.expand(reason)?);
+        let reason = self.expand(reason)?;
+        self.outcome.reject = Some(if as_ascii { ascii_reason(&reason) } else { reason });
         self.implicit_keep = false;
         Ok(())
     }

@@ -203,7 +203,7 @@ impl<'a> Run<'a> {
             }
             CommandKind::Store(store) => self.store(store),
             CommandKind::Redirect { address, copy } => self.redirect(address, *copy),
-            CommandKind::Reject(reason) => self.reject(reason),
+            CommandKind::Reject { reason, as_ascii } => self.reject(reason, *as_ascii),
             CommandKind::Vacation(vacation) => self.vacation(vacation),
             CommandKind::Set { variable, modifiers, value } => self.set(variable, modifiers, value),
             CommandKind::Flags { change, variable, flags } => {

@@ -10,7 +10,7 @@ use quorumail_access::{
 use quorumail_authentication::suspect;
 use quorumail_message::{Address, headers};
 use quorumail_screening::{Verdict, policy::Cause};
-use quorumail_sieve::{DuplicateCheck, FileInto, Outcome, vacation::Vacation};
+use quorumail_sieve::{DuplicateCheck, FileInto, Outcome, ascii_reason, vacation::Vacation};
 use quorumail_store::{Directory, Forwarding, MailboxRecord};
 
 use super::{
@@ -32,7 +32,7 @@ pub(crate) struct Plan {
     pub(crate) is_limited: bool,
     /// The targets that were to get the only copy of a message that must not leave the cluster.
     pub(crate) restricted: Option<(Vec<Address>, Restriction)>,
-    /// One line of ASCII. There are no other actions then.
+    /// One line. There are no other actions then.
     pub(crate) reject: Option<String>,
     pub(crate) reply: Option<Reply>,
     pub(crate) duplicate_checks: Vec<DuplicateCheck>,
@@ -105,11 +105,12 @@ impl Plan {
     }
 
     /// Whether at most one command changes what users see. Anything more needs the queue, whose retries have the same
-    /// command ids.
+    /// command ids. So does a reason that only a DSN can carry, because it is not ASCII (RFC 5429 2.2).
     pub(crate) fn is_single_step(&self) -> bool {
         self.copies.len() <= 1
             && self.redirects.is_empty()
             && self.reply.is_none()
+            && self.reject.as_deref().is_none_or(str::is_ascii)
             && self.restricted.is_none()
     }
 
@@ -152,6 +153,9 @@ impl Plan {
                 self.restricted.get_or_insert((Vec::new(), Restriction::Suspect)).0.extend(targets);
             }
             self.keep();
+        }
+        if in_dialogue && self.reject.is_some() && forbids_notice(delivery).is_some() {
+            self.reject = self.reject.as_deref().map(|reason| reply_text(&ascii_reason(reason)));
         }
         if self.reject.is_some()
             && !in_dialogue
@@ -251,10 +255,10 @@ fn fails_authentication(message: &[u8]) -> bool {
         && ["dmarc=fail", "spf=fail smtp.mailfrom", "spf=softfail smtp.mailfrom"].into_iter().any(has)
 }
 
-/// A script's reason as the text of an SMTP reply. RFC 5429 2.1.1: it must be ASCII.
+/// A script's reason as the text of an SMTP reply or a DSN.
 fn reply_text(reason: &str) -> String {
     let line = reason.split_whitespace().collect::<Vec<_>>().join(" ");
-    let printable = |c: char| if c == ' ' || c.is_ascii_graphic() { c } else { '?' };
+    let printable = |c: char| if c.is_control() { '?' } else { c };
     match line.as_str() {
         "" => "rejected by the recipient".to_owned(),
         line => line.chars().take(MAX_REASON_CHARS).map(printable).collect(),
@@ -266,8 +270,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_becomes_one_short_line_of_ascii() {
-        assert_eq!(reply_text("No,\r\n250 thanks \u{1b}é\r\n"), "No, 250 thanks ??");
+    fn a_reason_becomes_one_short_line() {
+        assert_eq!(reply_text("No,\r\n250 thanks \u{1b}é\r\n"), "No, 250 thanks ?é");
         assert_eq!(reply_text(" \r\n"), "rejected by the recipient");
         assert_eq!(reply_text(&"x".repeat(1000)).len(), MAX_REASON_CHARS);
     }
