@@ -13,6 +13,12 @@ use crate::{
 
 /// Deeper elements are left out; their text stays.
 const MAX_DEPTH: usize = 200;
+/// More inline elements directly within each other are taken to lack their end tags, and are flattened.
+const MAX_INLINE_DEPTH: usize = 32;
+/// The same at the end of a paragraph that lacks its own end tag.
+const MAX_CARRIED_OVER: usize = 8;
+/// Formatting elements that stay in effect after flattening.
+const MAX_REOPENED: usize = 6;
 /// Most tokens that are read, including those that produce no output.
 const MAX_TOKENS: usize = 400_000;
 /// After this many rescans in a part, no text is joined to the one before it. The parser joins texts even across tags,
@@ -82,12 +88,23 @@ fn is_table_part(name: &str) -> bool {
     name == "tr" || TABLE_PARTS.contains(&name)
 }
 
+#[derive(Clone)]
 struct OpenElement {
     name: &'static str,
+    is_block: bool,
     /// What the parser's copy of it would cost; 0 unless it is a formatting element.
     copy_cost: usize,
+    /// Its start tag; empty unless it is a formatting element.
+    markup: String,
     /// Where it starts in the output, if it is an outermost quotation that follows other content.
     quote_start: Option<usize>,
+}
+
+impl OpenElement {
+    /// Whether both have the same name and the same attributes, with any values.
+    fn overrides(&self, outer: &Self) -> bool {
+        self.markup.split('"').step_by(2).eq(outer.markup.split('"').step_by(2))
+    }
 }
 
 struct Writer<'a> {
@@ -130,6 +147,9 @@ impl Writer<'_> {
             return;
         }
         self.close_implied(name);
+        if self.inline_depth() > MAX_INLINE_DEPTH {
+            self.flatten();
+        }
         if self.open.len() >= MAX_DEPTH {
             return;
         }
@@ -144,7 +164,8 @@ impl Writer<'_> {
         let is_formatting = policy::FORMATTING.contains(&name);
         // The parser may close and reopen the formatting elements at this tag, and again at its end tag.
         let copies: usize = self.open.iter().map(|element| element.copy_cost).sum();
-        let may_copy = policy::BLOCKS.contains(&name) || name == "a";
+        let is_block = policy::BLOCKS.contains(&name);
+        let may_copy = is_block || name == "a";
         if !self.budget.spend(cost + if may_copy { 2 * copies } else { 0 }) {
             return;
         }
@@ -159,7 +180,9 @@ impl Writer<'_> {
         if !VOID.contains(&name) {
             self.open.push(OpenElement {
                 name,
+                is_block,
                 copy_cost: if is_formatting { cost } else { 0 },
+                markup: if is_formatting { markup } else { String::new() },
                 quote_start,
             });
         }
@@ -196,6 +219,34 @@ impl Writer<'_> {
         {
             // The parser closes the paragraph, and carries its formatting over.
             self.open.remove(position);
+            if self.inline_depth() > MAX_CARRIED_OVER {
+                self.html.push_str("</p>");
+                self.flatten();
+            }
+        }
+    }
+
+    /// The open elements within the innermost block.
+    fn inline_depth(&self) -> usize {
+        self.open.iter().rev().take_while(|element| !element.is_block).count()
+    }
+
+    /// Closes those elements, and reopens the innermost formatting that no other overrides. Otherwise each line of a
+    /// message that never closes its `<font>` would cost as much as all lines before it.
+    fn flatten(&mut self) {
+        let first = self.open.len() - self.inline_depth();
+        let mut effective: Vec<OpenElement> = Vec::new();
+        for element in self.open[first..].iter().rev().filter(|element| element.copy_cost > 0) {
+            if effective.len() < MAX_REOPENED && !effective.iter().any(|inner| inner.overrides(element)) {
+                effective.push(element.clone());
+            }
+        }
+        self.close_from(first);
+        for element in effective.into_iter().rev() {
+            if self.budget.spend(element.copy_cost) {
+                self.html.push_str(&element.markup);
+                self.open.push(element);
+            }
         }
     }
 

@@ -227,3 +227,21 @@ fn huge_and_deeply_nested_mail_is_cut_to_a_bounded_document() {
     let rendered = text(&">>>>>>>>>>>> a@b.c\n\n".repeat(200_000), TextFormat::Fixed);
     assert!(rendered.is_truncated && rendered.html.len() < 12 << 20);
 }
+
+#[test]
+fn mail_that_never_closes_its_inline_elements_is_shown_whole() {
+    for (line, separator) in [
+        ("<p><font face=\"Arial\">line", "<p>"),
+        ("<p><font color=\"#000N\"><b><i>line", "<p>"),
+        ("<p><span>line", "<p>"),
+        ("<font size=2><p>line</p>", "<p>"),
+        ("<font size=2>line<br>", "<br>"),
+    ] {
+        let lines: String = (100..600).map(|number| line.replace('N', &number.to_string())).collect();
+        let rendered = html(&format!("<u>{lines}"));
+        let shown = body(&rendered);
+        assert!(!rendered.is_truncated, "{line}");
+        assert_eq!((shown.matches("line").count(), shown.matches(separator).count()), (500, 500), "{line}");
+        assert!(shown.rfind("</u>") > shown.rfind("line"), "the outer formatting is lost: {line}");
+    }
+}
