@@ -5,13 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorumail_access::groups;
 use quorumail_authentication as authentication;
-use quorumail_message::{Address, headers, list};
+use quorumail_message::{Address, headers};
 use quorumail_store::{
     CommandId, ListRecord, MailboxRecord, QueueEntry, QueueId, QueueRecipient, SubscriberChange,
 };
 
 use crate::{
-    Incoming, ListFailure, Lists, derive, link, policy,
+    Incoming, ListFailure, Lists, bounce, derive, link, policy,
     token::{self, Origin},
 };
 
@@ -70,7 +70,7 @@ impl Lists {
         token: &str,
         incoming: &Incoming<'_>,
     ) -> Result<(), ListFailure> {
-        if !list::is_permanent_failure(&incoming.body) {
+        if !bounce::is_permanent(&incoming.body, incoming.reverse_path.is_none()) {
             return Ok(());
         }
         let remembered = self.subscribers(record).await?;

@@ -5,6 +5,7 @@
 //! fields that [`Lists::personal`] prepends when they are sent. Accepting and delivering mail is left to
 //! `quorumail-pipeline`. RFC 2369 (list fields), RFC 8058 (one-click unsubscription).
 
+mod bounce;
 mod copies;
 pub mod link;
 pub mod metrics;
