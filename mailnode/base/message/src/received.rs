@@ -39,6 +39,14 @@ impl Received<'_> {
 
     /// As [`Received::to_header`]; `smtputf8` says whether MAIL had that parameter (RFC 6531 3.7.3).
     pub fn to_header_with(&self, smtputf8: bool) -> String {
+        self.to_header_from(None, smtputf8)
+    }
+
+    /// As [`Received::to_header_with`], with the client's name from DNS (`TCP-info` in RFC 5321 4.4).
+    pub fn to_header_from(&self, client_name: Option<&str>, smtputf8: bool) -> String {
+        let name: String = client_name
+            .map(|name| name.chars().take(MAX_HELO).map(helo_character).chain([' ']).collect())
+            .unwrap_or_default();
         let helo: String = self.helo.chars().take(MAX_HELO).map(helo_character).collect();
         let helo = if helo.is_empty() { "unknown".to_owned() } else { helo };
         let literal = match self.remote.to_canonical() {
@@ -48,7 +56,7 @@ impl Received<'_> {
         };
         let id: String = self.id.chars().filter(char::is_ascii_alphanumeric).collect();
         let mut field = format!(
-            "Received: from {helo} ([{literal}])\r\n\tby {} with {} id {id}",
+            "Received: from {helo} ({name}[{literal}])\r\n\tby {} with {} id {id}",
             self.by,
             if smtputf8 { self.protocol().replace("ESMTP", "UTF8SMTP") } else { self.protocol().to_owned() }
         );

@@ -13,6 +13,7 @@ pub mod from;
 mod lookup;
 pub mod reporting;
 pub mod results;
+pub mod reverse;
 pub mod sign;
 mod spf;
 pub mod sts;

@@ -10,7 +10,7 @@ use hickory_resolver::proto::{
     op::{Message, MessageType, OpCode, ResponseCode},
     rr::{
         Name, RData, Record, RecordType,
-        rdata::{A, CNAME, MX, SRV, TXT},
+        rdata::{A, CNAME, MX, PTR, SRV, TXT},
     },
 };
 use parking_lot::Mutex;
@@ -76,6 +76,11 @@ impl Dns {
     /// An address.
     pub fn a(&self, owner: &str, address: Ipv4Addr) -> &Self {
         self.add(owner, RData::A(A(address)))
+    }
+
+    /// A PTR record.
+    pub fn ptr(&self, address: Ipv4Addr, host: &str) -> &Self {
+        self.add(&crate::spf::reverse_name(address.into()), RData::PTR(PTR(name(host))))
     }
 
     /// An MX record.

@@ -110,12 +110,23 @@ impl Filters {
     ///
     /// Forged verdict fields are removed last, because a filter may verify a DKIM signature that covers them.
     pub async fn run(&self, session: &Session, message: &Bytes, selection: Selection) -> Report {
+        self.run_from(session, None, message, selection).await
+    }
+
+    /// As [`Filters::run`], with the client's forward-confirmed host name.
+    pub async fn run_from(
+        &self,
+        session: &Session,
+        client_name: Option<&str>,
+        message: &Bytes,
+        selection: Selection,
+    ) -> Report {
         let deadline = Instant::now() + TOTAL_TIMEOUT;
         let (mut scans, mut milters) = (Vec::new(), Vec::new());
         for filter in &self.filters {
             let scan = match &filter.client {
                 _ if selection == Selection::Required && filter.on_failure != OnFailure::Defer => continue,
-                Client::Rspamd(rspamd) => rspamd.scan(session, message).boxed(),
+                Client::Rspamd(rspamd) => rspamd.scan(session, client_name, message).boxed(),
                 Client::Clamd(clamd) => clamd.scan(message).boxed(),
                 Client::Spamd(spamd) => spamd.scan(session, message).boxed(),
                 Client::Milter(milter) => {
@@ -136,7 +147,7 @@ impl Filters {
                     Some(draft) => draft,
                     empty => empty.insert(Draft::new(message)?),
                 };
-                milter.filter(session, draft).await
+                milter.filter(session, client_name, draft).await
             };
             outcomes.push(self.outcome(filter, deadline, call.boxed()).await);
         }

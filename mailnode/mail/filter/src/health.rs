@@ -91,7 +91,7 @@ async fn missed_sample(
     let missed = |finding: Finding, sample| (finding.action == Action::Clean).then_some(sample);
     let spam = "the GTUBE test message";
     match client {
-        Client::Rspamd(rspamd) => Ok(missed(rspamd.scan(&probe_session(), &gtube()).await?, spam)),
+        Client::Rspamd(rspamd) => Ok(missed(rspamd.scan(&probe_session(), None, &gtube()).await?, spam)),
         Client::Spamd(spamd) => Ok(missed(spamd.scan(&probe_session(), &gtube()).await?, spam)),
         Client::Clamd(clamd) => {
             let finding = clamd.scan(eicar().as_bytes()).await?;

@@ -58,11 +58,17 @@ impl Rspamd {
         self.controller.is_some()
     }
 
-    pub(crate) async fn scan(&self, session: &Session, message: &Bytes) -> Result<Finding, Error> {
+    pub(crate) async fn scan(
+        &self,
+        session: &Session,
+        client_name: Option<&str>,
+        message: &Bytes,
+    ) -> Result<Finding, Error> {
         let mut headers = vec![
             ("Queue-Id", session.queue_id.clone()),
             ("MTA-Name", session.hostname.clone()),
             ("IP", session.client.to_canonical().to_string()),
+            ("Hostname", client_name.unwrap_or_default().to_owned()),
             ("Helo", session.helo.clone()),
             ("User", session.user.clone().unwrap_or_default()),
             ("From", format!("<{}>", session.sender)),

@@ -52,13 +52,22 @@ pub struct AcceptRequest {
     pub(crate) envelope: Envelope,
     pub(crate) parameters: MailParameters,
     pub(crate) body: Bytes,
+    /// Looked up during the checks.
+    pub(crate) client_name: Option<String>,
 }
 
 impl AcceptRequest {
     /// `body` has CRLF line ends. The sender and the recipients must have passed [`Pipeline::check_sender`] and
     /// [`Pipeline::check_recipient`]. Parameters other than the defaults need [`Pipeline::keeps_parameters`].
     pub fn new(envelope: Envelope, parameters: MailParameters, body: Bytes) -> Self {
-        Self { id: groups::random_queue_id(), handling: Handling::Plain, envelope, parameters, body }
+        Self {
+            id: groups::random_queue_id(),
+            handling: Handling::Plain,
+            envelope,
+            parameters,
+            body,
+            client_name: None,
+        }
     }
 }
 
@@ -81,7 +90,7 @@ impl Pipeline {
         request: AcceptRequest,
         arrival: &mut Arrival,
     ) -> Result<Accepted, Rejection> {
-        let AcceptRequest { id, handling, mut envelope, mut parameters, mut body } = request;
+        let AcceptRequest { id, handling, mut envelope, mut parameters, mut body, .. } = request;
         if self.disk.is_nearly_full() {
             // RFC 3463 3.4: mail system full.
             return Err(reject(452, "4.3.1", "insufficient system storage, try again later"));
@@ -102,9 +111,12 @@ impl Pipeline {
             send_as::check_from(&self.groups.directory(), user, &body)?;
         }
         let mut assessment = Assessment::default();
-        let (results, dmarc_failed) =
-            self.check(&envelope, &body, arrival, &mut assessment, &mut parameters).await?;
-        if self.filter(id, &mut envelope, &mut body, &mut assessment).await? == Disposition::Discard {
+        let check = self.check(&envelope, &body, arrival, &mut assessment, &mut parameters);
+        let (checked, client_name) = tokio::join!(check, self.client_name(&envelope));
+        let (results, dmarc_failed) = checked?;
+        if self.filter(id, &mut envelope, client_name.as_deref(), &mut body, &mut assessment).await?
+            == Disposition::Discard
+        {
             return Ok(Accepted::Discarded(id));
         }
         let assessment = self.assess(id, &envelope, &mut body, assessment).await?;
@@ -112,7 +124,7 @@ impl Pipeline {
         let results = results + &self.admit(&envelope, &assessed)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);
         let report = self.report_candidate(id, &envelope, dmarc_failed, &body);
-        let request = AcceptRequest { id, handling, envelope, parameters, body };
+        let request = AcceptRequest { id, handling, envelope, parameters, body, client_name };
         let accepted = self.store(request, results, dmarc_failed).await?;
         if let Some(report) = report {
             self.reports.inbox.offer(report);
@@ -127,14 +139,17 @@ impl Pipeline {
         results: String,
         dmarc_failed: bool,
     ) -> Result<Accepted, Rejection> {
-        let AcceptRequest { id, handling, ref mut envelope, ref parameters, ref body } = request;
+        let AcceptRequest { id, handling, ref mut envelope, ref parameters, ref body, ref client_name } =
+            request;
         let directory = self.groups.directory();
         self.replace_recipients(&directory, &mut envelope.recipients);
         if let Some(reason) = self.exceeded_sending_limit(envelope).await {
             return self.enqueue(&request, &directory, &results, Some(reason)).await;
         }
         let (checks, is_delayed) = ((results.as_str(), dmarc_failed), handling.due().is_some());
-        let taken = self.to_lists(envelope, parameters, &directory, checks, body, is_delayed).await?;
+        let taken = self
+            .to_lists(envelope, client_name.as_deref(), parameters, &directory, checks, body, is_delayed)
+            .await?;
         if let Some(taken) = taken {
             self.report_listed(&directory, taken, envelope, parameters, body).await;
             return match envelope.recipients.as_slice() {
@@ -220,7 +235,7 @@ impl Pipeline {
     /// The message as it is kept: with `above`, signatures and what this node adds at its top.
     async fn complete(&self, request: &AcceptRequest, above: &str, at: Timestamp) -> Bytes {
         let &AcceptRequest { id, ref envelope, ref parameters, ref body, .. } = request;
-        let trace = self.trace(id, envelope, parameters, body, at);
+        let trace = self.trace(id, envelope, request.client_name.as_deref(), parameters, body, at);
         if envelope.user.is_none() {
             // Nothing is signed, and the message is copied once.
             return headers::prepend(&format!("{above}{trace}"), body);
@@ -288,6 +303,7 @@ impl Pipeline {
         &self,
         id: QueueId,
         envelope: &Envelope,
+        client_name: Option<&str>,
         parameters: &MailParameters,
         body: &[u8],
         at: Timestamp,
@@ -298,7 +314,7 @@ impl Pipeline {
             _ => None,
         };
         let received = Received { recipient, ..envelope.received(&self.hostname, &id, at.0) };
-        let mut top = received.to_header_with(parameters.smtputf8);
+        let mut top = received.to_header_from(client_name, parameters.smtputf8);
         if let (Origin::Submission, Some(user)) = (envelope.origin, &envelope.user) {
             top.push_str(&headers::missing_from_submission(body, user, at.0, &id, &self.hostname));
         }

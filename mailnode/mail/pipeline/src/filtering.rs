@@ -32,6 +32,7 @@ impl Pipeline {
         &self,
         id: QueueId,
         envelope: &mut Envelope,
+        client_name: Option<&str>,
         body: &mut Bytes,
         assessment: &mut Assessment,
     ) -> Result<Disposition, Rejection> {
@@ -49,7 +50,8 @@ impl Pipeline {
             }
         }
         let selection = if is_probe { Selection::Required } else { Selection::All };
-        let mut report = self.filters.run(&self.session(id, envelope, now), body, selection).await;
+        let session = self.session(id, envelope, client_name, now);
+        let mut report = self.filters.run_from(&session, client_name, body, selection).await;
         report.outcomes.iter().for_each(|outcome| record(id, outcome));
         if is_probe {
             // A probe fails when filters keep real mail out, but it looks like spam and must arrive unchanged.
@@ -63,11 +65,17 @@ impl Pipeline {
         judge(&report.outcomes, assessment)
     }
 
-    fn session(&self, id: QueueId, envelope: &Envelope, at_millis: i64) -> Session {
+    fn session(
+        &self,
+        id: QueueId,
+        envelope: &Envelope,
+        client_name: Option<&str>,
+        at_millis: i64,
+    ) -> Session {
         let queue_id = id.to_string();
         let received = envelope.received(&self.hostname, &queue_id, at_millis);
         Session {
-            received: received.to_header(),
+            received: received.to_header_from(client_name, false),
             queue_id,
             hostname: self.hostname.to_string(),
             client: envelope.remote,

@@ -12,6 +12,7 @@ mod addresses;
 mod admission;
 mod assess;
 mod block_lists;
+mod client_name;
 mod compat;
 mod envelope;
 mod filtering;

@@ -3,7 +3,7 @@
 
 use std::{net::IpAddr, num::NonZeroU32};
 
-use quorumail_authentication::dns::SetUpError;
+use quorumail_authentication::{dns::SetUpError, reverse::ReverseDns};
 use quorumail_config::Config;
 use quorumail_message::Address;
 
@@ -15,6 +15,7 @@ use crate::{
 /// The limits that a node enforces.
 pub struct Limits {
     pub(crate) block_lists: Option<BlockLists>,
+    pub(crate) reverse_dns: Option<ReverseDns>,
     greylist: Option<Greylist>,
     rates: Option<RateLimits>,
     /// For accounts without a limit of their own.
@@ -30,6 +31,7 @@ impl Limits {
         let greylisting = filters.greylisting.clone();
         Ok(Self {
             block_lists: block_lists.map(|lists| BlockLists::new(lists, servers)).transpose()?,
+            reverse_dns: Some(ReverseDns::new(servers)?),
             greylist: greylisting.map(|settings| Greylist::new(settings, servers)).transpose()?,
             rates: filters.rate_limits.as_ref().map(RateLimits::new),
             recipients_per_hour: config.smtp.sending_limits.recipients_per_hour,
@@ -39,7 +41,14 @@ impl Limits {
 
     /// No limits but those that mailboxes set for themselves.
     pub fn none(metrics: LimitsMetrics) -> Self {
-        Self { block_lists: None, greylist: None, rates: None, recipients_per_hour: None, metrics }
+        Self {
+            block_lists: None,
+            reverse_dns: None,
+            greylist: None,
+            rates: None,
+            recipients_per_hour: None,
+            metrics,
+        }
     }
 }
 

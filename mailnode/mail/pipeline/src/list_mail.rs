@@ -24,6 +24,7 @@ impl Pipeline {
     pub(crate) async fn to_lists(
         &self,
         envelope: &mut Envelope,
+        client_name: Option<&str>,
         parameters: &MailParameters,
         directory: &Directory,
         (results, dmarc_failed): (&str, bool),
@@ -46,7 +47,7 @@ impl Pipeline {
             return Ok(None);
         }
         let id = deduplication_id(envelope, dmarc_failed, body).unwrap_or_else(groups::random_queue_id);
-        let trace = self.trace(id, envelope, parameters, body, groups::now());
+        let trace = self.trace(id, envelope, client_name, parameters, body, groups::now());
         let body = headers::prepend(&format!("{results}{trace}"), body);
         let addresses = lists.iter().map(|(list, ..)| &list.address);
         let body = self

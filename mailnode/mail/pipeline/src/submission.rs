@@ -93,7 +93,8 @@ impl Pipeline {
         let group = self.groups.home_of(account);
         let handling = release.map_or(Handling::Repeatable(group), |at| Handling::Delayed(group, at));
         parameters.submitter = release.map(|_| account.address.clone());
-        self.accept_request(AcceptRequest { id, handling, envelope, parameters, body }).await
+        self.accept_request(AcceptRequest { id, handling, envelope, parameters, body, client_name: None })
+            .await
     }
 
     /// Removes a delayed message from the queue and applies `commit` to the account's data.

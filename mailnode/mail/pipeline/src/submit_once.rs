@@ -36,6 +36,7 @@ impl Pipeline {
             eight_bit: !body.is_ascii(),
         };
         let handling = Handling::Once(group);
-        self.accept_request(AcceptRequest { id, handling, envelope, parameters, body }).await
+        self.accept_request(AcceptRequest { id, handling, envelope, parameters, body, client_name: None })
+            .await
     }
 }

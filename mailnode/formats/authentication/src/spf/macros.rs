@@ -166,7 +166,7 @@ fn reverse_zone(ip: IpAddr) -> &'static str {
 }
 
 /// The name of an address's PTR records.
-pub(super) fn reverse_name(ip: IpAddr) -> String {
+pub(crate) fn reverse_name(ip: IpAddr) -> String {
     let mut labels = address_labels(ip);
     labels.reverse();
     format!("{}.{}.arpa", labels.join("."), reverse_zone(ip))

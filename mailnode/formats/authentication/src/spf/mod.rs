@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 
+pub(crate) use self::macros::reverse_name;
 use self::{
     macros::{DomainSpec, Values},
     record::{Mechanism, Prefix, Record},
@@ -174,7 +175,7 @@ impl<L: Lookup> Evaluation<'_, L> {
         if let Some(names) = &self.client_names {
             return names.clone();
         }
-        let mut names = self.records(&macros::reverse_name(self.ip), Query::Ptr).await.unwrap_or_default();
+        let mut names = self.records(&reverse_name(self.ip), Query::Ptr).await.unwrap_or_default();
         names.truncate(MAX_NAMES);
         let lookups: Vec<_> = names.iter().map(|name| self.records(name, self.address_query())).collect();
         let addresses = join_all(lookups).await;

@@ -5,4 +5,5 @@
 mod checks;
 mod forgery;
 mod reporting;
+mod reverse;
 mod signing;

@@ -27,9 +27,14 @@ impl Milter {
         }
     }
 
-    pub(crate) async fn filter(&self, session: &Session, draft: &mut Draft) -> Result<Finding, Error> {
+    pub(crate) async fn filter(
+        &self,
+        session: &Session,
+        client_name: Option<&str>,
+        draft: &mut Draft,
+    ) -> Result<Finding, Error> {
         let mut connection = Connection::open(&self.address).await?;
-        let finding = connection.replay(session, draft).await?;
+        let finding = connection.replay(session, client_name, draft).await?;
         connection.quit();
         Ok(finding)
     }

@@ -82,8 +82,13 @@ impl Connection {
         let _ = self.stream.get_ref().try_write(b"\0\0\0\x01Q");
     }
 
-    pub(super) async fn replay(&mut self, session: &Session, draft: &mut Draft) -> Result<Finding, Error> {
-        if let Break(result) = self.envelope(session).await {
+    pub(super) async fn replay(
+        &mut self,
+        session: &Session,
+        client_name: Option<&str>,
+        draft: &mut Draft,
+    ) -> Result<Finding, Error> {
+        if let Break(result) = self.envelope(session, client_name).await {
             return result;
         }
         if let Break(result) = self.content(session, draft).await {
@@ -92,19 +97,21 @@ impl Connection {
         self.end_of_message(session, draft).await
     }
 
-    async fn envelope(&mut self, session: &Session) -> Flow {
+    async fn envelope(&mut self, session: &Session, client_name: Option<&str>) -> Flow {
         let client = session.client.to_canonical();
         // Sendmail's name for a client without a reverse lookup.
-        let (address, name) = (client.to_string(), format!("[{client}]"));
+        let (address, literal) = (client.to_string(), format!("[{client}]"));
+        let name = client_name.unwrap_or(&literal);
+        let origin = client_name.map_or_else(|| literal.clone(), |name| format!("{name} {literal}"));
         // ORIGINATING is the conventional name of a submission service.
         let daemon = if session.user.is_some() { "ORIGINATING" } else { session.hostname.as_str() };
         let macros = [
             ("j", session.hostname.as_str()),
             ("v", concat!("Quorumail ", env!("CARGO_PKG_VERSION"))),
-            ("_", &name),
+            ("_", &origin),
             ("{daemon_name}", daemon),
             ("{client_addr}", &address),
-            ("{client_name}", "unknown"),
+            ("{client_name}", client_name.unwrap_or("unknown")),
         ];
         let family = if client.is_ipv4() { '4' } else { '6' };
         // The two zero bytes are the client's port, which is not known here.
