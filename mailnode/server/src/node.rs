@@ -303,7 +303,9 @@ impl Node {
             Arc::clone(&metrics),
         ));
         pages.links.open(Arc::clone(&lists));
-        let quarantine = Arc::new(Quarantine::new(Arc::clone(&groups), &config, metrics.quarantine.clone()));
+        let quarantine = Quarantine::new(Arc::clone(&groups), &config, metrics.quarantine.clone());
+        let training = Trainer::for_releases(&filters, metrics.verdicts.clone(), rest.clone());
+        let quarantine = Arc::new(quarantine.with_training(training));
         pages.releases.open(Arc::clone(&quarantine));
         let portal =
             PortalParts { pages, passwords: Arc::clone(&passwords), quarantine: Arc::clone(&quarantine) };

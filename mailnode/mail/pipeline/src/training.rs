@@ -1,4 +1,4 @@
-//! Trains the spam filters with the mail that users move into and out of Junk.
+//! Trains the spam filters with the mail that users move into and out of Junk, or release from the quarantine.
 //!
 //! A client's command only adds to a bounded queue. One stage then finds the moves that concern Junk, and a second one
 //! feeds their messages to the filters, so that ordinary moves do not pile up behind a slow filter. Training is best
@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use quorumail_access::{
     groups::{Groups, INBOX},
     mailbox::{Copied, CopyObserver},
@@ -25,6 +26,8 @@ const MAX_MOVES: usize = 256;
 const MAX_MESSAGES_PER_MOVE: usize = 1000;
 /// Messages that wait to be learned.
 const MAX_LESSONS: usize = 10_000;
+/// Released messages that wait to be learned. Unlike the others, they wait in memory.
+const MAX_RELEASES: usize = 16;
 /// Largest message that is learned, in octets.
 const MAX_MESSAGE: u32 = 2 << 20;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,6 +84,22 @@ impl Trainer {
         };
         tokio::spawn(stop.run_until_cancelled_owned(work));
         Some(Arc::new(trainer))
+    }
+
+    /// A queue whose messages are learned as wanted mail until `stop` is cancelled. `None` if no filter learns.
+    pub fn for_releases(
+        filters: &Arc<Filters>,
+        metrics: VerdictMetrics,
+        stop: CancellationToken,
+    ) -> Option<mpsc::Sender<Bytes>> {
+        let filters = filters.learns().then(|| Arc::clone(filters))?;
+        let (queue, mut released) = mpsc::channel::<Bytes>(MAX_RELEASES);
+        tokio::spawn(stop.run_until_cancelled_owned(async move {
+            while let Some(message) = released.recv().await {
+                metrics.count_training(train(&filters, false, &message).await, 1);
+            }
+        }));
+        Some(queue)
     }
 }
 
@@ -155,7 +174,11 @@ async fn learn(groups: &Groups, filters: &Filters, lesson: Lesson) -> &'static s
     let Some(message) = found.pop().flatten().filter(|message| message.meta.size <= MAX_MESSAGE) else {
         return "skipped";
     };
-    match filters.learn(is_spam, without_assessment(&message.octets)).await {
+    train(filters, is_spam, &message.octets).await
+}
+
+async fn train(filters: &Filters, is_spam: bool, message: &Bytes) -> &'static str {
+    match filters.learn(is_spam, without_assessment(message)).await {
         Ok(()) if is_spam => "spam",
         Ok(()) => "ham",
         Err(error) => {

@@ -14,6 +14,7 @@ pub mod metrics;
 mod own;
 mod queries;
 mod text;
+mod training;
 pub mod worker;
 
 use std::{sync::Arc, time::Duration};
@@ -82,6 +83,7 @@ pub struct Quarantine {
     /// Scheme, host and port of release links.
     origin: String,
     metrics: QuarantineMetrics,
+    training: Option<tokio::sync::mpsc::Sender<bytes::Bytes>>,
 }
 
 impl Quarantine {
@@ -95,6 +97,7 @@ impl Quarantine {
             signer: Arc::default(),
             origin: config.web_origin(),
             metrics,
+            training: None,
         }
     }
 

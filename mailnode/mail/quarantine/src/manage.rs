@@ -122,6 +122,7 @@ impl Quarantine {
         command: Option<CommandId>,
         reason: &'static str,
     ) -> Result<(), QuarantineError> {
+        let lesson = self.lesson(mailbox, number).await;
         let force = by == Releaser::Administrator { force: true };
         let (applied, is_stored) = match self.deliver_released(mailbox, number, force, command).await {
             Err(QuarantineError::Refused(Refusal::Conflict(_))) => return Err(QuarantineError::Dangerous),
@@ -129,6 +130,7 @@ impl Quarantine {
         };
         let released = mail_log::departed(applied);
         self.metrics.count_release(by);
+        lesson.teach();
         let address = mailbox.address.to_string();
         mail_log::record(&released, &address, Action::Released, reason);
         for id in released.into_iter().filter_map(|(_, id)| id.filter(|_| is_stored)) {
