@@ -18,11 +18,13 @@ from browser import Browser
 from console import ALICE, BOB, PASSWORD, STAFF, TLS, Console, documents, eventually, mailbox, manifest, passwords
 from dev import Dev
 from issuer import CLIENT_ID, CLIENT_SECRET, Issuer
+from test_sign_in import SECURITY, turn_on, wrong_code
 
 # Carol's Mailbox names no password. She is a Viewer of the desk.
 CAROL, SUSPENDED, SENDER = "carol@example.org", "suspended@example.org", "sender@example.org"
 # Staff of the cluster's desk and of a tenant's.
 BOTH = "both@club.example"
+CAREFUL = "careful@example.org"
 BUTTON = "Sign in with Example ID"
 CONSOLE_START = "/login/sso/default.mail"
 MECHANISMS = ["OAUTHBEARER", "XOAUTH2"]
@@ -64,6 +66,7 @@ def console(issuer, tmp_path_factory):
         issuer.secret(),
         manifest("MailDomain", "example-org", {"domain": "example.org", "aliases": ["example.net"]}),
         carol(),
+        mailbox(CAREFUL),
         mailbox(SUSPENDED, suspended=True),
         mailbox(SENDER, permissions={"login": False}),
         *tenant(),
@@ -293,6 +296,21 @@ def test_a_sign_in_finishes_on_another_node_and_leads_only_to_our_pages(dev, iss
         assert ALICE in second.at(portal.url(dev, 2)).get("/account/devices").visible
     asked = parse_qs(urlsplit(first.get("/account/sso?fresh=1", follow=False).headers["Location"]).query)
     assert (asked["prompt"], asked["code_challenge_method"]) == (["login"], ["S256"])
+
+
+def test_single_sign_on_alone_neither_removes_nor_bypasses_the_second_factor(dev, issuer):
+    client = portal.Client(portal.url(dev), next(SOURCES))
+    client.get(return_url(client, issuer, CAREFUL), follow=False)
+    key, recovery_codes = turn_on(client, password="")
+    for action in ("turn-off", "recovery-codes", "app-password"):
+        assert 'name="code"' in client.get(f"{SECURITY}/{action}").text
+        assert client.post(f"{SECURITY}/{action}", {"name": "Phone"}).status == 403
+    code = portal.totp(key, 1)
+    assert client.post(f"{SECURITY}/app-password", {"name": "Phone", "code": code}).status == 200
+    for refused in (code, wrong_code(key)):
+        assert client.post(f"{SECURITY}/turn-off", {"code": refused}).status == 403
+    client.post(f"{SECURITY}/turn-off", {"code": recovery_codes[0]})
+    assert f"{SECURITY}/turn-on" in client.get(SECURITY).text
 
 
 def test_a_sign_in_fails_with_a_bad_response_or_an_unusable_mailbox(dev, issuer):

@@ -1,11 +1,17 @@
 //! The sensitive changes of the security page. Each has a form of its own that asks for the password again; a user who
-//! came through an identity provider must have signed in recently instead.
+//! came through an identity provider must have signed in recently instead, and enter a code while two-step
+//! verification is on.
 
 use askama::Template;
 use axum::{extract::Path, http::StatusCode, response::Response};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use qrcode::{QrCode, render::svg};
-use quorumail_access::{auth::Failure, groups, security::MAX_NAME_LENGTH, totp::TotpKey};
+use quorumail_access::{
+    auth::{CodeError, Failure},
+    groups,
+    security::MAX_NAME_LENGTH,
+    totp::TotpKey,
+};
 use quorumail_session::login_url;
 use serde::Deserialize;
 
@@ -59,6 +65,8 @@ impl Action {
 enum Confirmation {
     Password,
     RecentSignIn,
+    /// The provider may have asked for nothing, and it never checks our second factor.
+    RecentSignInAndCode,
     MustSignInAgain,
 }
 
@@ -67,7 +75,12 @@ impl Confirmation {
         match visit.user.session().filter(|session| session.single_sign_on) {
             None => Self::Password,
             Some(session) if groups::now() < session.created.plus_millis(RECENT_SIGN_IN_MILLIS) => {
-                Self::RecentSignIn
+                let security = visit.portal.groups.directory().security(visit.user.account.id);
+                if security.is_some_and(|security| security.totp.is_some()) {
+                    Self::RecentSignInAndCode
+                } else {
+                    Self::RecentSignIn
+                }
             }
             Some(_) => Self::MustSignInAgain,
         }
@@ -93,6 +106,7 @@ struct ActionPage<'a> {
     path: String,
     button: &'static str,
     asks_for_password: bool,
+    asks_for_code: bool,
     /// Set if the user must sign in again first.
     sign_in_url: Option<String>,
     name: &'a str,
@@ -134,6 +148,7 @@ impl<'a> ActionPage<'a> {
             path: action.path(),
             button,
             asks_for_password: confirmation == Confirmation::Password,
+            asks_for_code: confirmation == Confirmation::RecentSignInAndCode,
             sign_in_url: must_sign_in.then(|| format!("{}&fresh=1", login_url(&action.path()))),
             name: &form.name,
             setup: key.and_then(|key| Setup::new(visit, key)),
@@ -189,7 +204,7 @@ pub(super) async fn submit(
 }
 
 async fn perform(visit: &Visit, action: Action, form: &ActionForm) -> PageResult {
-    confirm(visit, &form.password).await?;
+    confirm(visit, form).await?;
     let (passwords, by) = (&visit.portal.passwords, requester(visit)?);
     match action {
         Action::TurnOn => {
@@ -212,15 +227,16 @@ async fn perform(visit: &Visit, action: Action, form: &ActionForm) -> PageResult
 }
 
 /// Checks that the request is the user's own, and not that of whoever found the browser open.
-async fn confirm(visit: &Visit, password: &str) -> Result<(), PageError> {
+async fn confirm(visit: &Visit, form: &ActionForm) -> Result<(), PageError> {
     let refuse = |status, text: &str| Err(PageError::new(status, text));
     match Confirmation::of(visit) {
         Confirmation::RecentSignIn => return Ok(()),
+        Confirmation::RecentSignInAndCode => return confirm_with_code(visit, &form.code).await,
         Confirmation::MustSignInAgain => return refuse(StatusCode::FORBIDDEN, "Nothing was changed."),
         Confirmation::Password => {}
     }
     let address = visit.user.account.address.to_string();
-    match visit.portal.auth.account_login(&address, password, visit.user.client).await {
+    match visit.portal.auth.account_login(&address, &form.password, visit.user.client).await {
         Ok(_) => Ok(()),
         Err(Failure::Denied) => refuse(StatusCode::FORBIDDEN, "The password is wrong."),
         Err(Failure::Throttled) => refuse(
@@ -229,6 +245,19 @@ async fn confirm(visit: &Visit, password: &str) -> Result<(), PageError> {
         ),
         Err(Failure::Unavailable) => Err(PageError::unavailable()),
     }
+}
+
+async fn confirm_with_code(visit: &Visit, code: &str) -> Result<(), PageError> {
+    visit.portal.auth.confirm_with_code(visit.user.account.id, code, visit.user.client).await.map_err(
+        |error| {
+            let status = match error {
+                CodeError::Throttled => StatusCode::TOO_MANY_REQUESTS,
+                CodeError::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+                _ => StatusCode::FORBIDDEN,
+            };
+            PageError::new(status, error.to_string())
+        },
+    )
 }
 
 fn recovery_codes(visit: &Visit, codes: Vec<String>, was_turned_on: bool) -> Response {

@@ -108,6 +108,18 @@ impl Authenticator {
         Ok(credential)
     }
 
+    /// Checks and uses up a code or a recovery code with which a signed-in user confirms a sensitive change.
+    pub async fn confirm_with_code(
+        &self,
+        mailbox: MailboxId,
+        code: &str,
+        remote: IpAddr,
+    ) -> Result<(), CodeError> {
+        let record = self.groups.directory().mailbox(mailbox).ok_or(CodeError::Expired)?;
+        let credential = self.credential(Some(&record.address)).ok_or(CodeError::Expired)?;
+        self.verify_code(Service::Account, &credential, code, remote, true).await
+    }
+
     /// The credential that a valid challenge was issued for.
     fn redeem(&self, service: Service, challenge: &str) -> Option<Credential> {
         let (mailbox, rest) = challenge.split_once('.')?;
