@@ -98,6 +98,7 @@ fn system_tls() -> Arc<client::Tls> {
 pub(crate) struct Routing {
     relays: Vec<DomainRelay>,
     mta_sts: Option<HttpsPolicySource>,
+    mta_sts_cache: PathBuf,
     dane: bool,
 }
 
@@ -117,12 +118,17 @@ impl Routing {
         let relays =
             smtp.relays.iter().map(domain_relay).collect::<anyhow::Result<_>>().context("smtp.relays")?;
         let source = HttpsPolicySource::new(tls).with_private_addresses(smtp.mta_sts_private_addresses);
-        Ok(Self { relays, mta_sts: smtp.mta_sts.then_some(source), dane: smtp.dane })
+        Ok(Self {
+            relays,
+            mta_sts: smtp.mta_sts.then_some(source),
+            mta_sts_cache: config.data_dir.join("mta-sts.cache"),
+            dane: smtp.dane,
+        })
     }
 
     pub(crate) fn apply(self, mut worker: Worker) -> Worker {
         if let Some(source) = self.mta_sts {
-            worker = worker.with_mta_sts(Arc::new(source));
+            worker = worker.with_persistent_mta_sts(Arc::new(source), self.mta_sts_cache);
         }
         if self.dane {
             worker = worker.with_dane();

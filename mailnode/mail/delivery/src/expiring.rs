@@ -29,6 +29,15 @@ impl<K: Hash + Eq + Clone, V> Expiring<K, V> {
         self.entries.get(key).filter(|entry| entry.expires > Instant::now()).map(|entry| &entry.value)
     }
 
+    /// The entries that have not expired.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        let now = Instant::now();
+        self.entries
+            .iter()
+            .filter(move |(_, entry)| entry.expires > now)
+            .map(|(key, entry)| (key, &entry.value))
+    }
+
     pub(crate) fn insert(&mut self, key: K, value: V, weight: usize, expires: Instant) {
         self.remove(&key);
         if self.weight + weight > self.capacity {

@@ -1,14 +1,17 @@
-//! MTA-STS (RFC 8461): finds the policy of a recipient domain and caches it in memory.
+//! MTA-STS (RFC 8461): finds the policy of a recipient domain and caches it.
 
+mod cache_file;
 mod fetch;
 mod policy;
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
+use cache_file::{CacheFile, FetchedPolicy};
 pub use fetch::{HttpsPolicySource, PolicyFailure, PolicySource};
 use parking_lot::Mutex;
 pub(crate) use policy::{Mode, Policy};
@@ -31,8 +34,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Clone)]
 struct Cached {
-    id: String,
-    policy: Arc<Policy>,
+    fetched: FetchedPolicy,
     refresh: Instant,
 }
 
@@ -40,6 +42,7 @@ struct Cached {
 pub(crate) struct MtaSts {
     source: Arc<dyn PolicySource>,
     policies: Mutex<Expiring<Domain, Cached>>,
+    file: Option<tokio::sync::Mutex<CacheFile>>,
     /// The id that could not be fetched. Apart from `policies`, so that failures evict none of them.
     failed_fetches: Mutex<Expiring<Domain, String>>,
     failed_lookups: Mutex<Expiring<Domain, ()>>,
@@ -51,11 +54,22 @@ impl MtaSts {
     pub(crate) fn new(source: Arc<dyn PolicySource>) -> Self {
         Self {
             source,
+            file: None,
             policies: Mutex::new(Expiring::new(POLICY_BYTES)),
             failed_fetches: Mutex::new(Expiring::new(MAX_FAILURES)),
             failed_lookups: Mutex::new(Expiring::new(MAX_FAILURES)),
             fetching: Mutex::default(),
         }
+    }
+
+    /// Loads the policies in a file, and saves further ones there.
+    pub(crate) fn with_file(self, path: PathBuf) -> Self {
+        let (file, policies) = CacheFile::open(path);
+        for (domain, fetched) in policies {
+            let age = fetched.at.elapsed().unwrap_or_default();
+            self.cache(domain, fetched, age);
+        }
+        Self { file: Some(tokio::sync::Mutex::new(file)), ..self }
     }
 
     /// The policy that applies, and the failure of a fetch that this call made. RFC 8461 5.1: whatever fails, a cached
@@ -74,7 +88,7 @@ impl MtaSts {
                 failure = self.fetch(domain, id, resolver).await.err();
             }
         }
-        let policy = self.policies.lock().get(domain).map(|cached| cached.policy.clone());
+        let policy = self.policies.lock().get(domain).map(|cached| cached.fetched.policy.clone());
         // RFC 8461 3.3: failures to refresh a policy of mode none are not reported.
         let is_withdrawn = policy.as_ref().is_some_and(|policy| policy.mode == Mode::None);
         if is_withdrawn { (None, None) } else { (policy, failure) }
@@ -102,8 +116,8 @@ impl MtaSts {
     /// RFC 8461 10.2: a cached policy is refreshed even if the TXT record is gone, which an attacker can arrange.
     fn id_to_fetch(&self, domain: &Domain, announced: Option<&str>) -> Option<String> {
         let id = match (self.policies.lock().get(domain), announced) {
-            (Some(cached), _) if announced.is_none_or(|id| id == cached.id) => {
-                (cached.refresh <= Instant::now()).then(|| cached.id.clone())?
+            (Some(cached), _) if announced.is_none_or(|id| id == cached.fetched.id) => {
+                (cached.refresh <= Instant::now()).then(|| cached.fetched.id.clone())?
             }
             (_, announced) => announced?.to_owned(),
         };
@@ -130,13 +144,32 @@ impl MtaSts {
                 return Err(failure);
             }
         };
-        let weight = 256 + policy.mx.iter().map(|pattern| 32 + pattern.len()).sum::<usize>();
-        // Even with max_age 0 the policy applies to the delivery that fetched it.
-        let max_age = policy.max_age.max(Duration::from_secs(1));
-        let cached =
-            Cached { id, refresh: now + REFRESH_INTERVAL.min(max_age / 2), policy: Arc::new(policy) };
-        self.policies.lock().insert(domain.clone(), cached, weight, now + max_age);
+        let fetched = FetchedPolicy { id, policy: Arc::new(policy), at: SystemTime::now() };
+        let line = fetched.to_line(domain);
+        self.cache(domain.clone(), fetched, Duration::ZERO);
+        if let Some(file) = &self.file
+            && let Err(error) = file.lock().await.add(&line, || self.all_lines()).await
+        {
+            tracing::warn!(%error, "failed to save the MTA-STS cache");
+        }
         Ok(())
+    }
+
+    fn cache(&self, domain: Domain, fetched: FetchedPolicy, age: Duration) {
+        let weight = 256 + fetched.policy.mx.iter().map(|pattern| 32 + pattern.len()).sum::<usize>();
+        // Even with max_age 0 the policy applies to the delivery that fetched it.
+        let (max_age, now) = (fetched.policy.max_age.max(Duration::from_secs(1)), Instant::now());
+        let refresh = now + REFRESH_INTERVAL.min(max_age / 2).saturating_sub(age);
+        self.policies.lock().insert(
+            domain,
+            Cached { fetched, refresh },
+            weight,
+            now + max_age.saturating_sub(age),
+        );
+    }
+
+    fn all_lines(&self) -> String {
+        self.policies.lock().iter().map(|(domain, cached)| cached.fetched.to_line(domain)).collect()
     }
 }
 
@@ -197,12 +230,47 @@ mod tests {
             Self(site.clone(), MtaSts::new(site))
         }
 
+        fn with_file(path: &std::path::Path) -> Self {
+            let Self(site, cache) = Self::new();
+            Self(site, cache.with_file(path.to_owned()))
+        }
+
         /// The mode that applies while the site publishes this, and the number of fetches so far.
         async fn sees(&self, id: Option<&'static str>, mode: Option<&'static str>) -> (Option<Mode>, usize) {
             *self.0.published.lock() = (id, mode);
             let (policy, _) = self.1.policy(&"x.org".parse().unwrap(), &*self.0).await;
             (policy.map(|policy| policy.mode), self.0.fetches.load(SeqCst))
         }
+    }
+
+    #[tokio::test]
+    async fn the_latest_policy_outlasts_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("cache");
+        let sender = Sender::with_file(&path);
+        for (id, mode, expected) in [("1", "enforce", Some(Mode::Enforce)), ("2", "none", None)] {
+            sender.sees(Some(id), Some(mode)).await;
+            assert_eq!(Sender::with_file(&path).sees(None, None).await, (expected, 0));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_restart_does_not_prolong_a_policy_and_skips_damaged_lines() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("cache");
+        for (days, expected) in [(6, (Some(Mode::Enforce), 1)), (8, (None, 0))] {
+            let at = (SystemTime::UNIX_EPOCH.elapsed().unwrap() - DAY * days).as_secs();
+            let torn = format!("x.org\t1\t{at}\tversion: STSv1\tmode: enforce\tmx: mx.x.org\tmax_age: 604");
+            std::fs::write(&path, format!("garbage\n{torn}800\n{torn}")).unwrap();
+            assert_eq!(Sender::with_file(&path).sees(None, None).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_policy_applies_even_if_it_cannot_be_saved() {
+        let directory = tempfile::tempdir().unwrap();
+        let sender = Sender::with_file(&directory.path().join("missing/cache"));
+        assert_eq!(sender.sees(Some("1"), Some("enforce")).await, (Some(Mode::Enforce), 1));
     }
 
     #[tokio::test(start_paused = true)]

@@ -87,6 +87,16 @@ impl Worker {
         self
     }
 
+    /// Like [`Worker::with_mta_sts`], and keeps the cached policies in `file` across restarts.
+    pub fn with_persistent_mta_sts(
+        mut self,
+        source: Arc<dyn PolicySource>,
+        file: std::path::PathBuf,
+    ) -> Self {
+        self.context_mut().policies.mta_sts = Some(MtaSts::new(source).with_file(file));
+        self
+    }
+
     /// Honours TLSA records (RFC 7672) while the resolver validates DNSSEC.
     pub fn with_dane(mut self) -> Self {
         self.context_mut().policies.dane = Some(DaneProbe::default());
