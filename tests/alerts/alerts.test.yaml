@@ -597,3 +597,36 @@ tests:
               description: "The change has not taken effect, and the resource's status does not say why."
               runbook_url: RUNBOOKS/OperatorDown.md
       - {eval_time: 70m, alertname: ChangeWaiting}
+  - name: a stalled move is reported across a change of leaders, a long one that advances is not
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_mailbox_move_stalled_seconds{namespace="n",mailcluster="m",pod="m-0"}', values: "3x29 0+60x13 0x20"}
+      - {series: 'quorumail_mailbox_move_stalled_seconds{namespace="n",mailcluster="m",pod="m-1"}', values: "0x43 840+60x5 0x10"}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: MailboxMoveStalled}
+      - {eval_time: 40m, alertname: MailboxMoveStalled}
+      - {eval_time: 55m, alertname: MailboxMoveStalled}
+      - eval_time: 47m
+        alertname: MailboxMoveStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, mailcluster: m}
+            exp_annotations:
+              summary: "A mailbox move in n/m has made no progress for 15 minutes"
+              description: "The mailbox may refuse writes, and other moves may wait. One of its two partitions probably has no leader or a full disk."
+              runbook_url: RUNBOOKS/MailboxMoveStalled.md
+  - name: a stalled growth is reported, a slow one is not
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_partitions_pending{namespace="n",mailcluster="m",pod="m-0"}', values: "48x19 32x19 16x44 0x10"}
+    alert_rule_test:
+      - {eval_time: 35m, alertname: PartitionGrowthStalled}
+      - {eval_time: 60m, alertname: PartitionGrowthStalled}
+      - {eval_time: 90m, alertname: PartitionGrowthStalled}
+      - eval_time: 80m
+        alertname: PartitionGrowthStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, mailcluster: m}
+            exp_annotations:
+              summary: "No requested partition was added to n/m for 30 minutes"
+              description: "Growth needs every mailnode, and waits for replicas that are moving. The existing partitions keep serving mail."
+              runbook_url: RUNBOOKS/PartitionGrowthStalled.md

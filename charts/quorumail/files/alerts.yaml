@@ -179,6 +179,22 @@ groups:
           summary: "The volume of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is full"
           description: "The node rejects new mail (1) or is read-only (0): {{ $value }}. If this affects a majority of a partition's nodes, mail for that partition is deferred."
           runbook_url: RUNBOOKS/DiskFilling.md
+      - alert: MailboxMoveStalled
+        expr: max by (namespace, mailcluster) (quorumail_mailbox_move_stalled_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A mailbox move in {{ $labels.namespace }}/{{ $labels.mailcluster }} has made no progress for 15 minutes"
+          description: "The mailbox may refuse writes, and other moves may wait. One of its two partitions probably has no leader or a full disk."
+          runbook_url: RUNBOOKS/MailboxMoveStalled.md
+      - alert: PartitionGrowthStalled
+        expr: max by (namespace, mailcluster) (quorumail_partitions_pending) > 0 unless max by (namespace, mailcluster) (quorumail_partitions_pending) < max by (namespace, mailcluster) (quorumail_partitions_pending offset 5m)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "No requested partition was added to {{ $labels.namespace }}/{{ $labels.mailcluster }} for 30 minutes"
+          description: "Growth needs every mailnode, and waits for replicas that are moving. The existing partitions keep serving mail."
+          runbook_url: RUNBOOKS/PartitionGrowthStalled.md
   # A mailnode has no series for an outcome that there never was. Nothing delivered at all must alert as well, and so the rules ask whether
   # there was enough of it, not whether there was too little.
   - name: quorumail-queues

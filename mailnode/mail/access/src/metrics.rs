@@ -110,6 +110,9 @@ pub fn sample_consensus(text: &mut Exposition, groups: &Groups) {
 pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
     let node = groups.consensus.metrics();
     let status = groups.consensus.status();
+    let partitions = groups.consensus.partition_count();
+    text.gauge("partitions_pending", "Partitions that were requested and are not in use yet.")
+        .value(partitions.target.saturating_sub(partitions.active));
     let mut family = text.gauge(
         "group_has_leader",
         "Whether this node is the leader of the group or has heard from one in the last few seconds.",

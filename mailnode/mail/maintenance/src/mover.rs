@@ -1,8 +1,9 @@
 //! Moves of mailboxes between partitions: requesting and cancelling them, and their driver on the directory's leader.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorumail_access::{
     disk::Disk,
     groups::{self, CommandFailure, DIRECTORY, Groups},
@@ -10,8 +11,8 @@ use quorumail_access::{
 use quorumail_consensus::GroupId;
 use quorumail_mover::{Cluster, Event, Settings};
 use quorumail_store::{
-    Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MoveQuery, MoveRecord, MoveReply,
-    Op, Outcome, PartitionId, Refusal, Residence, ResidenceState, Usage,
+    Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MovePhase, MoveQuery, MoveRecord,
+    MoveReply, Op, Outcome, PartitionId, Refusal, Residence, ResidenceState, Timestamp, Usage,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -71,7 +72,8 @@ async fn change(groups: &Groups, mailbox: MailboxId, change: MoveChange) -> Resu
 
 /// Drives the moves whenever this node leads the directory, until cancelled.
 pub async fn run(groups: Arc<Groups>, disk: Arc<Disk>, metrics: MoveMetrics, stop: CancellationToken) {
-    let (node, settings) = (LocalNode { groups, disk, metrics }, Settings::default());
+    let (node, settings) =
+        (LocalNode { groups, disk, metrics, activity: Mutex::default() }, Settings::default());
     tokio::select! {
         () = quorumail_mover::run(&node, &settings) => {}
         () = node.count_unfinished() => {}
@@ -83,13 +85,39 @@ struct LocalNode {
     groups: Arc<Groups>,
     disk: Arc<Disk>,
     metrics: MoveMetrics,
+    activity: Mutex<Activity>,
+}
+
+/// When this node's driver last advanced within a phase. Other steps prove nothing: they succeed again on each retry.
+#[derive(Default)]
+struct Activity {
+    copied: Option<Timestamp>,
+    /// By group.
+    cleaned: BTreeMap<u32, Timestamp>,
+}
+
+impl Activity {
+    /// The longest time for which one of the moves has not advanced. Waiting for other moves does not count.
+    fn stalled_seconds(&self, moves: &[MoveRecord], now: Timestamp) -> i64 {
+        let has_active = moves.iter().any(|record| record.phase != MovePhase::Queued);
+        let stalled = |record: &MoveRecord| {
+            let advanced = match record.phase {
+                MovePhase::Queued => has_active.then_some(now),
+                MovePhase::Copying => self.copied,
+                _ => self.cleaned.get(&record.from.0).max(self.cleaned.get(&record.to.0)).copied(),
+            };
+            (now.0 - advanced.map_or(record.changed, |at| at.max(record.changed)).0) / 1000
+        };
+        moves.iter().map(stalled).fold(0, i64::max)
+    }
 }
 
 impl LocalNode {
     async fn count_unfinished(&self) {
         loop {
-            let count = if self.is_driver() { self.directory().unfinished_moves().len() } else { 0 };
-            self.metrics.set_unfinished(count);
+            let moves = if self.is_driver() { self.directory().unfinished_moves() } else { Vec::new() };
+            self.metrics.set_unfinished(moves.len());
+            self.metrics.set_stalled(self.activity.lock().stalled_seconds(&moves, groups::now()));
             tokio::time::sleep(COUNT_INTERVAL).await;
         }
     }
@@ -98,7 +126,12 @@ impl LocalNode {
 impl Cluster for LocalNode {
     async fn propose(&self, group: u32, op: Op, body: Bytes, within: Duration) -> Result<Outcome, String> {
         match self.groups.propose_in(GroupId(group), groups::random_command(), op, body, within).await {
-            Ok(applied) => Ok(Ok(applied)),
+            Ok(applied) => {
+                if applied == Applied::More {
+                    self.activity.lock().cleaned.insert(group, groups::now());
+                }
+                Ok(Ok(applied))
+            }
             Err(CommandFailure::Refused(refusal)) => Ok(Err(refusal)),
             Err(CommandFailure::Unavailable(reason)) => Err(reason),
         }
@@ -125,6 +158,38 @@ impl Cluster for LocalNode {
     }
 
     fn observe(&self, event: Event) {
+        if matches!(event, Event::Copied(_)) {
+            self.activity.lock().copied = Some(groups::now());
+        }
         self.metrics.observe(event);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_move_shows_even_while_another_one_advances() {
+        let record = |phase| MoveRecord {
+            mailbox: MailboxId(1),
+            id: MoveId(1),
+            from: PartitionId(1),
+            to: PartitionId(2),
+            phase,
+            attempt: 0,
+            requested: Timestamp(0),
+            changed: Timestamp(0),
+            reason: String::new(),
+            home: PartitionId(1),
+        };
+        let moves = [MovePhase::Queued, MovePhase::Copying, MovePhase::Switched].map(record);
+        let mut activity = Activity { copied: Some(Timestamp(59_000)), cleaned: BTreeMap::new() };
+        let now = Timestamp(60_000);
+
+        assert_eq!([0, 1, 2, 3].map(|count| activity.stalled_seconds(&moves[..count], now)), [0, 60, 1, 60]);
+
+        activity.cleaned.insert(1, Timestamp(55_000));
+        assert_eq!(activity.stalled_seconds(&moves, now), 5);
     }
 }

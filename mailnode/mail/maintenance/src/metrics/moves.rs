@@ -12,6 +12,7 @@ pub struct MoveMetrics {
     done: IntCounter,
     undone: IntCounter,
     unfinished: IntGauge,
+    stalled: IntGauge,
     copied_bytes: IntCounter,
     pause: Histogram,
 }
@@ -23,6 +24,11 @@ impl MoveMetrics {
         let moves = register.counter("moves_total", "Finished moves of mailboxes, by outcome.", &["outcome"]);
         let unfinished =
             register.gauge("moves_unfinished", "Moves that are queued, in progress or being undone.", &[]);
+        let stalled = register.gauge(
+            "move_stalled_seconds",
+            "Longest time for which an unfinished move has made no progress.",
+            &[],
+        );
         let copied_bytes =
             register.counter("move_copied_bytes_total", "Bytes of messages copied between partitions.", &[]);
         let pause = register.histogram(
@@ -35,6 +41,7 @@ impl MoveMetrics {
             done: moves.with_label_values(&["done"]),
             undone: moves.with_label_values(&["undone"]),
             unfinished: unfinished.with_label_values::<&str>(&[]),
+            stalled: stalled.with_label_values::<&str>(&[]),
             copied_bytes: copied_bytes.with_label_values::<&str>(&[]),
             pause: pause.with_label_values::<&str>(&[]),
         }
@@ -47,6 +54,10 @@ impl MoveMetrics {
             Event::Done => self.done.inc(),
             Event::Undone => self.undone.inc(),
         }
+    }
+
+    pub(crate) fn set_stalled(&self, seconds: i64) {
+        self.stalled.set(seconds);
     }
 
     pub(crate) fn set_unfinished(&self, moves: usize) {
