@@ -630,3 +630,19 @@ tests:
               summary: "No requested partition was added to n/m for 30 minutes"
               description: "Growth needs every mailnode, and waits for replicas that are moving. The existing partitions keep serving mail."
               runbook_url: RUNBOOKS/PartitionGrowthStalled.md
+  - name: a missing sealing key is reported, one that arrives late is not
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_totp_keys{namespace="n",mailcluster="m",state="unreadable"}', values: "0 2 2 0x6 2x10"}
+      - {series: 'quorumail_totp_keys{namespace="n",mailcluster="m",state="encrypted"}', values: "5x20"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: TotpKeysUnreadable}
+      - {eval_time: 8m, alertname: TotpKeysUnreadable}
+      - eval_time: 16m
+        alertname: TotpKeysUnreadable
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, mailcluster: m}
+            exp_annotations:
+              summary: "Mailnodes of n/m cannot decrypt the second factor of some users"
+              description: "The sealing key is missing. These users need a recovery code to sign in with a password."
+              runbook_url: RUNBOOKS/TotpKeysUnreadable.md

@@ -7,6 +7,7 @@ import os
 import poplib
 import re
 import smtplib
+import urllib.request
 
 import pytest
 
@@ -376,4 +377,39 @@ def test_the_second_factor_and_app_passwords_outlast_a_restart_and_a_lost_cluste
         restored = cli(dev, "restore", "--all", "--from", *repository)
         assert restored.returncode == 0, restored.stderr
         assert accepts(dev) == [False, True] and not has_session(client.at(url(dev)))
+        assert Client(url(dev)).sign_in(ALICE, code=totp(key, 1)).status == 303
+    stored = [path for path in tmp_path.glob("*/data/node-0/data/**/*") if path.is_file()]
+    assert stored and not [path for path in stored if base64.b32decode(key) in path.read_bytes()]
+
+
+@pytest.mark.long
+def test_totp_keys_are_migrated_and_rotated_and_stay_on_without_their_sealing_key(tmp_path):
+    resources = [manifest("MailDomain", "org", {"domain": "example.org"}), passwords(), mailbox(ALICE)]
+    first, second = (base64.b64encode(os.urandom(32)) + b"\n" for _ in range(2))
+    key_file = tmp_path / "data/pki/node/sealing.key"
+
+    def is_in(state):
+        with urllib.request.urlopen(f"http://{dev.node(0)['http']}/metrics", timeout=60) as response:
+            return f'quorumail_totp_keys{{state="{state}"}} 1' in response.read().decode()
+
+    def use(keys, state):
+        key_file.write_bytes(keys)
+        eventually(lambda: is_in(state))
+
+    with Dev(tmp_path, {"all.yaml": documents(resources)}, nodes=1):
+        key_file.write_bytes(b"")
+    with Dev(tmp_path, {}, nodes=1) as dev:
+        client = signed_in(dev, ALICE)
+        key, recovery_codes = turn_on(client)
+        assert is_in("plain")
+        use(first, "encrypted")
+        assert has_session(client)
+        use(second, "unreadable")
+        assert "cannot be checked" in Client(url(dev)).sign_in(ALICE, code=totp(key, 1)).visible
+        assert Client(url(dev)).sign_in(ALICE, code=recovery_codes[0]).status == 303
+        use(second + first, "encrypted")
+    key_file.write_bytes(second)
+    for certificate in tmp_path.glob("data/pki/*/tls.*"):
+        certificate.unlink()
+    with Dev(tmp_path, {}, nodes=1) as dev:
         assert Client(url(dev)).sign_in(ALICE, code=totp(key, 1)).status == 303

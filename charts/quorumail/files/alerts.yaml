@@ -195,6 +195,14 @@ groups:
           summary: "No requested partition was added to {{ $labels.namespace }}/{{ $labels.mailcluster }} for 30 minutes"
           description: "Growth needs every mailnode, and waits for replicas that are moving. The existing partitions keep serving mail."
           runbook_url: RUNBOOKS/PartitionGrowthStalled.md
+      - alert: TotpKeysUnreadable
+        expr: max by (namespace, mailcluster) (quorumail_totp_keys{state="unreadable"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mailnodes of {{ $labels.namespace }}/{{ $labels.mailcluster }} cannot decrypt the second factor of some users"
+          description: "The sealing key is missing. These users need a recovery code to sign in with a password."
+          runbook_url: RUNBOOKS/TotpKeysUnreadable.md
   # A mailnode has no series for an outcome that there never was. Nothing delivered at all must alert as well, and so the rules ask whether
   # there was enough of it, not whether there was too little.
   - name: quorumail-queues

@@ -383,6 +383,7 @@ const ALERTS: &[(&str, &str)] = &[
     ("ReplicasShareNode", "ReplicasShareNode"),
     ("RetentionOverdue", "RetentionOverdue"),
     ("SendingLimitExceeded", "SendingLimitExceeded"),
+    ("TotpKeysUnreadable", "TotpKeysUnreadable"),
     ("UptimeBudgetBurn", "UptimeBudgetBurn"),
     ("UptimeBudgetBurnSlow", "UptimeBudgetBurn"),
     ("VersionsDiffer", "VersionsDiffer"),
