@@ -3,6 +3,7 @@
 //! [`Op`] is released as an exhaustive enum and cannot grow, so later operations are variants of [`Operation`].
 
 use bytes::Bytes;
+use quorumail_message::{Address, Domain};
 
 use crate::{
     ACCOUNTS_LEVEL, Command, CommandError, CommandId, FolderId, MailboxId, MessageEdit, Op, Precondition,
@@ -92,6 +93,21 @@ pub enum Operation {
         /// The origin of the entry.
         origin: crate::QueueOrigin,
     },
+    /// Gives a mailbox another address; the old one becomes an alias. If `from` is already an alias of the mailbox
+    /// `to`, it is only recorded as a previous address.
+    RenameMailbox {
+        /// The current address.
+        from: Address,
+        /// A free address of the same tenant, or one of the mailbox's aliases.
+        to: Address,
+    },
+    /// The same for a domain, with all addresses in it.
+    RenameDomain {
+        /// The current name.
+        from: Domain,
+        /// A free name, or one of the domain's aliases.
+        to: Domain,
+    },
 }
 
 impl Operation {
@@ -99,6 +115,7 @@ impl Operation {
     pub fn mailbox(&self) -> Option<MailboxId> {
         match self {
             Self::WithOrigin { .. } => None,
+            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => None,
             Self::CountRedirects { mailbox, .. } | Self::ForwardFromQuarantine { mailbox, .. } => {
                 Some(*mailbox)
             }
@@ -117,6 +134,7 @@ impl Operation {
                 Vec::new()
             }
             Self::Base(op) => op.uploads(),
+            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
             Self::SealTotp { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
             Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
@@ -131,6 +149,7 @@ impl Operation {
                 false
             }
             Self::Base(op) => op.is_directory(),
+            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
             Self::SealTotp { .. } => true,
             Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
@@ -141,6 +160,7 @@ impl Operation {
     pub fn takes_body(&self) -> bool {
         match self {
             Self::SealTotp { .. } => false,
+            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => false,
             Self::Guarded { operation, .. } => operation.takes_body(),
             Self::EditMessages { edits, .. } => {
                 edits.iter().any(|edit| matches!(edit, MessageEdit::Append { .. }))

@@ -102,6 +102,7 @@ pub(crate) fn delete_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<Applie
     entries::remove(txn, key);
     put_keys(txn, domain, StoredKeys::default());
     put_sts(txn, domain, None);
+    crate::renames::forget_domain(txn, domain)?;
     tell(txn, DirectoryChange::Domain(domain.clone(), None));
     Ok(Applied::Done)
 }
@@ -130,7 +131,7 @@ fn put_sts(txn: &mut Txn<'_>, domain: &Domain, mode: Option<StsMode>) {
 }
 
 /// The domain that a key of a value beside its record is of.
-fn domain_in(key: &[u8]) -> Result<Domain, StoreError> {
+pub(crate) fn domain_in(key: &[u8]) -> Result<Domain, StoreError> {
     let domain = std::str::from_utf8(&key[1..]).ok().and_then(|text| text.parse().ok());
     domain.ok_or(StoreError::Damaged("what a domain has is of no domain"))
 }
@@ -324,7 +325,7 @@ pub(crate) fn delete_list(
     Ok(Applied::Done)
 }
 
-fn retired_change(StoredRetiredList { record, purge_at }: StoredRetiredList) -> DirectoryChange {
+pub(crate) fn retired_change(StoredRetiredList { record, purge_at }: StoredRetiredList) -> DirectoryChange {
     DirectoryChange::DeletedList(
         record.id,
         Some(DeletedList { record: Arc::new(record.into_inner()), purge_at }),
@@ -382,6 +383,7 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     entries::remove(txn, key);
     add(txn, keys::partition(entry.record.partition.0), -1)?;
     credentials::forget(txn, id)?;
+    crate::renames::forget_mailbox(txn, id)?;
     sharing::forget(txn, &entry.record)?;
     tell(txn, DirectoryChange::Mailbox(id, None));
     Ok(Applied::Done)
@@ -442,6 +444,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
     crate::mail_settings::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;
     crate::moves::directory::everything(view, &mut all)?;
+    crate::renames::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }
@@ -455,7 +458,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
 }
 
 /// An address must lie in a domain that is served, under the domain's own name.
-fn check_domain(txn: &Txn<'_>, address: &Address) -> Result<(), Stop> {
+pub(crate) fn check_domain(txn: &Txn<'_>, address: &Address) -> Result<(), Stop> {
     let domain = address.domain();
     match read::<Domain>(txn, &name_key(domain))? {
         Some(owner) if owner == *domain => Ok(()),
@@ -481,7 +484,11 @@ fn revivable(txn: &Txn<'_>, address: &Address, at: Timestamp) -> Result<Option<S
 }
 
 /// Moves the ownership of addresses from the mailbox as it was to the mailbox as it will be.
-fn claim_addresses(txn: &mut Txn<'_>, new: &MailboxRecord, old: Option<&MailboxRecord>) -> Result<(), Stop> {
+pub(crate) fn claim_addresses(
+    txn: &mut Txn<'_>,
+    new: &MailboxRecord,
+    old: Option<&MailboxRecord>,
+) -> Result<(), Stop> {
     let wanted = address_keys(new);
     let had = old.map(address_keys).unwrap_or_default();
     for key in sorted(wanted.difference(&had).cloned().collect()) {
@@ -523,18 +530,18 @@ fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Sto
     Ok(PartitionId(best.1))
 }
 
-fn put_entry(txn: &mut Txn<'_>, entry: StoredMailbox) {
+pub(crate) fn put_entry(txn: &mut Txn<'_>, entry: StoredMailbox) {
     let id = entry.record.id;
     entries::put(txn, keys::mailbox(keys::MAILBOX, id), &entry);
     tell(txn, DirectoryChange::Mailbox(id, Some(entry)));
 }
 
-fn tell(txn: &mut Txn<'_>, change: DirectoryChange) {
+pub(crate) fn tell(txn: &mut Txn<'_>, change: DirectoryChange) {
     txn.effects.directory.push(change);
     txn.effects.changes.push(Change::Directory);
 }
 
-fn mailbox_entry(txn: &Txn<'_>, id: MailboxId) -> Result<StoredMailbox, Stop> {
+pub(crate) fn mailbox_entry(txn: &Txn<'_>, id: MailboxId) -> Result<StoredMailbox, Stop> {
     let entry = entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?;
     Ok(entry.ok_or(StoreError::Damaged("an address points to no mailbox"))?)
 }
@@ -548,15 +555,15 @@ fn domain_names(record: &DomainRecord) -> BTreeSet<Domain> {
     std::iter::once(&record.domain).chain(&record.aliases).cloned().collect()
 }
 
-fn name_key(name: &Domain) -> Vec<u8> {
+pub(crate) fn name_key(name: &Domain) -> Vec<u8> {
     keys::text(keys::DOMAIN_NAME, name.as_str())
 }
 
-fn address_key(key: &str) -> Vec<u8> {
+pub(crate) fn address_key(key: &str) -> Vec<u8> {
     keys::text(keys::ADDRESS, key)
 }
 
-fn list_address_key(key: &str) -> Vec<u8> {
+pub(crate) fn list_address_key(key: &str) -> Vec<u8> {
     keys::text(keys::LIST_ADDRESS, key)
 }
 
@@ -565,7 +572,7 @@ fn use_key(domain: &Domain) -> Vec<u8> {
 }
 
 /// Of the domain of an [`Address::key`].
-fn use_key_of(address: &str) -> Vec<u8> {
+pub(crate) fn use_key_of(address: &str) -> Vec<u8> {
     keys::text(keys::DOMAIN_USE, address.rsplit_once('@').map_or("", |(_, domain)| domain))
 }
 
@@ -578,7 +585,7 @@ fn count(txn: &Txn<'_>, key: &[u8]) -> Result<u64, Stop> {
     Ok(read::<u64>(txn, key)?.unwrap_or(0))
 }
 
-fn add(txn: &mut Txn<'_>, key: Vec<u8>, step: i64) -> Result<(), Stop> {
+pub(crate) fn add(txn: &mut Txn<'_>, key: Vec<u8>, step: i64) -> Result<(), Stop> {
     let sum = count(txn, &key)?.checked_add_signed(step);
     let sum = sum.expect("what is counted down was counted up before");
     if sum == 0 {
@@ -589,10 +596,10 @@ fn add(txn: &mut Txn<'_>, key: Vec<u8>, step: i64) -> Result<(), Stop> {
     Ok(())
 }
 
-fn read<T: DeserializeOwned>(txn: &Txn<'_>, key: &[u8]) -> Result<Option<T>, Stop> {
+pub(crate) fn read<T: DeserializeOwned>(txn: &Txn<'_>, key: &[u8]) -> Result<Option<T>, Stop> {
     Ok(txn.get(key)?.map(|value| records::decode(&value)).transpose()?)
 }
 
-fn write<T: Serialize>(txn: &mut Txn<'_>, key: Vec<u8>, value: &T) {
+pub(crate) fn write<T: Serialize>(txn: &mut Txn<'_>, key: Vec<u8>, value: &T) {
     txn.put(key, records::encode(value));
 }

@@ -85,6 +85,7 @@ pub(crate) enum DirectoryChange {
     /// Whether a list has an archive.
     Archive(ListId, bool),
     Founding(Founding),
+    Names(crate::renames::NameChange),
     /// Until when accounts may come that the cluster had before it was lost.
     Expected(Option<Timestamp>),
 }
@@ -122,6 +123,7 @@ struct Maps {
     deleted_lists: HashMap<ListId, DeletedList>,
     /// Lists that have an archive, also deleted ones.
     archives: HashSet<ListId>,
+    previous_names: crate::renames::NameIndex,
     founding: Option<Founding>,
     expected: Option<Timestamp>,
 }
@@ -392,6 +394,11 @@ impl Directory {
         maps.sts.get(maps.names.get(name)?).copied()
     }
 
+    /// `read` must not use the directory.
+    pub(crate) fn name_index<R>(&self, read: impl FnOnce(&crate::renames::NameIndex) -> R) -> R {
+        read(&self.0.read().previous_names)
+    }
+
     /// All domains, by name.
     pub fn domains(&self) -> Vec<Arc<DomainRecord>> {
         let mut domains: Vec<_> = self.0.read().domains.values().cloned().collect();
@@ -563,6 +570,7 @@ impl Maps {
             DirectoryChange::DeletedList(id, Some(list)) => drop(self.deleted_lists.insert(id, list)),
             DirectoryChange::Archive(id, true) => drop(self.archives.insert(id)),
             DirectoryChange::Archive(id, false) => drop(self.archives.remove(&id)),
+            DirectoryChange::Names(change) => self.previous_names.apply(change),
             DirectoryChange::Founding(founding) => self.founding = Some(founding),
             DirectoryChange::Expected(until) => self.expected = until,
         }

@@ -167,6 +167,11 @@ pub(crate) const ACL: u8 = 125;
 /// Address that a share names, and the share's mailbox: the mailbox that the share is bound to.
 pub(crate) const SHARE_BINDING: u8 = 126;
 
+/// Mailbox, in the directory: the addresses that it was renamed from (`renames.rs`).
+pub(crate) const PREVIOUS_ADDRESSES: u8 = 205;
+/// Domain, in the directory: the names that it was renamed from.
+pub(crate) const PREVIOUS_DOMAINS: u8 = 206;
+
 /// A slot of the table that finds shared chunks by their hash (`shared_bodies.rs`).
 pub(crate) const SHARED_BODY: u8 = 120;
 
@@ -214,6 +219,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
+            | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY
             | EMAIL_HISTORY..=EMAIL_INDEX

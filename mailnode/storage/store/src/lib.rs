@@ -60,6 +60,7 @@ mod queue_origin;
 mod queue_parameters;
 mod records;
 mod recovery;
+mod renames;
 mod repair;
 mod reports;
 mod restore;

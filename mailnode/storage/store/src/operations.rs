@@ -57,6 +57,8 @@ pub(crate) fn execute(
             mailbox.save();
             Ok(applied)
         }
+        Operation::RenameMailbox { from, to } => crate::renames::rename_mailbox(txn, &from, &to, at),
+        Operation::RenameDomain { from, to } => crate::renames::rename_domain(txn, &from, &to, at),
         _ => unreachable!("the store applies every operation that the model decodes"),
     }
 }

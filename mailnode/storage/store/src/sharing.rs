@@ -116,13 +116,31 @@ pub(crate) fn put_mailbox(
         bind(txn, new.id, address, grantee);
     }
     if !was_live {
-        let address = new.address.key();
-        for (owner, _, grantee) in bindings(txn, &binding_prefix(&address))? {
-            if grantee.is_none() {
-                bind(txn, owner, &address, Some(new.id));
-            }
+        bind_waiting(txn, &new.address.key(), new.id)?;
+    }
+    Ok(())
+}
+
+/// Binds the shares that name an address which no mailbox had until now.
+pub(crate) fn bind_waiting(txn: &mut Txn<'_>, address: &str, mailbox: MailboxId) -> Result<(), Stop> {
+    for (owner, _, grantee) in bindings(txn, &binding_prefix(address))? {
+        if grantee.is_none() {
+            bind(txn, owner, address, Some(mailbox));
         }
     }
+    Ok(())
+}
+
+/// Moves the binding of shares whose grantee is renamed.
+pub(crate) fn rebind(txn: &mut Txn<'_>, owner: &MailboxRecord, from: &str, to: &str) -> Result<(), Stop> {
+    let bound = |address| crate::accounts::read::<Option<MailboxId>>(txn, &binding_key(owner.id, address));
+    let (grantee, other) = (bound(from)?.flatten(), bound(to)?.flatten());
+    if other.is_some() && other != grantee {
+        let text = format!("{} has a share for an earlier holder of {to}; remove it first", owner.address);
+        return Err(Refusal::Conflict(text).into());
+    }
+    unbind(txn, owner.id, from);
+    bind(txn, owner.id, to, grantee);
     Ok(())
 }
 

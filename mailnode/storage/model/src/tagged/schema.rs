@@ -220,6 +220,8 @@ oneofs! {
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },
         229 => SealTotp { 1 => mailbox, 2 => after, 3 => replaces, 4 => placeholder, 5 => sealed },
+        205 => RenameMailbox { 1 => from, 2 => to },
+        206 => RenameDomain { 1 => from, 2 => to },
     }
     Op {
         1 => PutDomain(record),

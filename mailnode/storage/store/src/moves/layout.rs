@@ -185,6 +185,7 @@ mod tests {
                         | LIST_HEAD..=LIST_OPENED
                         | GREYLIST
                         | REPORT
+                        | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS
                         | SHARED_BODY
                         | ACL..=SHARE_BINDING

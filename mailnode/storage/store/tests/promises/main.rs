@@ -31,6 +31,7 @@ mod multiappend;
 mod quarantine;
 mod queue;
 mod queue_parameters;
+mod renames;
 mod repair;
 mod reports;
 mod restores;
