@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/partitions.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
+            "proto/renames.proto",
             "proto/reports.proto",
             "proto/sharing.proto",
             "proto/sso.proto",

@@ -37,6 +37,7 @@ use quorumail_admin::{
     mailbox_data::MailboxDataService,
     moves::MoveService,
     quarantine::QuarantineService,
+    renames::RenameService,
     reports::ReportService,
     sharing::SharingService,
     sso::SignOnService,
@@ -350,6 +351,7 @@ impl Node {
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(GrowthService::server(Arc::clone(&groups)));
+        let service = service.add_service(RenameService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let service = service.add_service(ChangeService::server(Arc::clone(&groups), rest.clone()));
         let watchers = Watchers::start(&groups.store, rest.clone());

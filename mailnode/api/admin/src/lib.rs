@@ -21,6 +21,7 @@ pub mod moves;
 mod ordered_import;
 pub mod quarantine;
 mod queue;
+pub mod renames;
 pub mod reports;
 pub mod sharing;
 pub mod sso;

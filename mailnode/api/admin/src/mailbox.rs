@@ -25,14 +25,14 @@ pub(crate) fn room() -> Result<SemaphorePermit<'static>, Status> {
     })
 }
 
-/// The mailbox with this address.
+/// The mailbox that has this address, or was renamed from it.
 pub(crate) async fn record(groups: &Groups, address: &str) -> Result<Arc<MailboxRecord>, Status> {
     let parsed = parse_address(address)?;
-    if let Some(record) = groups.directory().login(&parsed) {
+    if let Some(record) = groups.directory().mailbox_named(&parsed) {
         return Ok(record);
     }
     groups.directory_is_current().await.map_err(unreadable)?;
-    let record = groups.directory().login(&parsed);
+    let record = groups.directory().mailbox_named(&parsed);
     record.ok_or_else(|| Status::not_found(format!("there is no mailbox {parsed}")))
 }
 

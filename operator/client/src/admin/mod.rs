@@ -13,6 +13,7 @@ mod inspect;
 mod mailbox_data;
 mod moves;
 mod quarantine;
+mod renames;
 mod reports;
 mod sharing;
 mod sso;
