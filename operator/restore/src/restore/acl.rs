@@ -10,7 +10,10 @@ use quorumail_proto::admin::{RestoreAclRequest, RestoredAclEntry};
 use quorumail_store::{Directory, FolderInfo, MailboxId, Store};
 use tonic::Code;
 
-use super::{RestoreError, RestoreRequest, Scope, Tally, retry::with_retries, scope::Part, walk::joined};
+use super::{
+    RestoreError, RestoreRequest, Scope, Tally, renames::CurrentNames, retry::with_retries, scope::Part,
+    walk::joined,
+};
 
 /// Entries of one request.
 const BATCH: usize = 1000;
@@ -20,6 +23,7 @@ pub(super) async fn restore(
     admin: &AdminClient,
     (directory, store): (&Directory, &Store),
     parts: &[Part],
+    names: &CurrentNames,
     request: &RestoreRequest,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
@@ -36,7 +40,7 @@ pub(super) async fn restore(
         let folders = tokio::task::spawn_blocking(move || {
             store.export(group)?.map_or(Ok(Vec::new()), |export| export.folders(mailbox))
         });
-        let entries = entries(directory, mailbox, &joined(folders.await)?, &request.scope, &restored);
+        let entries = entries(directory, mailbox, &joined(folders.await)?, &request.scope, &restored, names);
         let mut missing = BTreeSet::new();
         for batch in entries.chunks(BATCH) {
             let request = RestoreAclRequest { address: part.to.clone(), founding, entries: batch.to_vec() };
@@ -77,6 +81,7 @@ fn entries(
     folders: &[FolderInfo],
     scope: &Scope,
     restored: &HashSet<MailboxId>,
+    names: &CurrentNames,
 ) -> Vec<RestoredAclEntry> {
     let in_scope = folders.iter().filter(|folder| scope.has_folder(&folder.name));
     let folders: HashMap<_, _> = in_scope.map(|folder| (folder.id, folder)).collect();
@@ -86,7 +91,7 @@ fn entries(
         Some(RestoredAclEntry {
             folder: folder.name.clone(),
             uid_validity: folder.uid_validity.0,
-            grantee: grantee.address.to_string(),
+            grantee: names.address(&grantee.address).to_string(),
             grantee_id: if restored.contains(&grantee.id) { 0 } else { grantee.id.0 },
             rights: entry.rights.to_string(),
         })

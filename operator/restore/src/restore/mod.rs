@@ -27,6 +27,7 @@ mod pack_order;
 mod passwords;
 mod quarantine;
 mod queue;
+mod renames;
 mod reports;
 mod retry;
 mod scope;
@@ -459,8 +460,10 @@ pub async fn restore(
     let begun = Instant::now();
     request.scope.check(request)?;
     let directory = Opened::new(repository, request).await?;
-    let mut parts = directory.parts(request)?;
+    let names = renames::CurrentNames::read(admin, &directory.store().directory()).await?;
+    let mut parts = directory.parts(&names.in_backup(request))?;
     let tally = Tally::new(progress, &parts);
+    names.apply(&mut parts, request, &tally);
     directory.tell_damage(&tally);
     let was_lost = if request.scope == Scope::Cluster || request.accounts {
         let cluster = incoming::wait_for_alike(admin).await?;
@@ -470,6 +473,7 @@ pub async fn restore(
     };
     let has_all = directory.loaded.damage().is_empty();
     accounts::restore(admin, &mut parts, request, was_lost, has_all, &tally).await?;
+    renames::restore_history(admin, &directory.store().directory(), &parts, request).await?;
     passwords::restore(
         admin,
         &directory.repository,
@@ -514,7 +518,7 @@ pub async fn restore(
         done?;
     }
     drop(mailboxes);
-    acl::restore(admin, (&accounts, opened.store()), &parts.mailboxes, request, &tally).await?;
+    acl::restore(admin, (&accounts, opened.store()), &parts.mailboxes, &names, request, &tally).await?;
     lists::restore(admin, opened.store(), &parts.lists, request, &tally).await?;
     if request.scope == Scope::Cluster {
         quarantine::restore(admin, opened.store(), &parts.mailboxes, &tally).await?;
