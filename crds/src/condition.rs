@@ -37,6 +37,8 @@ pub mod kind {
     pub const FILTERS_READY: &str = "FiltersReady";
     /// Another namespace also claims the domain, and is denied.
     pub const CONTESTED: &str = "Contested";
+    /// The message is the address or domain in force, which a rename can make different from the spec.
+    pub const SERVED_AS: &str = "ServedAs";
     /// A tenant's domain and its aliases are listed for its namespace, or verified in DNS.
     pub const OWNERSHIP_VERIFIED: &str = "OwnershipVerified";
     /// The mailbox uses more than 90 % of its quota.
@@ -336,6 +338,11 @@ fn truncate(now: Timestamp) -> Timestamp {
 /// The condition of this type.
 pub fn find<'a>(conditions: &'a [Condition], kind: &str) -> Option<&'a Condition> {
     conditions.iter().find(|c| c.type_ == kind)
+}
+
+/// The name in condition ServedAs.
+pub fn served_name(conditions: &[Condition]) -> Option<&str> {
+    find(conditions, kind::SERVED_AS).map(|condition| condition.message.as_str())
 }
 
 #[cfg(test)]

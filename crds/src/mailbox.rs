@@ -62,6 +62,9 @@ use crate::{ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span};
 #[x_kube(
     validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)")
         .message("clusterRef cannot be changed: delete the Mailbox and recreate it for the other MailCluster"),
+    validation = Rule::new("self.address == oldSelf.address || (has(self.previousAddresses) && oldSelf.address in self.previousAddresses) || (has(oldSelf.previousAddresses) && self.address in oldSelf.previousAddresses)")
+        .message("address cannot be changed: create a new Mailbox, or add an alias; to rename it, list the old address in previousAddresses"),
+    validation = Rule::new("!has(self.previousAddresses) || !(self.address in self.previousAddresses)").message("the current address cannot be a previous one: remove it from previousAddresses"),
     validation = Rule::new("!has(self.aliases) || !(self.address in self.aliases)").message("an address cannot be its own alias: remove it from aliases"),
     validation = Rule::new("!has(self.forwarding) || !(self.address in self.forwarding.to)").message("a mailbox cannot forward to itself: remove its address from forwarding.to, and set forwarding.keepCopy to keep its mail"),
 )]
@@ -71,13 +74,19 @@ pub struct MailboxSpec {
     pub cluster_ref: Option<ClusterRef>,
 
     /// The address in lower case, which is also the login name. Its domain must be a MailDomain of the same cluster.
-    /// Cannot be changed.
+    /// To change it, list the old one in `previousAddresses`.
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(
         validation = Rule::new(crate::address_rule("self")).message("address must be local-part@domain in lower case and ASCII, as in alice@example.org, with an international domain as xn--bcher-kva.example"),
-        validation = Rule::new("self == oldSelf").message("address cannot be changed: create a new Mailbox, or add an alias"),
     )]
     pub address: String,
+
+    /// Earlier addresses of this account, oldest first. If the account still has one of them, it is renamed to
+    /// `address` and keeps its mail, settings and rights. They are aliases for as long as they are listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 3, max = 318)))]
+    #[x_kube(validation = Rule::new(format!("self.all(a, {})", crate::address_rule("a"))).message("every previous address must be local-part@domain in lower case and ASCII, as in alice@example.org"))]
+    pub previous_addresses: Vec<String>,
 
     /// Display name of the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -163,6 +172,16 @@ pub struct MailboxSpec {
     /// How long the mail of a deleted Mailbox is kept with deletionPolicy Retain.
     #[serde(default = "default_grace_period")]
     pub grace_period: Span,
+}
+
+impl Mailbox {
+    /// The address that the mailnodes serve, which a rename can make different from `spec.address`.
+    pub fn served_address(&self) -> &str {
+        self.status
+            .as_ref()
+            .and_then(|status| crate::condition::served_name(&status.conditions))
+            .unwrap_or(&self.spec.address)
+    }
 }
 
 fn default_grace_period() -> Span {
@@ -290,6 +309,8 @@ pub struct MailboxStatus {
     /// mailbox or a change of its rights lacks the approval that a SupportDesk requires.
     /// NearQuota: more than 90 % of the quota is used. Degraded: present
     /// while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
+    /// ServedAs: its message is the address in force; present while a rename makes that differ from
+    /// the spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,

@@ -50,6 +50,9 @@ use crate::{ClusterRef, DeletionPolicy, Span, mailbox::Quota};
 #[x_kube(
     validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)")
         .message("clusterRef cannot be changed: delete the MailDomain and recreate it for the other MailCluster"),
+    validation = Rule::new("self.domain == oldSelf.domain || (has(self.previousDomains) && oldSelf.domain in self.previousDomains) || (has(oldSelf.previousDomains) && self.domain in oldSelf.previousDomains)")
+        .message("domain cannot be changed: create a MailDomain for the other domain; to rename it, list the old domain in previousDomains"),
+    validation = Rule::new("!has(self.previousDomains) || !(self.domain in self.previousDomains)").message("the current domain cannot be a previous one: remove it from previousDomains"),
     validation = Rule::new("!has(self.aliases) || !(self.domain in self.aliases)").message("a domain cannot be its own alias: remove it from aliases"),
 )]
 pub struct MailDomainSpec {
@@ -57,13 +60,19 @@ pub struct MailDomainSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
 
-    /// The domain, in lower case. Cannot be changed.
+    /// The domain, in lower case. To change it, list the old one in `previousDomains`.
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(
         validation = Rule::new(crate::host_name_rule("self")).message("domain must be a host name in lower case, as in example.org, or xn--bcher-kva.example for bücher.example"),
-        validation = Rule::new("self == oldSelf").message("domain cannot be changed: create a MailDomain for the other domain"),
     )]
     pub domain: String,
+
+    /// Earlier names of this domain. If it still has one of them, it is renamed to `domain` with all its mailboxes and
+    /// lists, whose resources may use either name. They are alias domains for as long as they are listed or used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 253)))]
+    #[x_kube(validation = Rule::new(format!("self.all(a, {})", crate::host_name_rule("a"))).message("every previous domain must be a host name in lower case, as in example.com"))]
+    pub previous_domains: Vec<String>,
 
     /// Alias domains that share this domain's mailboxes: with alias `example.com`, mail for `alice@example.com` is
     /// delivered to `alice@example.org`.
@@ -126,6 +135,16 @@ pub struct MailDomainSpec {
     /// mailbox is gone. Delete: its mailboxes are removed with it, each under its own deletionPolicy.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
+}
+
+impl MailDomain {
+    /// The domain that the mailnodes serve, which a rename can make different from `spec.domain`.
+    pub fn served_domain(&self) -> &str {
+        self.status
+            .as_ref()
+            .and_then(|status| crate::condition::served_name(&status.conditions))
+            .unwrap_or(&self.spec.domain)
+    }
 }
 
 /// DKIM signing settings.
@@ -331,6 +350,8 @@ pub struct MailDomainStatus {
     /// `catchAll` is not a mailbox. Paused: reconciliation is paused by annotation. Contested: present while another
     /// namespace also claims the domain or one of its aliases; this MailDomain keeps it. OwnershipVerified: present for
     /// tenants; the domain and its aliases are in the MailCluster's `allowedDomains` or verified in DNS.
+    /// ServedAs: its message is the domain in force; present for tenants, and while a rename makes that differ from
+    /// the spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,

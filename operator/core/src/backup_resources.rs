@@ -171,6 +171,15 @@ impl Members {
                 let is_anothers = |name: &String| listing.is_anothers(&name.to_lowercase(), &owner);
                 let who =
                     format!("MailDomain {}/{}", domain.namespace().unwrap_or_default(), domain.name_any());
+                if !domain.spec.previous_domains.is_empty() {
+                    // Neither a refused rename nor a previous name may claim another namespace's domain.
+                    let served = domain.served_domain().to_owned();
+                    let spec = &mut Arc::make_mut(domain).spec;
+                    if is_anothers(&spec.domain) {
+                        spec.domain = served;
+                    }
+                    spec.previous_domains.retain(|name| *name != spec.domain && !is_anothers(name));
+                }
                 if is_anothers(&domain.spec.domain) {
                     self.left_out.push(format!("{who}: another namespace owns {}", domain.spec.domain));
                     return false;

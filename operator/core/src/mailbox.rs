@@ -9,12 +9,12 @@ use k8s_openapi::{api::core::v1::Secret, jiff::Timestamp};
 use kube::{Resource as _, ResourceExt as _, api::ObjectMeta};
 use quorumail_crds::{
     Mailbox, MailboxStatus,
-    condition::{Observed, kind, merge, reason},
+    condition::{Observed, kind, merge, reason, served_name},
     mailbox::{Quota, Usage},
 };
 use rand::Rng as _;
 
-use crate::names::FIELD_MANAGER;
+use crate::{accounts::renames, names::FIELD_MANAGER};
 
 /// Key of the address in a Secret that the operator makes.
 pub const ADDRESS_KEY: &str = "address";
@@ -100,6 +100,9 @@ pub fn status(mailbox: &Mailbox, observed: &[Observed], facts: Facts<'_>, now: T
         Some(_) => old.credentials_secret.filter(|_| !is_ready),
     };
     let mut observed = observed.to_vec();
+    let rewritten = renames::is_rewritten(mailbox).then_some(mailbox.spec.address.as_str());
+    let last_known = served_name(&old.conditions).filter(|_| facts.partition.is_none());
+    observed.extend(rewritten.or(last_known).map(renames::served_as));
     observed.push(near_quota(mailbox.spec.quota.as_ref().or(facts.default_quota), usage));
     MailboxStatus {
         observed_generation: mailbox.metadata.generation,

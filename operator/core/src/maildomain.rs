@@ -7,6 +7,8 @@ use quorumail_crds::{
     maildomain::DnsRecord,
 };
 
+use crate::accounts::renames;
+
 /// What is known of a domain besides its conditions; what is not known now stays as it was.
 #[derive(Debug, Default)]
 pub struct Facts {
@@ -34,11 +36,16 @@ pub fn lacks_alias(reason: &str) -> bool {
 /// The status of a domain.
 pub fn status(domain: &MailDomain, observed: &[Observed], facts: Facts, now: Timestamp) -> MailDomainStatus {
     let old = domain.status.clone().unwrap_or_default();
+    let mut observed = observed.to_vec();
+    // A tenant's status always names its domain, so that it never vouches for a new name in the spec.
+    if renames::is_rewritten(domain) || observed.iter().any(|one| one.kind == kind::OWNERSHIP_VERIFIED) {
+        observed.push(renames::served_as(&domain.spec.domain));
+    }
     let mta_sts_policy = if facts.records.is_some() { facts.mta_sts_policy } else { old.mta_sts_policy };
     let unverified_domains = if facts.records.is_some() { facts.unverified } else { old.unverified_domains };
     MailDomainStatus {
         observed_generation: domain.metadata.generation,
-        conditions: merge(&old.conditions, observed, domain.metadata.generation, now),
+        conditions: merge(&old.conditions, &observed, domain.metadata.generation, now),
         mailboxes: facts.mailboxes.unwrap_or(old.mailboxes),
         dns_records: facts.records.unwrap_or(old.dns_records),
         unverified_domains,

@@ -70,9 +70,13 @@ pub fn verify(
     }
 }
 
-/// The domain and its aliases, in lower case.
+/// The domain, its aliases and its previous names, in lower case.
 pub fn names(domain: &MailDomain) -> impl Iterator<Item = String> {
-    std::iter::once(&domain.spec.domain).chain(&domain.spec.aliases).map(|name| name.to_lowercase())
+    let spec = &domain.spec;
+    std::iter::once(&spec.domain)
+        .chain(&spec.aliases)
+        .chain(&spec.previous_domains)
+        .map(|name| name.to_lowercase())
 }
 
 /// Whether publishing this record proves the ownership of `name`.

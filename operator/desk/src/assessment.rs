@@ -76,7 +76,7 @@ pub fn assess(
         return refused(reason::CONFLICT, text);
     }
     let is_own = |mailbox: &&Arc<Mailbox>| tenancy.owner(&***mailbox) == owner;
-    let Some(mailbox) = resources.mailbox(address).filter(is_own) else {
+    let Some(mailbox) = resources.mailbox_named(address).filter(is_own) else {
         let text = format!("no Mailbox in this namespace has the address {address}; create one");
         return refused(reason::MAILBOX_NOT_FOUND, text);
     };
@@ -108,7 +108,7 @@ pub fn assess(
     };
     let staff = desk.spec.staff.iter().map(|member| member.address.as_str());
     let (known, unknown): (Vec<_>, Vec<_>) =
-        staff.partition(|address| covers(address) && resources.mailbox(address).is_some());
+        staff.partition(|address| covers(address) && resources.mailbox_named(address).is_some());
     let mut observed = vec![ready];
     if !unknown.is_empty() {
         let more = if unknown.len() > MAX_NAMED { ", …" } else { "" };
@@ -155,8 +155,11 @@ pub(crate) fn covered_domains<'a>(
         // An alias that was just added has not been checked for conflicts yet.
         let has_all_aliases = status.observed_generation == domain.metadata.generation
             && find(&status.conditions, kind::READY).is_some_and(|ready| ready.status == "True");
-        let aliases = domain.spec.aliases.iter().filter(|_| has_all_aliases);
-        let names = aliases.chain([&domain.spec.domain]);
+        let aliases =
+            domain.spec.aliases.iter().chain(&domain.spec.previous_domains).filter(|_| has_all_aliases);
+        // Nor has the new name of a rename.
+        let own = domain.served_domain().to_owned();
+        let names = aliases.chain([&own]);
         covered.extend(names.filter(|name| !status.unverified_domains.contains(name)).cloned());
     }
     covered

@@ -24,6 +24,7 @@ pub mod platform;
 pub mod preview;
 pub mod records;
 mod registration;
+mod renames;
 pub mod reset;
 pub mod routine;
 pub mod syntax;

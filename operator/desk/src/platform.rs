@@ -107,6 +107,7 @@ impl Resources {
                 (key(a), &a.meta().creation_timestamp).cmp(&(key(b), &b.meta().creation_timestamp))
             });
         }
+        self.use_served_names();
         sort(&mut self.domains, |domain| Some(&domain.spec.domain));
         let has_conflict = |mailbox: &Mailbox| {
             let ready = mailbox.status.as_ref().and_then(|status| find(&status.conditions, kind::READY));

@@ -23,6 +23,7 @@ use quorumail_core::{
     accounts::plan::{
         DEFAULT_KEEP_SECONDS, DomainKeys, Plan, Verdict, keep_list_seconds, keep_seconds, plan,
     },
+    accounts::renames::Renames,
     directory::{
         self, Credential, FingerprintKey, Hasher, Listing, Orphans, Step, batches, diff, with_hasher,
     },
@@ -45,10 +46,14 @@ use crate::{
     approvers,
     desk::snapshot::Observations,
     removals::Removals,
+    renames,
     resources::Resources,
     state::{self, StateError},
     tenants::{self, Proofs},
 };
+
+/// Rounds of one `apply`. A domain's rename and then a mailbox's each need one to add the alias and one to swap it.
+const MAX_ROUNDS: usize = 8;
 
 /// Why the mailnodes could not be brought to what the resources ask.
 #[derive(Debug, thiserror::Error)]
@@ -140,6 +145,29 @@ impl Applier {
 
     /// Brings the mailnodes to what the resources ask, as far as the resources are right.
     pub async fn apply(&mut self, resources: &Resources) -> Result<Outcome, ApplyError> {
+        let mut total = Outcome::default();
+        for _ in 0..MAX_ROUNDS {
+            let (in_force, mut pending) = renames::resolve(&self.client, resources).await?;
+            let renamed = renames::carry_out(&self.client, &self.dir, &mut pending).await?;
+            total.changes += renamed;
+            if renamed > 0 {
+                continue;
+            }
+            let outcome = self.apply_round(&in_force, &pending).await?;
+            if pending.awaits_level() {
+                return Err(ApplyError::Unavailable(1, AdminClient::RENAME_UNSUPPORTED.to_owned()));
+            }
+            total.changes += outcome.changes;
+            total.problems = outcome.problems;
+            total.new_passwords.extend(outcome.new_passwords);
+            if outcome.changes == 0 || !pending.awaits_alias() {
+                break;
+            }
+        }
+        Ok(total)
+    }
+
+    async fn apply_round(&mut self, resources: &Resources, renames: &Renames) -> Result<Outcome, ApplyError> {
         let told = resources.problems.iter().chain(&resources.ignored).cloned().collect();
         let mut outcome = Outcome { problems: told, ..Outcome::default() };
         let credentials = self.credentials(resources, &mut outcome)?;
@@ -148,7 +176,13 @@ impl Applier {
         let listing = self.client.list_directory().await?;
         let mut plan = self.plan(resources, &credentials, &keys, &listing);
         self.hold_unapproved(&mut plan, resources, &listing).await?;
+        renames.report(&mut plan);
         let mut steps = self.steps(plan, resources, &listing, &mut outcome.problems);
+        steps.retain(|step| {
+            !(matches!(step, Step::DeleteMailbox { .. } | Step::DeleteList { .. })
+                && renames.protects(step.subject()))
+        });
+        self.planned.get_mut().set_names(resources);
         outcome.problems.extend(self.removals.review(&mut steps, resources).await);
         self.remember(resources);
         for batch in batches(&steps) {
@@ -189,6 +223,8 @@ impl Applier {
 
     /// Whether `client` sees all that the resources ask: nothing would have to be said.
     pub async fn is_seen_by(&self, client: &AdminClient, resources: &Resources) -> Result<bool, ApplyError> {
+        let (in_force, _) = renames::resolve(client, resources).await?;
+        let resources = &*in_force;
         let credentials = self.credentials(resources, &mut Outcome::default())?;
         let keys = self.keys(resources).await?;
         let listing = client.list_directory().await?;

@@ -17,6 +17,7 @@ mod normalize;
 pub mod overlay;
 mod relays;
 mod removals;
+mod renames;
 pub mod resources;
 mod sample;
 pub mod scale;

@@ -166,6 +166,15 @@ pub fn patch(dir: &Path, kind: &str, namespace: &str, name: &str, patch: &Value)
     })
 }
 
+/// Applies the JSON merge patch that renames a Mailbox or a MailDomain.
+pub fn rename(dir: &Path, kind: &str, namespace: &str, name: &str, patch: &Value) -> Result<u64, DeskError> {
+    edit_entry(dir, format!("{kind}/{namespace}/{name}"), |current| {
+        let mut object = current.ok_or_else(|| not_found(kind, name))?;
+        merge_patch(&mut object, patch);
+        Ok(Some(object))
+    })
+}
+
 /// Deletes an object.
 pub fn delete(dir: &Path, kind: &str, namespace: &str, name: &str) -> Result<u64, DeskError> {
     change(dir, kind, namespace, name, |current| current.map(|_| None).ok_or_else(|| not_found(kind, name)))
@@ -190,9 +199,16 @@ fn change(
         }
         _ => return Err(DeskError::Forbidden(format!("a {kind} can only be changed in its file"))),
     }
+    edit_entry(dir, format!("{kind}/{namespace}/{name}"), edit)
+}
+
+fn edit_entry(
+    dir: &Path,
+    uid: String,
+    edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
+) -> Result<u64, DeskError> {
     let _lock = state::lock(&dir.join(LOCK))?;
     let Resources { mut overlay, mut written, .. } = resources(dir)?;
-    let uid = format!("{kind}/{namespace}/{name}");
     let base = written.remove(&uid);
     let current = match overlay.entries.remove(&uid) {
         Some(entry) if entry.base == base => entry.object,

@@ -69,7 +69,7 @@ impl fmt::Display for Origin {
 pub type Key = (String, String);
 
 /// A file that was read.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct SourceFile {
     pub(crate) text: Arc<str>,
     /// Number of objects in it.
@@ -77,7 +77,7 @@ pub(crate) struct SourceFile {
 }
 
 /// What the files hold.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Resources {
     /// In the order in which they are written.
     pub clusters: Vec<MailCluster>,
@@ -102,7 +102,7 @@ pub struct Resources {
     pub(crate) files: BTreeMap<PathBuf, SourceFile>,
     /// The changes that were laid over the files.
     pub(crate) overlay: Overlay,
-    /// Mailboxes and MailingLists as the files have them, by uid.
+    /// MailDomains, Mailboxes and MailingLists as the files have them, by uid.
     pub(crate) written: BTreeMap<String, Value>,
     /// Namespaces with a SupportDesk that has an error.
     pub(crate) invalid_desks: BTreeSet<String>,
@@ -236,8 +236,10 @@ impl Resources {
         let origin = Origin { file: file.to_owned(), kind: kind.clone(), namespace, name };
         let taken = match (version.as_str(), kind.as_str()) {
             ("v1", "Secret") => self.take_secret(&origin, value),
-            (version, "Mailbox" | "MailingList") if is_ours(version) => self.take_account(&origin, value),
-            (version, "MailCluster" | "MailDomain" | "SupportDesk" | "MailIncident") if is_ours(version) => {
+            (version, "MailDomain" | "Mailbox" | "MailingList") if is_ours(version) => {
+                self.take_account(&origin, value)
+            }
+            (version, "MailCluster" | "SupportDesk" | "MailIncident") if is_ours(version) => {
                 self.take_ours(&origin, value)
             }
             (version, "BackupPolicy") if is_ours(version) => {

@@ -179,7 +179,7 @@ async fn keep_passwords(
     let records: BTreeMap<_, _> =
         records.iter().map(|record| (record.address.to_string().to_lowercase(), record)).collect();
     let with_record = |mailbox: &Arc<Mailbox>| {
-        let address = mailbox.spec.address.to_lowercase();
+        let address = mailbox.served_address().to_lowercase();
         let is_its = listing.mailbox_owner(&address).is_some_and(|owner| owner == tenancy.owner(&**mailbox));
         let is_wanted = is_its && tenancy.allows(&**mailbox) && mailbox.spec.password_secret_ref.is_none();
         let record: &Arc<MailboxRecord> = records.get(&address)?;

@@ -8,6 +8,10 @@ use tonic::Code;
 use super::{AdminClient, AdminError, MAX_ANSWER, READ_DEADLINE, WRITE_DEADLINE, timed};
 
 impl AdminClient {
+    /// The reason for a refused [`Self::rename`] until the cluster has raised its format level.
+    pub const RENAME_UNSUPPORTED: &str =
+        "not every mailnode runs this version; `quorumail status` shows which one does not";
+
     /// Renames a mailbox or a domain. May be repeated. The inner error is the reason for a refusal.
     pub async fn rename(&self, from: &str, to: &str) -> Result<Result<(), String>, AdminError> {
         let result = self.any_node(WRITE_DEADLINE, |node, deadline| {
@@ -17,8 +21,7 @@ impl AdminClient {
         });
         match result.await {
             Err(AdminError::Refused { code: Code::Unimplemented, .. }) => {
-                Ok(Err("not every mailnode runs this version; `quorumail status` shows which one does not"
-                    .to_owned()))
+                Ok(Err(Self::RENAME_UNSUPPORTED.to_owned()))
             }
             Err(AdminError::Refused {
                 code: Code::FailedPrecondition | Code::InvalidArgument,

@@ -4,6 +4,7 @@ pub mod change;
 pub mod gate;
 mod lists;
 pub mod plan;
+pub mod renames;
 pub mod shares;
 mod unresolved;
 

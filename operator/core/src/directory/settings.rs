@@ -56,6 +56,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         suspended,
         permissions: Permissions { send, receive, login, send_as },
         shares: _,
+        previous_addresses: _,
         cluster_ref: _,
         password_secret_ref: _,
         identity: _,

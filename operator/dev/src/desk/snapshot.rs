@@ -35,6 +35,8 @@ pub(crate) struct Observations {
     pub(crate) refused: BTreeMap<String, Observed>,
     /// By address.
     partitions: BTreeMap<String, u32>,
+    /// The address or domain in force, by uid.
+    names: BTreeMap<String, String>,
 }
 
 impl Observations {
@@ -61,6 +63,17 @@ impl Observations {
         all.partitions =
             listing.mailboxes.iter().map(|(address, entry)| (address.clone(), entry.partition)).collect();
         all
+    }
+
+    /// Records the names under which the resources were applied.
+    pub(crate) fn set_names(&mut self, resources: &Resources) {
+        let domains = resources.domains.iter().map(|one| (one.uid(), &one.spec.domain));
+        let mailboxes = resources.mailboxes.iter().map(|one| (one.uid(), &one.spec.address));
+        self.names = domains.chain(mailboxes).filter_map(|(uid, name)| Some((uid?, name.clone()))).collect();
+    }
+
+    fn name<'a>(&'a self, uid: Option<String>, declared: &'a str) -> &'a str {
+        uid.and_then(|uid| self.names.get(&uid)).map_or(declared, String::as_str)
     }
 
     fn conditions<K: Resource>(&self, object: &K, name: &str) -> Vec<Observed> {
@@ -103,10 +116,12 @@ impl Snapshot {
         let tenancy = tenants::tenancy(resources);
         let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
         for mailbox in &resources.mailboxes {
-            *counts.entry(quorumail_client::ownership::domain_of(&mailbox.spec.address)).or_default() += 1;
+            let address = observations.name(mailbox.uid(), &mailbox.spec.address);
+            *counts.entry(quorumail_client::ownership::domain_of(address)).or_default() += 1;
         }
         let domains = with_status(&resources.domains, &tenancy, |domain| {
-            let name = domain.spec.domain.clone();
+            let name = observations.name(domain.uid(), &domain.spec.domain).to_owned();
+            domain.spec.domain.clone_from(&name);
             let mut observed = observations.conditions(domain, &name);
             let records = records.get(&name).cloned().unwrap_or_default();
             if records.iter().any(|record| record.checked_at.is_some()) {
@@ -122,6 +137,7 @@ impl Snapshot {
             domain.status = Some(maildomain::status(domain, &observed, facts, now));
         });
         let mailboxes = with_status(&resources.mailboxes, &tenancy, |found| {
+            found.spec.address = observations.name(found.uid(), &found.spec.address).to_owned();
             let observed = observations.conditions(found, &found.spec.address);
             let partition = observations.partitions.get(&found.spec.address).copied();
             let mut status =

@@ -286,8 +286,8 @@ fn leaving(members: &Members) -> impl Iterator<Item = String> {
     let mailboxes = members.mailboxes.iter().filter(|mailbox| leaves(&***mailbox));
     let lists = members.lists.iter().filter(|list| leaves(&***list));
     domains
-        .map(|domain| domain.spec.domain.to_lowercase())
-        .chain(mailboxes.map(|mailbox| mailbox.spec.address.to_lowercase()))
+        .map(|domain| domain.served_domain().to_lowercase())
+        .chain(mailboxes.map(|mailbox| mailbox.served_address().to_lowercase()))
         .chain(lists.map(|list| list.spec.address.to_lowercase()))
 }
 

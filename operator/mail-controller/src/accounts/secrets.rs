@@ -24,7 +24,7 @@ use quorumail_core::{
 };
 use quorumail_crds::{
     Mailbox,
-    condition::{Observed, kind, reason},
+    condition::{Observed, find, kind, reason},
 };
 
 use crate::runtime::{status::refusal, stores::Stores};
@@ -102,9 +102,28 @@ impl Secrets {
             );
             return Ok(Err(no(reason::SECRET_INVALID, text)));
         }
+        self.update_address(&key, &read, mailbox).await?;
         let drawn = read.data.get(PASSWORD_KEY).is_some_and(|password| is_generated(&password.0));
         let credential = value(&read, &key.1, PASSWORD_KEY);
         Ok(if drawn { credential.map(Credential::generated) } else { credential })
+    }
+
+    /// Replaces a previous address in a generated Secret once the rename has completed.
+    async fn update_address(&self, key: &Key, read: &Read, mailbox: &Mailbox) -> Result<(), kube::Error> {
+        let (spec, stored) = (&mailbox.spec, read.data.get(ADDRESS_KEY).map(|address| address.0.as_slice()));
+        let is_outdated = spec.previous_addresses.iter().any(|old| stored == Some(old.as_bytes()));
+        let ready = mailbox.status.as_ref().and_then(|status| find(&status.conditions, kind::READY));
+        let is_applied = ready.is_some_and(|ready| {
+            ready.status == "True" && ready.observed_generation == mailbox.metadata.generation
+        });
+        if is_outdated && is_applied && mailbox.served_address() == spec.address {
+            let patch = serde_json::json!({"stringData": {ADDRESS_KEY: spec.address}});
+            let params =
+                PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+            let api: Api<Secret> = Api::namespaced(self.client.clone(), &key.0);
+            self.remember(key, &api.patch(&key.1, &params, &Patch::Merge(patch)).await?);
+        }
+        Ok(())
     }
 
     async fn make(&self, mailbox: &Mailbox, key: &Key) -> Result<Read, kube::Error> {
@@ -226,7 +245,8 @@ pub fn is_ours(secret: &Secret) -> bool {
 /// Whether a Secret was made for a mailbox of this address and has come back without its owner, as one from a backup does.
 fn is_of_backup(read: &Read, mailbox: &Mailbox) -> bool {
     let address = read.data.get(ADDRESS_KEY).map(|address| address.0.as_slice());
-    read.owner.is_none() && read.is_ours && address == Some(mailbox.spec.address.as_bytes())
+    let mut names = mailbox.spec.previous_addresses.iter().chain([&mailbox.spec.address]);
+    read.owner.is_none() && read.is_ours && names.any(|name| address == Some(name.as_bytes()))
 }
 
 /// Whether the operator made the Secret of a mailbox in this time, and nobody has put a password of their own there.

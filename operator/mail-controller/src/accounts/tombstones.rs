@@ -72,7 +72,8 @@ impl Departed {
     pub(super) fn mailbox(mailbox: &Mailbox) -> Option<(String, Self)> {
         let spec = &mailbox.spec;
         let keep = Some(keep_seconds(mailbox));
-        has_finalizer(mailbox).then(|| Self::new(mailbox, &spec.address, spec.cluster_ref.as_ref(), keep))
+        has_finalizer(mailbox)
+            .then(|| Self::new(mailbox, mailbox.served_address(), spec.cluster_ref.as_ref(), keep))
     }
 
     /// Of a mailing list that the mailnodes may have, with the namespace of its MailCluster.

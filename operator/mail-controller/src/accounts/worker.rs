@@ -14,7 +14,7 @@ use quorumail_client::{
     ownership::domain_of,
 };
 use quorumail_core::{
-    accounts::{Members, plan::plan},
+    accounts::{Members, plan::plan, renames::Renames},
     directory::{self, BATCH, Credential, HASHERS, Orphans, Step, batches, diff, with_hasher},
     dkim::{self, StoredKey},
     names::Key,
@@ -27,8 +27,8 @@ use quorumail_crds::{
 };
 use quorumail_desk::approvals::Gatekeeper;
 use quorumail_proto::admin::{
-    DirectoryChange, DirectoryResult, DomainEntry, ListEntry, MailboxEntry, directory_change::Change,
-    directory_result::Code,
+    DirectoryChange, DirectoryResult, DomainEntry, ListEntry, MailboxEntry, RenamedEntry,
+    directory_change::Change, directory_result::Code,
 };
 use tokio::sync::Notify;
 
@@ -49,6 +49,8 @@ use crate::runtime::{
 
 /// How often everything is compared with a full listing.
 const RESYNC: Duration = Duration::from_secs(60);
+/// How often a rename is tried while the format level is too low.
+const RENAME_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest wait after errors, which double it from half a second.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Mailboxes of probes that are there for longer are nobody's any more.
@@ -93,6 +95,8 @@ pub struct Worker {
     cluster: Key,
     /// When the mailnodes were last asked what they hold, and what they answered and took since.
     listing: Option<(Instant, Listing)>,
+    /// The previous names of mailboxes and domains at that time.
+    history: Vec<RenamedEntry>,
     statuses: Statuses,
     marks: Marks,
     /// Accounts that were deleted while the MailCluster was not there; none before they are read.
@@ -111,6 +115,7 @@ impl Worker {
             secrets,
             cluster,
             listing: None,
+            history: Vec::new(),
             marks: Marks::default(),
             departed: None,
             probes: HashMap::new(),
@@ -161,7 +166,7 @@ impl Worker {
         let Some(cluster) = self.context.stores.clusters.get(&ObjectRef::new(name).within(namespace)) else {
             return Ok(Progress::All);
         };
-        let members = members(&self.context, &cluster);
+        let mut members = members(&self.context, &cluster);
         self.statuses.forget_outsiders(&members);
         if self.listing.as_ref().is_none_or(|(at, _)| at.elapsed() >= RESYNC) {
             // What was refused is tried again.
@@ -185,6 +190,11 @@ impl Worker {
                 return Err(error);
             }
         };
+        let mut renames = Renames::resolve(&mut members, &listing, &self.history);
+        if rename(&connection, &mut renames).await? {
+            self.listing = None;
+            return Ok(Progress::Part);
+        }
         let signing =
             keys.iter().map(|(uid, keys)| (uid.clone(), keys.as_ref().ok().map(|keys| dkim::signing(keys))));
         let signing = signing.collect();
@@ -196,6 +206,7 @@ impl Worker {
         let inputs =
             Inputs { cluster: &cluster, members: &members, connection: &connection, listing: &listing };
         hold_unapproved(&mut self.gatekeeper, &self.context.stores, &mut plan, inputs).await;
+        renames.report(&mut plan);
         if !self.context.settings.watch_namespace.is_empty() {
             plan.leave_tenants(&listing);
         }
@@ -225,7 +236,8 @@ impl Worker {
         // So does what is in such a domain: another round now would get no further.
         let is_all = !unmarked.is_more && later.iter().all(|name| waits(domain_of(name)));
         let progress = match self.open_until(&members) {
-            _ if !is_all => Progress::Part,
+            _ if !is_all || (renames.awaits_alias() && !steps.is_empty()) => Progress::Part,
+            _ if renames.awaits_level() => Progress::Until(Instant::now() + RENAME_RETRY_INTERVAL),
             Some(then) => Progress::Until(then),
             None => Progress::All,
         };
@@ -329,6 +341,7 @@ impl Worker {
         }
         let asked = Instant::now();
         let listing = connection.admin.list_directory_with_deleted().await?;
+        self.history = connection.admin.renames().await?.entries;
         self.statuses.renew(&connection, members, asked).await?;
         self.listing = Some((asked, listing.clone()));
         Ok((connection, listing))
@@ -482,6 +495,18 @@ impl Worker {
     fn open_until(&self, members: &Members) -> Option<Instant> {
         super::leaving(members).filter_map(|name| self.statuses.unanswered.until(&name)).min()
     }
+}
+
+/// Carries out the renames that are due, and returns whether the directory has changed.
+async fn rename(connection: &Connection, renames: &mut Renames) -> Result<bool, AdminError> {
+    let mut has_changed = false;
+    for rename in renames.take_due() {
+        match connection.admin.rename(&rename.from, &rename.to).await? {
+            Ok(()) => has_changed = true,
+            Err(why) => renames.refused(&rename, why),
+        }
+    }
+    Ok(has_changed)
 }
 
 /// Has the mailnodes put off mail for who is unknown, before they know anybody: others may come with the restore only.

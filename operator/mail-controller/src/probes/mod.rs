@@ -167,9 +167,13 @@ impl Prober {
             domain.metadata.uid.as_ref().is_some_and(|uid| self.targets.contains_key(uid))
         };
         let domains = context.stores.domains.state_filter(|domain| is_expected(domain, is_target(domain)));
-        let there: HashSet<String> = domains.iter().filter_map(|domain| domain.uid()).collect();
+        // A renamed domain starts again under its new name.
+        let there: HashSet<(String, String)> = domains
+            .iter()
+            .filter_map(|domain| Some((domain.uid()?, domain.served_domain().to_lowercase())))
+            .collect();
         self.targets.retain(|uid, target| {
-            let stays = there.contains(uid);
+            let stays = there.contains(&(uid.clone(), target.labels.domain.clone()));
             if !stays {
                 context.metrics.probes.forget(&target.labels);
                 context.probing.0.lock().remove(uid);
@@ -214,7 +218,7 @@ impl Prober {
             let labels = Labels {
                 namespace: cluster.namespace().unwrap_or_default(),
                 mailcluster: cluster.name_any(),
-                domain: domain.spec.domain.to_lowercase(),
+                domain: domain.served_domain().to_lowercase(),
             };
             context.metrics.probes.expect(&labels);
             // Spread, so that those of many domains are not made at the same instant for ever.
@@ -268,7 +272,7 @@ async fn probe_once(
             Err(error) => return Outcome::Unknown(error.to_string()),
         };
         let before = held.as_ref().map(|held| &held.account);
-        match probe_account::make(&connection.admin, &domain.spec.domain.to_lowercase(), before).await {
+        match probe_account::make(&connection.admin, &domain.served_domain().to_lowercase(), before).await {
             Ok(account) => *held = Some(Held { account, made: Instant::now() }),
             Err(error @ (AccountError::Hash(_) | AccountError::Address(_))) => {
                 return Outcome::Unknown(error.to_string());
