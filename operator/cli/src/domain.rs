@@ -32,6 +32,8 @@ pub(super) enum DomainCommand {
     Dns(DnsArgs),
     /// Show who sends in a domain's name, TLS failures and complaints, from the reports of other mail systems.
     Reports(ReportsArgs),
+    /// Give a domain another name, with all its mailboxes and mailing lists.
+    Rename(crate::rename::RenameArgs),
 }
 
 #[derive(Debug, Args)]
@@ -64,6 +66,7 @@ struct DomainRecords {
 pub(super) async fn run(target: &Target, format: Format, command: &DomainCommand) -> Result<(), Failure> {
     match command {
         DomainCommand::Dns(args) => show_dns(target, format, args).await,
+        DomainCommand::Rename(args) => crate::rename::domain(target, format, args).await,
         DomainCommand::Reports(args) => domain_reports::run(target, format, args).await,
     }
 }

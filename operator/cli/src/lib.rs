@@ -31,6 +31,7 @@ mod probe;
 mod progress;
 mod quarantine;
 mod queue;
+mod rename;
 mod report;
 mod repository;
 mod restore;

@@ -69,6 +69,8 @@ pub(super) enum MailboxCommand {
     Archive(unused::ArchiveArgs),
     /// Show who has rights on a mailbox, and which rights it has on others.
     Shares(shares::SharesArgs),
+    /// Give a mailbox another address. It keeps its mail, settings and rights.
+    Rename(crate::rename::RenameArgs),
     /// Move a mailbox to another partition while it is in use, or cancel its move.
     Move(moves::MoveArgs),
     /// List the moves in progress.
@@ -101,6 +103,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &MailboxComman
         MailboxCommand::Unused(args) => unused::list(target, format, args).await,
         MailboxCommand::Archive(args) => unused::archive(target, format, args).await,
         MailboxCommand::Move(args) => moves::run(target, format, args).await,
+        MailboxCommand::Rename(args) => crate::rename::mailbox(target, format, args).await,
         MailboxCommand::Moves => moves::list(target, format).await,
         MailboxCommand::Export(args) => export::run(target, format, args).await,
         MailboxCommand::Import(args) => import::run(target, format, args).await,
@@ -250,7 +253,7 @@ impl Realm {
     async fn mailbox(&self, address: &str) -> Result<Mailbox, Failure> {
         let mut found =
             self.members(Which::All, |mailbox: &Mailbox| mailbox.spec.cluster_ref.as_ref()).await?;
-        found.objects.retain(|mailbox| mailbox.spec.address.eq_ignore_ascii_case(address));
+        found.objects.retain(|mailbox| mailbox.served_address().eq_ignore_ascii_case(address));
         match the_one(std::mem::take(&mut found.objects)) {
             Ok(one) => Ok(one),
             Err(many) if many.is_empty() => {
