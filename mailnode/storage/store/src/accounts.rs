@@ -1,4 +1,5 @@
-//! Commands of the directory (group 0): domains and mailboxes, and who owns which name.
+//! Commands of the directory (group 0): domains, lists, and who owns which name. Mailboxes are created and deleted in
+//! [`crate::lifecycle`].
 //!
 //! Every name has one owner: a domain name is one domain's, its own or an alias; an address is one mailbox', its own
 //! or an alias. Mailboxes have their addresses at a domain's own name; at its aliases they are reached by rewriting.
@@ -13,8 +14,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MAX_DKIM_KEYS,
-    MAX_FORWARDED_TO, MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Refusal,
-    StoreError, StoredKeys, StoredMailbox, StoredRetiredList, StsMode, Timestamp, credentials,
+    MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Refusal, StoreError, StoredKeys,
+    StoredMailbox, StoredRetiredList, StsMode, Timestamp, credentials,
     directory::{DeletedList, DirectoryChange, address_keys},
     entries,
     error::Stop,
@@ -134,93 +135,6 @@ fn put_sts(txn: &mut Txn<'_>, domain: &Domain, mode: Option<StsMode>) {
 pub(crate) fn domain_in(key: &[u8]) -> Result<Domain, StoreError> {
     let domain = std::str::from_utf8(&key[1..]).ok().and_then(|text| text.parse().ok());
     domain.ok_or(StoreError::Damaged("what a domain has is of no domain"))
-}
-
-pub(crate) fn put_mailbox(
-    txn: &mut Txn<'_>,
-    mut record: Lossless<MailboxRecord>,
-    partitions: u32,
-    at: Timestamp,
-    forwarding: Option<Lossless<Forwarding>>,
-) -> Result<Applied, Stop> {
-    if partitions == 0 || partitions > MAX_PARTITIONS {
-        return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")).into());
-    }
-    if record.aliases.len() > MAX_ALIASES {
-        return Err(Refusal::Invalid(format!("a mailbox may have at most {MAX_ALIASES} aliases")).into());
-    }
-    if forwarding.as_ref().is_some_and(|to| !(1..=MAX_FORWARDED_TO).contains(&to.to.len())) {
-        let text = format!("a mailbox forwards to 1 to {MAX_FORWARDED_TO} addresses");
-        return Err(Refusal::Invalid(text).into());
-    }
-    for address in std::iter::once(&record.address).chain(&record.aliases) {
-        check_domain(txn, address)?;
-    }
-    let owner = read::<MailboxId>(txn, &address_key(&record.address.key()))?;
-    let old = match owner {
-        Some(id) => Some(mailbox_entry(txn, id)?),
-        None => revivable(txn, &record.address, at)?,
-    };
-    let (id, partition) = if let Some(old) = &old {
-        if old.record.address != record.address {
-            let text = format!("{} is an alias of mailbox {}", record.address, old.record.address);
-            return Err(Refusal::Conflict(text).into());
-        }
-        (old.record.id, old.record.partition)
-    } else {
-        let (id, partition) = (next_mailbox(txn)?, emptiest_partition(txn, partitions)?);
-        add(txn, keys::partition(partition.0), 1)?;
-        (id, partition)
-    };
-    record.update(|record| (record.id, record.partition) = (id, partition));
-    if old.as_ref().is_some_and(|old| old.record.password_hash != record.password_hash) {
-        credentials::supersede_password(txn, id, &record.password_hash)?;
-    }
-    if let Some(old) = &old {
-        security::put_mailbox(txn, &old.record, &record)?;
-    }
-    let live = old.as_ref().filter(|old| old.purge_at.is_none());
-    sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
-    claim_addresses(txn, &record, live.map(|old| &*old.record))?;
-    txn.remove(keys::text(keys::DELETED, &record.address.key()));
-    let applied = Applied::Mailbox { id: record.id, partition: record.partition };
-    put_forwarding(txn, record.id, forwarding);
-    put_entry(txn, StoredMailbox { record, purge_at: None });
-    Ok(applied)
-}
-
-fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Lossless<Forwarding>>) {
-    let key = keys::mailbox(keys::FORWARDING, mailbox);
-    match &forwarding {
-        None => entries::remove(txn, key),
-        Some(forwarding) => entries::put(txn, key, forwarding),
-    }
-    tell(txn, DirectoryChange::Forwarding(mailbox, forwarding.map(Lossless::into_inner).map(Arc::new)));
-}
-
-pub(crate) fn delete_mailbox(
-    txn: &mut Txn<'_>,
-    address: &Address,
-    purge_at: Timestamp,
-) -> Result<Applied, Stop> {
-    let key = address.key();
-    let missing = || Refusal::NotFound(format!("mailbox {address}"));
-    let id = read::<MailboxId>(txn, &address_key(&key))?.ok_or_else(missing)?;
-    let StoredMailbox { record, purge_at: deleted } = mailbox_entry(txn, id)?;
-    assert!(deleted.is_none(), "only live mailboxes own addresses");
-    if record.address != *address {
-        let text = format!("{address} is an alias of mailbox {}; delete that one", record.address);
-        return Err(Refusal::Conflict(text).into());
-    }
-    for key in sorted(address_keys(&record)) {
-        release_address(txn, &key)?;
-    }
-    write(txn, keys::text(keys::DELETED, &key), &id);
-    put_forwarding(txn, id, None);
-    security::end_sessions(txn, id)?;
-    let applied = Applied::Mailbox { id, partition: record.partition };
-    put_entry(txn, StoredMailbox { record, purge_at: Some(purge_at) });
-    Ok(applied)
 }
 
 /// Assigns a mailbox to the partition that it has been copied to.
@@ -368,27 +282,6 @@ fn revive_list(
     Ok(found)
 }
 
-/// Done as well when the mailbox is forgotten already: whoever purges may ask again.
-pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied, Stop> {
-    let key = keys::mailbox(keys::MAILBOX, id);
-    let Some(entry) = entries::get::<StoredMailbox>(txn, &key)? else { return Ok(Applied::Done) };
-    if entry.purge_at.is_none() {
-        return Err(Refusal::Conflict(format!("mailbox {} is in use", entry.record.address)).into());
-    }
-    crate::moves::directory::forget(txn, id)?;
-    let deleted = keys::text(keys::DELETED, &entry.record.address.key());
-    if read::<MailboxId>(txn, &deleted)? == Some(id) {
-        txn.remove(deleted);
-    }
-    entries::remove(txn, key);
-    add(txn, keys::partition(entry.record.partition.0), -1)?;
-    credentials::forget(txn, id)?;
-    crate::renames::forget_mailbox(txn, id)?;
-    sharing::forget(txn, &entry.record)?;
-    tell(txn, DirectoryChange::Mailbox(id, None));
-    Ok(Applied::Done)
-}
-
 /// Whatever is proposed after it finds it: a cluster that holds something and has no founding is one from before.
 pub(crate) fn found(txn: &mut Txn<'_>, founding: Founding) -> Result<Applied, Stop> {
     if txn.get(&[keys::FOUNDING])?.is_none() {
@@ -474,15 +367,6 @@ pub(crate) fn check_domain(txn: &Txn<'_>, address: &Address) -> Result<(), Stop>
     }
 }
 
-/// The deleted mailbox that gets this address back: its mail may not have been purged yet.
-fn revivable(txn: &Txn<'_>, address: &Address, at: Timestamp) -> Result<Option<StoredMailbox>, Stop> {
-    let Some(id) = read::<MailboxId>(txn, &keys::text(keys::DELETED, &address.key()))? else {
-        return Ok(None);
-    };
-    let entry = mailbox_entry(txn, id)?;
-    Ok(Some(entry).filter(|entry| entry.purge_at.is_some_and(|purge_at| at < purge_at)))
-}
-
 /// Moves the ownership of addresses from the mailbox as it was to the mailbox as it will be.
 pub(crate) fn claim_addresses(
     txn: &mut Txn<'_>,
@@ -508,12 +392,12 @@ pub(crate) fn claim_addresses(
     Ok(())
 }
 
-fn release_address(txn: &mut Txn<'_>, key: &str) -> Result<(), Stop> {
+pub(crate) fn release_address(txn: &mut Txn<'_>, key: &str) -> Result<(), Stop> {
     txn.remove(address_key(key));
     add(txn, use_key_of(key), -1)
 }
 
-fn next_mailbox(txn: &mut Txn<'_>) -> Result<MailboxId, Stop> {
+pub(crate) fn next_mailbox(txn: &mut Txn<'_>) -> Result<MailboxId, Stop> {
     let key = vec![keys::COUNTERS];
     let mut counters = read::<Counters>(txn, &key)?.unwrap_or_default();
     counters.last_mailbox += 1;
@@ -522,7 +406,7 @@ fn next_mailbox(txn: &mut Txn<'_>) -> Result<MailboxId, Stop> {
 }
 
 /// The fewest mailboxes, and among equals the lowest number.
-fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Stop> {
+pub(crate) fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Stop> {
     let mut best = (u64::MAX, 0);
     for partition in 1..=partitions {
         best = best.min((count(txn, &keys::partition(partition))?, partition));
@@ -577,7 +461,7 @@ pub(crate) fn use_key_of(address: &str) -> Vec<u8> {
 }
 
 /// In an order that is the same on all replicas.
-fn sorted(keys: HashSet<String>) -> BTreeSet<String> {
+pub(crate) fn sorted(keys: HashSet<String>) -> BTreeSet<String> {
     keys.into_iter().collect()
 }
 

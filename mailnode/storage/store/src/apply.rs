@@ -10,7 +10,7 @@ use crate::{
     chunks, encode_outcome,
     error::Stop,
     folders::{self, Mailbox},
-    keys, lists,
+    keys, lifecycle, lists,
     moves::{self, Admission},
     operations, queue, restore,
     store::LogCommand,
@@ -244,9 +244,9 @@ pub(crate) fn execute(
         }
         Op::DeleteDomain(domain) => accounts::delete_domain(txn, &domain),
         Op::PutMailbox { record, partitions } => {
-            accounts::put_mailbox(txn, source.record(record)?, partitions, at, None)
+            lifecycle::put_mailbox(txn, source.record(record)?, partitions, at, None)
         }
-        Op::PutForwardingMailbox { record, partitions, forwarding } => accounts::put_mailbox(
+        Op::PutForwardingMailbox { record, partitions, forwarding } => lifecycle::put_mailbox(
             txn,
             source.record(record)?,
             partitions,
@@ -254,7 +254,7 @@ pub(crate) fn execute(
             Some(source.forwarding(forwarding)?),
         ),
         Op::DeleteMailbox { address, purge_at } => {
-            let applied = accounts::delete_mailbox(txn, &address, purge_at)?;
+            let applied = lifecycle::delete_mailbox(txn, &address, purge_at)?;
             if let Applied::Mailbox { id, .. } = applied {
                 moves::directory::cancel_deleted(txn, id, at)?;
             }
@@ -262,7 +262,7 @@ pub(crate) fn execute(
         }
         Op::ChangeMove { mailbox, change } => moves::directory::change(txn, mailbox, change, at),
         Op::StepMove { mailbox, id, step } => moves::step(txn, group, (mailbox, id), step, arrived),
-        Op::ForgetMailbox(id) => accounts::forget_mailbox(txn, id),
+        Op::ForgetMailbox(id) => lifecycle::forget_mailbox(txn, id),
         Op::PurgeMailbox(mailbox) => folders::purge(txn, group, mailbox, at),
         Op::Enqueue(entry) => queue::enqueue(txn, group, entry, arrived),
         Op::WarnOfDelay { id, warning } => {

@@ -43,6 +43,7 @@ mod grants;
 mod greylist;
 mod index;
 mod keys;
+mod lifecycle;
 mod lists;
 mod live;
 mod mail_settings;

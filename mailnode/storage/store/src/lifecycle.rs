@@ -1,0 +1,139 @@
+//! The life cycle of an account: created, changed, suspended, deleted, revived and forgotten. ADR 38.
+//!
+//! An account is its id. This module decides which account a put means, and what each transition ends.
+
+use std::sync::Arc;
+
+use crate::{
+    Address, Applied, Forwarding, MAX_FORWARDED_TO, MailboxId, MailboxRecord, Refusal, StoredMailbox,
+    Timestamp,
+    accounts::{
+        MAX_ALIASES, MAX_PARTITIONS, add, address_key, check_domain, claim_addresses, emptiest_partition,
+        mailbox_entry, next_mailbox, put_entry, read, release_address, sorted, tell, write,
+    },
+    credentials,
+    directory::{DirectoryChange, address_keys},
+    entries,
+    error::Stop,
+    keys, security, sharing,
+    tagged::Lossless,
+    txn::Txn,
+};
+
+/// Creates, changes or revives the mailbox with the record's address.
+pub(crate) fn put_mailbox(
+    txn: &mut Txn<'_>,
+    mut record: Lossless<MailboxRecord>,
+    partitions: u32,
+    at: Timestamp,
+    forwarding: Option<Lossless<Forwarding>>,
+) -> Result<Applied, Stop> {
+    if partitions == 0 || partitions > MAX_PARTITIONS {
+        return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")).into());
+    }
+    if record.aliases.len() > MAX_ALIASES {
+        return Err(Refusal::Invalid(format!("a mailbox may have at most {MAX_ALIASES} aliases")).into());
+    }
+    if forwarding.as_ref().is_some_and(|to| !(1..=MAX_FORWARDED_TO).contains(&to.to.len())) {
+        let text = format!("a mailbox forwards to 1 to {MAX_FORWARDED_TO} addresses");
+        return Err(Refusal::Invalid(text).into());
+    }
+    for address in std::iter::once(&record.address).chain(&record.aliases) {
+        check_domain(txn, address)?;
+    }
+    let owner = read::<MailboxId>(txn, &address_key(&record.address.key()))?;
+    let old = match owner {
+        Some(id) => Some(mailbox_entry(txn, id)?),
+        None => revivable(txn, &record.address, at)?,
+    };
+    let (id, partition) = if let Some(old) = &old {
+        if old.record.address != record.address {
+            let text = format!("{} is an alias of mailbox {}", record.address, old.record.address);
+            return Err(Refusal::Conflict(text).into());
+        }
+        (old.record.id, old.record.partition)
+    } else {
+        let (id, partition) = (next_mailbox(txn)?, emptiest_partition(txn, partitions)?);
+        add(txn, keys::partition(partition.0), 1)?;
+        (id, partition)
+    };
+    record.update(|record| (record.id, record.partition) = (id, partition));
+    if old.as_ref().is_some_and(|old| old.record.password_hash != record.password_hash) {
+        credentials::supersede_password(txn, id, &record.password_hash)?;
+    }
+    if let Some(old) = &old {
+        security::put_mailbox(txn, &old.record, &record)?;
+    }
+    let live = old.as_ref().filter(|old| old.purge_at.is_none());
+    sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
+    claim_addresses(txn, &record, live.map(|old| &*old.record))?;
+    txn.remove(keys::text(keys::DELETED, &record.address.key()));
+    let applied = Applied::Mailbox { id: record.id, partition: record.partition };
+    put_forwarding(txn, record.id, forwarding);
+    put_entry(txn, StoredMailbox { record, purge_at: None });
+    Ok(applied)
+}
+
+fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Lossless<Forwarding>>) {
+    let key = keys::mailbox(keys::FORWARDING, mailbox);
+    match &forwarding {
+        None => entries::remove(txn, key),
+        Some(forwarding) => entries::put(txn, key, forwarding),
+    }
+    tell(txn, DirectoryChange::Forwarding(mailbox, forwarding.map(Lossless::into_inner).map(Arc::new)));
+}
+
+pub(crate) fn delete_mailbox(
+    txn: &mut Txn<'_>,
+    address: &Address,
+    purge_at: Timestamp,
+) -> Result<Applied, Stop> {
+    let key = address.key();
+    let missing = || Refusal::NotFound(format!("mailbox {address}"));
+    let id = read::<MailboxId>(txn, &address_key(&key))?.ok_or_else(missing)?;
+    let StoredMailbox { record, purge_at: deleted } = mailbox_entry(txn, id)?;
+    assert!(deleted.is_none(), "only live mailboxes own addresses");
+    if record.address != *address {
+        let text = format!("{address} is an alias of mailbox {}; delete that one", record.address);
+        return Err(Refusal::Conflict(text).into());
+    }
+    for key in sorted(address_keys(&record)) {
+        release_address(txn, &key)?;
+    }
+    write(txn, keys::text(keys::DELETED, &key), &id);
+    put_forwarding(txn, id, None);
+    security::end_sessions(txn, id)?;
+    let applied = Applied::Mailbox { id, partition: record.partition };
+    put_entry(txn, StoredMailbox { record, purge_at: Some(purge_at) });
+    Ok(applied)
+}
+
+/// Done as well when the mailbox is forgotten already: whoever purges may ask again.
+pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied, Stop> {
+    let key = keys::mailbox(keys::MAILBOX, id);
+    let Some(entry) = entries::get::<StoredMailbox>(txn, &key)? else { return Ok(Applied::Done) };
+    if entry.purge_at.is_none() {
+        return Err(Refusal::Conflict(format!("mailbox {} is in use", entry.record.address)).into());
+    }
+    crate::moves::directory::forget(txn, id)?;
+    let deleted = keys::text(keys::DELETED, &entry.record.address.key());
+    if read::<MailboxId>(txn, &deleted)? == Some(id) {
+        txn.remove(deleted);
+    }
+    entries::remove(txn, key);
+    add(txn, keys::partition(entry.record.partition.0), -1)?;
+    credentials::forget(txn, id)?;
+    crate::renames::forget_mailbox(txn, id)?;
+    sharing::forget(txn, &entry.record)?;
+    tell(txn, DirectoryChange::Mailbox(id, None));
+    Ok(Applied::Done)
+}
+
+/// The deleted mailbox that gets this address back: its mail may not have been purged yet.
+fn revivable(txn: &Txn<'_>, address: &Address, at: Timestamp) -> Result<Option<StoredMailbox>, Stop> {
+    let Some(id) = read::<MailboxId>(txn, &keys::text(keys::DELETED, &address.key()))? else {
+        return Ok(None);
+    };
+    let entry = mailbox_entry(txn, id)?;
+    Ok(Some(entry).filter(|entry| entry.purge_at.is_some_and(|purge_at| at < purge_at)))
+}
