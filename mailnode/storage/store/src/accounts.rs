@@ -333,6 +333,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
         all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
     }
     credentials::everything(view, &mut all)?;
+    crate::epochs::everything(view, &mut all)?;
     security::everything(view, &mut all)?;
     crate::mail_settings::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;

@@ -7,8 +7,9 @@ use crate::{
     Refusal, StoreError, StoredMailbox,
     directory::DirectoryChange,
     entries,
+    epochs::Sessions,
     error::Stop,
-    keys, security,
+    keys, lifecycle, security,
     tagged::Message,
     txn::{Txn, View},
 };
@@ -38,7 +39,7 @@ pub(crate) fn set_password(
         PasswordChange::Restore | PasswordChange::Replace(_) => {}
     }
     put_password(txn, mailbox, password);
-    security::end_sessions(txn, mailbox)?;
+    lifecycle::end_sessions(txn, mailbox, Sessions::Primary)?;
     Ok(Applied::Done)
 }
 
@@ -96,6 +97,7 @@ pub(crate) fn record_logins(txn: &mut Txn<'_>, histories: Vec<LoginHistory>) -> 
 pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> {
     let changes = [
         (keys::PASSWORD, DirectoryChange::Password(mailbox, None)),
+        (keys::EPOCHS, DirectoryChange::Epochs(mailbox, None)),
         (keys::LOGINS, DirectoryChange::Logins(mailbox, None)),
         (keys::MAIL_SETTINGS, DirectoryChange::MailSettings(mailbox, None)),
         (keys::SECURITY, DirectoryChange::Security(mailbox, None)),

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use crate::{
     AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
     ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord, MoveRecord,
-    PartitionId, PasswordOverride, SecretHash, StoredMailbox, StsMode, Timestamp,
+    PartitionId, PasswordOverride, SecretHash, SessionEpochs, StoredMailbox, StsMode, Timestamp,
     display_names::DisplayNames, grants::GrantIndex, moves::directory::MoveIndex, security::SecurityIndex,
 };
 
@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, Clone, Default)]
 pub struct Directory(Arc<RwLock<Maps>>, Arc<PasswordsChanged>, Arc<GrantsChanged>);
 
-/// Notified after each batch that may have changed a [`PasswordOverride`] or an [`AccountSecurity`].
+/// Notified after each batch that may have changed a [`PasswordOverride`] or an [`AccountSecurity`], or ended sessions.
 type PasswordsChanged = Notify;
 /// Notified after each batch that may have changed what a user is granted in another mailbox.
 type GrantsChanged = Notify;
@@ -71,6 +71,7 @@ pub(crate) enum DirectoryChange {
     /// None: its mail is not sent on.
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     Password(MailboxId, Option<Arc<PasswordOverride>>),
+    Epochs(MailboxId, Option<SessionEpochs>),
     Logins(MailboxId, Option<LoginHistory>),
     MailSettings(MailboxId, Option<Arc<MailSettings>>),
     Security(MailboxId, Option<Arc<AccountSecurity>>),
@@ -109,6 +110,7 @@ struct Maps {
     passwords: HashMap<MailboxId, Arc<PasswordOverride>>,
     security: SecurityIndex,
     mail_settings: HashMap<MailboxId, Arc<MailSettings>>,
+    epochs: HashMap<MailboxId, SessionEpochs>,
     logins: HashMap<MailboxId, LoginHistory>,
     /// Live mailboxes that are not in `logins`.
     without_logins: HashSet<MailboxId>,
@@ -198,7 +200,12 @@ impl Directory {
         self.0.read().security.sessions.get(&mailbox).cloned().unwrap_or_default()
     }
 
-    /// Completes once any [`Self::password`] or [`Self::security`] may have changed after this call.
+    /// How often a mailbox's sessions were ended.
+    pub fn session_epochs(&self, mailbox: MailboxId) -> SessionEpochs {
+        self.0.read().epochs.get(&mailbox).copied().unwrap_or_default()
+    }
+
+    /// Completes once any [`Self::password`] or [`Self::security`] may have changed, or sessions ended, after this call.
     pub fn passwords_changed(&self) -> impl Future<Output = ()> + Send + '_ {
         self.1.notified()
     }
@@ -438,9 +445,12 @@ impl Directory {
 
     /// Brings the maps up to date with a committed batch.
     pub(crate) fn apply(&self, changes: Vec<DirectoryChange>) {
-        let has_passwords = changes
-            .iter()
-            .any(|change| matches!(change, DirectoryChange::Password(..) | DirectoryChange::Security(..)));
+        let has_passwords = changes.iter().any(|change| {
+            matches!(
+                change,
+                DirectoryChange::Password(..) | DirectoryChange::Security(..) | DirectoryChange::Epochs(..)
+            )
+        });
         let has_grants = changes.iter().any(|change| {
             matches!(
                 change,
@@ -557,6 +567,8 @@ impl Maps {
             DirectoryChange::MailSettings(id, Some(settings)) => {
                 drop(self.mail_settings.insert(id, settings))
             }
+            DirectoryChange::Epochs(id, None) => drop(self.epochs.remove(&id)),
+            DirectoryChange::Epochs(id, Some(epochs)) => drop(self.epochs.insert(id, epochs)),
             DirectoryChange::Logins(id, None) => drop(self.logins.remove(&id)),
             DirectoryChange::Logins(id, Some(history)) => {
                 self.without_logins.remove(&id);

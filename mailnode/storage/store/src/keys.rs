@@ -167,6 +167,9 @@ pub(crate) const ACL: u8 = 125;
 /// Address that a share names, and the share's mailbox: the mailbox that the share is bound to.
 pub(crate) const SHARE_BINDING: u8 = 126;
 
+/// Mailbox, in the directory: how often its sessions were ended (`epochs.rs`).
+pub(crate) const EPOCHS: u8 = 195;
+
 /// Mailbox, in the directory: the addresses that it was renamed from (`renames.rs`).
 pub(crate) const PREVIOUS_ADDRESSES: u8 = 205;
 /// Domain, in the directory: the names that it was renamed from.
@@ -228,7 +231,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | SEALED_TOTP
             | MAIL_SETTINGS
             | MOVE..=MOVED_OUTCOME
-            | ACL..=SHARE_BINDING
+            | ACL..=SHARE_BINDING | EPOCHS
             | DESK_RECORD..=DESK_SPACE
     )
 }

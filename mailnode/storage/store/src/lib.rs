@@ -30,6 +30,7 @@ mod edits;
 mod email_history;
 pub mod emails;
 mod entries;
+mod epochs;
 mod error;
 mod export;
 mod flag_blocks;
@@ -93,6 +94,7 @@ pub use compaction::{
 };
 pub use digests::Digests;
 pub use directory::{DeletedList, DeletedMailbox, Directory, Resolution};
+pub use epochs::SessionEpochs;
 pub use export::{Export, ExportVisit, ExportedBody, ExportedMessage};
 pub use flags::max_keywords;
 pub use folders::INBOX_NUMBER;

@@ -14,6 +14,7 @@ use crate::{
     credentials,
     directory::{DirectoryChange, address_keys},
     entries,
+    epochs::{self, Sessions},
     error::Stop,
     keys, security, sharing,
     tagged::Lossless,
@@ -58,11 +59,8 @@ pub(crate) fn put_mailbox(
         (id, partition)
     };
     record.update(|record| (record.id, record.partition) = (id, partition));
-    if old.as_ref().is_some_and(|old| old.record.password_hash != record.password_hash) {
-        credentials::supersede_password(txn, id, &record.password_hash)?;
-    }
     if let Some(old) = &old {
-        security::put_mailbox(txn, &old.record, &record)?;
+        revoke_outdated(txn, &old.record, &record)?;
     }
     let live = old.as_ref().filter(|old| old.purge_at.is_none());
     sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
@@ -72,6 +70,27 @@ pub(crate) fn put_mailbox(
     put_forwarding(txn, record.id, forwarding);
     put_entry(txn, StoredMailbox { record, purge_at: None });
     Ok(applied)
+}
+
+/// Ends the credentials and sessions that a new version of a record invalidates.
+fn revoke_outdated(txn: &mut Txn<'_>, old: &MailboxRecord, new: &MailboxRecord) -> Result<(), Stop> {
+    let has_new_password = old.password_hash != new.password_hash;
+    if has_new_password {
+        credentials::supersede_password(txn, new.id, &new.password_hash)?;
+        security::revoke_app_passwords(txn, new.id, Some(&new.password_hash))?;
+    }
+    if (new.suspended && !old.suspended) || (old.permissions.login && !new.permissions.login) {
+        end_sessions(txn, new.id, Sessions::All)?;
+    } else if has_new_password {
+        end_sessions(txn, new.id, Sessions::Primary)?;
+    }
+    Ok(())
+}
+
+/// Ends an account's sessions permanently, on all nodes and protocols.
+pub(crate) fn end_sessions(txn: &mut Txn<'_>, id: MailboxId, sessions: Sessions) -> Result<(), Stop> {
+    security::end_sessions(txn, id)?;
+    epochs::advance(txn, id, sessions)
 }
 
 fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Lossless<Forwarding>>) {
@@ -102,7 +121,7 @@ pub(crate) fn delete_mailbox(
     }
     write(txn, keys::text(keys::DELETED, &key), &id);
     put_forwarding(txn, id, None);
-    security::end_sessions(txn, id)?;
+    end_sessions(txn, id, Sessions::All)?;
     let applied = Applied::Mailbox { id, partition: record.partition };
     put_entry(txn, StoredMailbox { record, purge_at: Some(purge_at) });
     Ok(applied)

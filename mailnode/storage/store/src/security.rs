@@ -12,6 +12,7 @@ use crate::{
     SecurityChange, StoreError, StoredSessions, Timestamp, Totp,
     credentials::{self, decode, read},
     directory::DirectoryChange,
+    epochs::{self, Sessions},
     error::Stop,
     keys,
     tagged::Message,
@@ -40,6 +41,7 @@ pub(crate) fn change(
         SecurityChange::EnableTotp(totp) => {
             security.totp = Some(totp);
             sessions.retain(|session| Some(session.hash) == by);
+            epochs::advance(txn, mailbox, Sessions::Primary)?;
         }
         SecurityChange::DisableTotp => {
             totp_of(&mut security)?;
@@ -172,18 +174,6 @@ fn check_limits(security: &AccountSecurity) -> Result<(), Refusal> {
 
 fn may_sign_in(record: &MailboxRecord) -> bool {
     !record.suspended && record.permissions.login
-}
-
-/// Ends what a new version of a mailbox's record invalidates.
-pub(crate) fn put_mailbox(txn: &mut Txn<'_>, old: &MailboxRecord, new: &MailboxRecord) -> Result<(), Stop> {
-    let has_new_password = old.password_hash != new.password_hash;
-    if has_new_password {
-        revoke_app_passwords(txn, new.id, Some(&new.password_hash))?;
-    }
-    if has_new_password || !may_sign_in(new) {
-        end_sessions(txn, new.id)?;
-    }
-    Ok(())
 }
 
 /// Revokes all app passwords, unless they were restored over `new_hash`.
