@@ -339,7 +339,7 @@ fn domain(text: &str) -> Result<Domain, String> {
 
 /// The settings of a live or deleted mailbox, without its password hash and revision.
 pub(crate) fn settings(directory: &Directory, record: &MailboxRecord) -> MailboxSettings {
-    let forwarding = directory.forwarding(record.id);
+    let forwarding = directory.declared_forwarding(record.id);
     quorumail_settings::join(record, forwarding.as_deref(), &directory.extension(record.id))
 }
 

@@ -33,7 +33,7 @@ impl Lists {
     /// What is remembered of the list's addresses.
     pub async fn subscribers(&self, record: &ListRecord) -> Result<Vec<Subscriber>, ListFailure> {
         match self.ask(record, &Query::Subscribers(record.id)).await? {
-            Reply::Subscribers(found) => Ok(found),
+            Reply::Subscribers(found) => Ok(self.groups.directory().current_subscribers(record, found)),
             _ => Err(wrong_kind()),
         }
     }
@@ -46,7 +46,9 @@ impl Lists {
     ) -> Result<(Vec<Address>, Vec<Subscriber>), ListFailure> {
         let names = self.groups.directory().names_from(who, &record.address);
         match self.ask(record, &policy::about(record.id, &names)).await? {
-            Reply::Subscribers(known) => Ok((names, known)),
+            Reply::Subscribers(known) => {
+                Ok((names, self.groups.directory().current_subscribers(record, known)))
+            }
             _ => Err(wrong_kind()),
         }
     }
@@ -69,7 +71,9 @@ impl Lists {
     ) -> Result<Option<Subscriber>, ListFailure> {
         let query = Query::Subscriber { list: record.id, address: who.clone() };
         match self.ask(record, &query).await? {
-            Reply::Subscribers(found) => Ok(found.into_iter().next()),
+            Reply::Subscribers(found) => {
+                Ok(self.groups.directory().current_subscribers(record, found).into_iter().next())
+            }
             _ => Err(wrong_kind()),
         }
     }

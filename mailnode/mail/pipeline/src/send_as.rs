@@ -2,7 +2,7 @@
 
 use quorumail_authentication::from::{self, FromError};
 use quorumail_message::Address;
-use quorumail_store::{Directory, MailboxRecord};
+use quorumail_store::{Directory, MailboxRecord, Referrer};
 
 use crate::{Rejection, addresses::owns, rejection::reject};
 
@@ -38,8 +38,10 @@ fn is_granted(directory: &Directory, account: &MailboxRecord, address: &Address)
     let address = canonical(address);
     // `team+x@` goes with `team@`, unless it is an address in its own right.
     let is_subaddress = directory.subaddress_owner(&address).is_some();
+    let is_in_force =
+        |granted: &&Address| !directory.is_reused(&Referrer::SendAs(account.id), &account.address, granted);
     may_grant
-        && account.send_as.iter().map(canonical).any(|granted| {
+        && account.send_as.iter().filter(is_in_force).map(canonical).any(|granted| {
             granted == address
                 || (granted.local() == WHOLE_DOMAIN && granted.domain() == address.domain())
                 || (is_subaddress && address.bases().any(|base| base == granted))

@@ -66,6 +66,13 @@ pub enum Operation {
         /// At most [`MAX_EDITED`](crate::MAX_EDITED).
         uids: Vec<Uid>,
     },
+    /// Records which addresses have a role at a support desk, so that each role stays with its account.
+    SetStaff {
+        /// A name that identifies the desk.
+        desk: String,
+        /// Its staff members and approvers.
+        staff: Vec<crate::Address>,
+    },
     /// Applies `op`, and sets the origin of its queue entry.
     WithOrigin {
         /// The account behind the entry.
@@ -120,7 +127,7 @@ impl Operation {
                 Some(*mailbox)
             }
             Self::Base(op) => op.mailbox(),
-            Self::SealTotp { .. } => None,
+            Self::SealTotp { .. } | Self::SetStaff { .. } => None,
             Self::Guarded { operation, .. } => operation.mailbox(),
             Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
@@ -135,7 +142,7 @@ impl Operation {
             }
             Self::Base(op) => op.uploads(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
-            Self::SealTotp { .. } => Vec::new(),
+            Self::SealTotp { .. } | Self::SetStaff { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
             Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
@@ -150,7 +157,7 @@ impl Operation {
             }
             Self::Base(op) => op.is_directory(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
-            Self::SealTotp { .. } => true,
+            Self::SealTotp { .. } | Self::SetStaff { .. } => true,
             Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
         }
@@ -159,7 +166,7 @@ impl Operation {
     /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
     pub fn takes_body(&self) -> bool {
         match self {
-            Self::SealTotp { .. } => false,
+            Self::SealTotp { .. } | Self::SetStaff { .. } => false,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => false,
             Self::Guarded { operation, .. } => operation.takes_body(),
             Self::EditMessages { edits, .. } => {

@@ -14,14 +14,14 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MAX_DKIM_KEYS,
-    MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Refusal, StoreError, StoredKeys,
-    StoredMailbox, StoredRetiredList, StsMode, Timestamp, credentials,
+    MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Referrer, Refusal, StoreError,
+    StoredKeys, StoredMailbox, StoredRetiredList, StsMode, Timestamp, credentials,
     directory::{DeletedList, DirectoryChange, address_keys},
     entries,
     error::Stop,
     keys,
     records::{self, Counters},
-    security, sharing,
+    references, security, sharing,
     store::Change,
     tagged::Lossless,
     txn::{Txn, View},
@@ -183,7 +183,7 @@ pub(crate) fn put_list(
             revive_list(txn, &address, at)?
         }
     };
-    if let Some(old) = old {
+    if let Some(old) = &old {
         record.update(|record| {
             (record.id, record.partition, record.secret) = (old.id, old.partition, old.secret)
         });
@@ -194,6 +194,13 @@ pub(crate) fn put_list(
         let partition = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
         record.update(|record| (record.id, record.partition) = (id, partition));
     }
+    let had = old.iter().flat_map(|old| &old.members).map(|member| &member.address);
+    references::update(
+        txn,
+        &Referrer::List(record.id),
+        had,
+        record.members.iter().map(|member| &member.address),
+    )?;
     write(txn, place, &record.id);
     let applied = Applied::Mailbox { id: MailboxId(record.id.0), partition: record.partition };
     entries::put(txn, keys::list(keys::LIST, record.id), &record);
@@ -334,6 +341,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
     }
     credentials::everything(view, &mut all)?;
     crate::epochs::everything(view, &mut all)?;
+    references::everything(view, &mut all)?;
     security::everything(view, &mut all)?;
     crate::mail_settings::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;

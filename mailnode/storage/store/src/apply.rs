@@ -254,7 +254,7 @@ pub(crate) fn execute(
             Some(source.forwarding(forwarding)?),
         ),
         Op::DeleteMailbox { address, purge_at } => {
-            let applied = lifecycle::delete_mailbox(txn, &address, purge_at)?;
+            let applied = lifecycle::delete_mailbox(txn, &address, purge_at, at)?;
             if let Applied::Mailbox { id, .. } = applied {
                 moves::directory::cancel_deleted(txn, id, at)?;
             }

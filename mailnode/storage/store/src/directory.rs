@@ -15,8 +15,9 @@ use tokio::sync::Notify;
 use crate::{
     AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
     ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord, MoveRecord,
-    PartitionId, PasswordOverride, SecretHash, SessionEpochs, StoredMailbox, StsMode, Timestamp,
-    display_names::DisplayNames, grants::GrantIndex, moves::directory::MoveIndex, security::SecurityIndex,
+    PartitionId, PasswordOverride, Referrer, SecretHash, SessionEpochs, StoredMailbox, StsMode, Timestamp,
+    display_names::DisplayNames, grants::GrantIndex, lapsed::ReferenceIndex, moves::directory::MoveIndex,
+    references::History, security::SecurityIndex,
 };
 
 /// Reads the directory. Cheap to clone.
@@ -72,6 +73,9 @@ pub(crate) enum DirectoryChange {
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     Password(MailboxId, Option<Arc<PasswordOverride>>),
     Epochs(MailboxId, Option<SessionEpochs>),
+    History(Address, Option<Arc<History>>),
+    /// The name of a desk, and its staff and approvers.
+    Staff(String, Vec<Address>),
     Logins(MailboxId, Option<LoginHistory>),
     MailSettings(MailboxId, Option<Arc<MailSettings>>),
     Security(MailboxId, Option<Arc<AccountSecurity>>),
@@ -117,6 +121,7 @@ struct Maps {
     /// [`Address::key`] of addresses and aliases.
     addresses: HashMap<String, MailboxId>,
     display_names: DisplayNames,
+    references: ReferenceIndex,
     grants: GrantIndex,
     moves: MoveIndex,
     lists: HashMap<ListId, Arc<ListRecord>>,
@@ -133,7 +138,8 @@ struct Maps {
 impl Directory {
     /// Whose address this is.
     pub fn resolve(&self, address: &Address) -> Resolution {
-        self.0.read().resolve(address)
+        let found = self.0.read().resolve(address);
+        self.resolution_in_force(found)
     }
 
     /// The same, and whether it may be somebody else's later: neither a mailbox nor a list has it by now, and
@@ -143,7 +149,9 @@ impl Directory {
         let maps = self.0.read();
         let found = maps.resolve(address);
         let is_known = matches!(found, Resolution::List(..)) || maps.lookup(address).is_some();
-        (found, !is_known && maps.lacks_accounts(now))
+        let may_come = !is_known && maps.lacks_accounts(now);
+        drop(maps);
+        (self.resolution_in_force(found), may_come)
     }
 
     /// The mailbox that logs in with this name: its address, at its domain or an alias of it. Aliases of a mailbox
@@ -220,6 +228,16 @@ impl Directory {
         read(&self.0.read().grants)
     }
 
+    /// `read` must not use the directory.
+    pub(crate) fn reference_index<R>(&self, read: impl FnOnce(&ReferenceIndex) -> R) -> R {
+        read(&self.0.read().references)
+    }
+
+    /// Whether the address is one of a mailing list.
+    pub(crate) fn is_list(&self, address: &Address) -> bool {
+        matches!(self.0.read().resolve(address), Resolution::List(..))
+    }
+
     /// What is known of the logins to a mailbox.
     pub fn logins(&self, mailbox: MailboxId) -> Option<LoginHistory> {
         self.0.read().logins.get(&mailbox).copied()
@@ -290,6 +308,15 @@ impl Directory {
 
     /// Where the mail of a mailbox is sent on to; none: it is not.
     pub fn forwarding(&self, mailbox: MailboxId) -> Option<Arc<Forwarding>> {
+        let declared = self.declared_forwarding(mailbox)?;
+        match self.reduced_forwarding(&Referrer::Forwarding(mailbox), mailbox, &declared) {
+            Some(reduced) => (!reduced.to.is_empty()).then(|| Arc::new(reduced)),
+            None => Some(declared),
+        }
+    }
+
+    /// As [`Self::forwarding`], with the targets that have [lapsed](Self::has_lapsed).
+    pub fn declared_forwarding(&self, mailbox: MailboxId) -> Option<Arc<Forwarding>> {
         self.0.read().forwardings.get(&mailbox).cloned()
     }
 
@@ -300,7 +327,13 @@ impl Directory {
 
     /// The forwarding and sender lists of a mailbox's user; `None` if the user never set any.
     pub fn mail_settings(&self, mailbox: MailboxId) -> Option<Arc<MailSettings>> {
-        self.0.read().mail_settings.get(&mailbox).cloned()
+        let mut settings = self.0.read().mail_settings.get(&mailbox).cloned()?;
+        let reduce =
+            |own: &Forwarding| self.reduced_forwarding(&Referrer::UserForwarding(mailbox), mailbox, own);
+        if let Some(reduced) = settings.forwarding.as_ref().and_then(reduce) {
+            Arc::make_mut(&mut settings).forwarding = (!reduced.to.is_empty()).then_some(reduced);
+        }
+        Some(settings)
     }
 
     /// The forwarding that the user has set, unless the administrator forbids it.
@@ -308,16 +341,19 @@ impl Directory {
         self.mail_settings(mailbox.id)?.forwarding.clone().filter(|_| !mailbox.forbids_user_forwarding())
     }
 
-    /// A mailing list by id.
+    /// A mailing list by id. Lists are returned without the members that have [lapsed](Self::has_lapsed).
     pub fn list(&self, id: ListId) -> Option<Arc<ListRecord>> {
-        self.0.read().lists.get(&id).cloned()
+        let list = self.0.read().lists.get(&id).cloned()?;
+        Some(self.list_in_force(list))
     }
 
     /// A mailing list by id, also one that was deleted and is kept.
     pub fn kept_list(&self, id: ListId) -> Option<Arc<ListRecord>> {
         let maps = self.0.read();
         let deleted = || maps.deleted_lists.get(&id).map(|list| &list.record);
-        maps.lists.get(&id).or_else(deleted).cloned()
+        let list = maps.lists.get(&id).or_else(deleted).cloned()?;
+        drop(maps);
+        Some(self.list_in_force(list))
     }
 
     /// Mailing lists that are deleted and not forgotten, by id.
@@ -358,6 +394,10 @@ impl Directory {
 
     /// All mailing lists, by id.
     pub fn lists(&self) -> Vec<Arc<ListRecord>> {
+        self.declared_lists().into_iter().map(|list| self.list_in_force(list)).collect()
+    }
+
+    pub(crate) fn declared_lists(&self) -> Vec<Arc<ListRecord>> {
         let mut lists: Vec<_> = self.0.read().lists.values().cloned().collect();
         lists.sort_by_key(|list| list.id);
         lists
@@ -365,8 +405,7 @@ impl Directory {
 
     /// A mailing list by id, when it has an archive.
     pub fn archived_list(&self, id: ListId) -> Option<Arc<ListRecord>> {
-        let maps = self.0.read();
-        maps.lists.get(&id).filter(|_| maps.archives.contains(&id)).cloned()
+        self.list(id).filter(|_| self.has_archive(id))
     }
 
     /// Whether what a mailing list sends is kept, also while it is deleted.
@@ -378,8 +417,9 @@ impl Directory {
     pub fn archived_lists(&self) -> Vec<Arc<ListRecord>> {
         let maps = self.0.read();
         let mut lists: Vec<_> = maps.archives.iter().filter_map(|id| maps.lists.get(id)).cloned().collect();
+        drop(maps);
         lists.sort_by_key(|list| list.id);
-        lists
+        lists.into_iter().map(|list| self.list_in_force(list)).collect()
     }
 
     /// A domain by its own name or an alias.
@@ -458,6 +498,13 @@ impl Directory {
             )
         });
         let mut maps = self.0.write();
+        if has_grants
+            || changes
+                .iter()
+                .any(|change| matches!(change, DirectoryChange::History(..) | DirectoryChange::List(..)))
+        {
+            maps.references.lists = Arc::default();
+        }
         for change in changes {
             maps.apply(change);
         }
@@ -569,6 +616,11 @@ impl Maps {
             }
             DirectoryChange::Epochs(id, None) => drop(self.epochs.remove(&id)),
             DirectoryChange::Epochs(id, Some(epochs)) => drop(self.epochs.insert(id, epochs)),
+            DirectoryChange::History(address, None) => drop(self.references.histories.remove(&address)),
+            DirectoryChange::History(address, Some(history)) => {
+                drop(self.references.histories.insert(address, history))
+            }
+            DirectoryChange::Staff(desk, staff) => drop(self.references.staff.insert(desk, staff)),
             DirectoryChange::Logins(id, None) => drop(self.logins.remove(&id)),
             DirectoryChange::Logins(id, Some(history)) => {
                 self.without_logins.remove(&id);

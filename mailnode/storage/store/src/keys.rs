@@ -169,6 +169,10 @@ pub(crate) const SHARE_BINDING: u8 = 126;
 
 /// Mailbox, in the directory: how often its sessions were ended (`epochs.rs`).
 pub(crate) const EPOCHS: u8 = 195;
+/// Address, in the directory: its former holders, and the bindings of references to it (`references.rs`).
+pub(crate) const ADDRESS_HISTORY: u8 = 196;
+/// Name of a desk, in the directory: the addresses of its staff and approvers.
+pub(crate) const STAFF: u8 = 197;
 
 /// Mailbox, in the directory: the addresses that it was renamed from (`renames.rs`).
 pub(crate) const PREVIOUS_ADDRESSES: u8 = 205;
@@ -231,7 +235,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | SEALED_TOTP
             | MAIL_SETTINGS
             | MOVE..=MOVED_OUTCOME
-            | ACL..=SHARE_BINDING | EPOCHS
+            | ACL..=SHARE_BINDING | EPOCHS..=STAFF
             | DESK_RECORD..=DESK_SPACE
     )
 }

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Address, Applied, Forwarding, MAX_FORWARDED_TO, MailboxId, MailboxRecord, Refusal, StoredMailbox,
-    Timestamp,
+    Address, Applied, Forwarding, MAX_FORWARDED_TO, MailboxId, MailboxRecord, Referrer, Refusal,
+    StoredMailbox, Timestamp,
     accounts::{
         MAX_ALIASES, MAX_PARTITIONS, add, address_key, check_domain, claim_addresses, emptiest_partition,
         mailbox_entry, next_mailbox, put_entry, read, release_address, sorted, tell, write,
@@ -16,10 +16,13 @@ use crate::{
     entries,
     epochs::{self, Sessions},
     error::Stop,
-    keys, security, sharing,
+    keys, references, security, sharing,
     tagged::Lossless,
     txn::Txn,
 };
+
+/// The revision of the short-lived mailboxes of probes. Nothing refers to them, so they leave no history.
+const PROBE_REVISION: &str = "probe";
 
 /// Creates, changes or revives the mailbox with the record's address.
 pub(crate) fn put_mailbox(
@@ -64,6 +67,7 @@ pub(crate) fn put_mailbox(
     }
     let live = old.as_ref().filter(|old| old.purge_at.is_none());
     sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
+    bind_references(txn, &record, forwarding.as_deref(), old.as_ref())?;
     claim_addresses(txn, &record, live.map(|old| &*old.record))?;
     txn.remove(keys::text(keys::DELETED, &record.address.key()));
     let applied = Applied::Mailbox { id: record.id, partition: record.partition };
@@ -93,6 +97,24 @@ pub(crate) fn end_sessions(txn: &mut Txn<'_>, id: MailboxId, sessions: Sessions)
     epochs::advance(txn, id, sessions)
 }
 
+/// Binds the addresses that a new version of a record adds to `sendAs` and to its forwarding.
+fn bind_references(
+    txn: &mut Txn<'_>,
+    new: &MailboxRecord,
+    forwarding: Option<&Forwarding>,
+    old: Option<&StoredMailbox>,
+) -> Result<(), Stop> {
+    let had = old.into_iter().flat_map(|old| &old.record.send_as);
+    references::update(txn, &Referrer::SendAs(new.id), had, &new.send_as)?;
+    // A deleted mailbox does not keep its forwarding, so on revival every target would pass for a new one.
+    if old.is_some_and(|old| old.purge_at.is_some()) {
+        return Ok(());
+    }
+    let had = entries::get::<Lossless<Forwarding>>(txn, &keys::mailbox(keys::FORWARDING, new.id))?;
+    let targets = forwarding.into_iter().flat_map(|forwarding| &forwarding.to);
+    references::update(txn, &Referrer::Forwarding(new.id), had.iter().flat_map(|had| &had.to), targets)
+}
+
 fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Lossless<Forwarding>>) {
     let key = keys::mailbox(keys::FORWARDING, mailbox);
     match &forwarding {
@@ -106,6 +128,7 @@ pub(crate) fn delete_mailbox(
     txn: &mut Txn<'_>,
     address: &Address,
     purge_at: Timestamp,
+    at: Timestamp,
 ) -> Result<Applied, Stop> {
     let key = address.key();
     let missing = || Refusal::NotFound(format!("mailbox {address}"));
@@ -118,6 +141,11 @@ pub(crate) fn delete_mailbox(
     }
     for key in sorted(address_keys(&record)) {
         release_address(txn, &key)?;
+    }
+    if record.revision != PROBE_REVISION {
+        for name in std::iter::once(address).chain(&record.aliases) {
+            references::depart(txn, name, id, name != address, at)?;
+        }
     }
     write(txn, keys::text(keys::DELETED, &key), &id);
     put_forwarding(txn, id, None);

@@ -252,6 +252,15 @@ pub(crate) fn subscriber(
     let was_there = old.is_some();
     let mut new = old.unwrap_or_else(|| Subscriber::new(address));
     new.change(change, at);
+    if txn.level >= crate::ACCOUNTS_LEVEL {
+        // The earlier time may be that of a former holder of the address, whose choices no longer count.
+        match change {
+            SubscriberChange::Join { listed: false } => new.joined = Some(at),
+            SubscriberChange::Leave { listed: true } => new.left = Some(at),
+            SubscriberChange::Ask => new.asked = Some(at),
+            _ => {}
+        }
+    }
     let is_there = !new.is_empty();
     let mut head = head(txn, list)?;
     if is_there && !was_there {

@@ -3,11 +3,11 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use crate::{
-    Applied, MailSettings, MailboxId, Refusal, StoreError,
+    Applied, MailSettings, MailboxId, Referrer, Refusal, StoreError,
     credentials::{decode, live, read},
     directory::DirectoryChange,
     error::Stop,
-    keys,
+    keys, references,
     tagged::Message,
     txn::{Txn, View},
 };
@@ -27,6 +27,10 @@ pub(crate) fn set(
     }
     if !restore && settings.version != version {
         return Err(Refusal::Conflict("the settings were changed meanwhile".to_owned()).into());
+    }
+    if !restore && let Some(forwarding) = &settings.forwarding {
+        // The user edits the settings without their lapsed targets, so each target means its current holder.
+        references::update(txn, &Referrer::UserForwarding(mailbox), std::iter::empty(), &forwarding.to)?;
     }
     let settings = MailSettings { version: version + 1, ..settings };
     txn.put(keys::mailbox(keys::MAIL_SETTINGS, mailbox), settings.to_tagged());

@@ -35,6 +35,7 @@ pub(crate) fn execute(
             txn, group, mailbox, at,
         )?
         .remove_messages(folder, uid_validity, uids),
+        Operation::SetStaff { desk, staff } => crate::references::set_staff(txn, desk, staff),
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());

@@ -50,6 +50,7 @@ async fn restore_members(
         reads.export(group).and_then(|export| export.map_or(Ok(Vec::new()), |export| export.subscribers(id)))
     });
     let found = found.await.expect("a read does not panic")?;
+    let found = store.directory().current_subscribers(list, found);
     for some in found.chunks(ADDRESSES) {
         let request = RestoreListMembersRequest {
             list: list.address.to_string(),

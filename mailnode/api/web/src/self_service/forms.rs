@@ -50,7 +50,9 @@ pub(super) fn folder_label(name: &str) -> String {
 pub(super) fn held_since(visit: &Visit) -> Timestamp {
     let history = visit.portal.groups.directory().logins(visit.user.account.id);
     let since = history.map_or_else(quorumail_access::groups::now, |history| history.since);
-    since.plus_millis(-CREATION_GRACE_MILLIS)
+    let address = &visit.user.account.address;
+    let vacated = visit.portal.groups.directory().vacated_at(address, address);
+    since.plus_millis(-CREATION_GRACE_MILLIS).max(vacated.unwrap_or(Timestamp(0)))
 }
 
 /// A time in a desk's record.

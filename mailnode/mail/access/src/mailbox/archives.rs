@@ -48,10 +48,12 @@ impl Mailbox {
         let mut names = directory.names(&reader.address);
         names.retain(|name| !directory.is_hidden_from(name, &list.address));
         match self.query(place.group, membership::about(list.id, &names)).await? {
-            Reply::Subscribers(known) if membership::standing(list, &names, &known) != Standing::Stranger => {
-                Ok(())
+            Reply::Subscribers(known) => {
+                match membership::standing(list, &names, &directory.current_subscribers(list, known)) {
+                    Standing::Member(_) => Ok(()),
+                    Standing::Stranger => Err(MailboxError::NonExistent),
+                }
             }
-            Reply::Subscribers(_) => Err(MailboxError::NonExistent),
             _ => unexpected("Subscribers"),
         }
     }

@@ -188,7 +188,7 @@ mod tests {
                         | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS
                         | SHARED_BODY
-                        | ACL..=SHARE_BINDING | EPOCHS
+                        | ACL..=SHARE_BINDING | EPOCHS..=STAFF
                         | SECURITY..=SESSIONS
                         | SEALED_TOTP
                         | MAIL_SETTINGS
