@@ -66,6 +66,8 @@ use crate::{ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span};
         .message("address cannot be changed: create a new Mailbox, or add an alias; to rename it, list the old address in previousAddresses"),
     validation = Rule::new("!has(self.previousAddresses) || !(self.address in self.previousAddresses)").message("the current address cannot be a previous one: remove it from previousAddresses"),
     validation = Rule::new("!has(self.aliases) || !(self.address in self.aliases)").message("an address cannot be its own alias: remove it from aliases"),
+    validation = Rule::new("has(self.holder) == has(oldSelf.holder) && (!has(self.holder) || self.holder == oldSelf.holder)")
+        .message("holder cannot be changed: delete the Mailbox and create one for the new person"),
     validation = Rule::new("!has(self.forwarding) || !(self.address in self.forwarding.to)").message("a mailbox cannot forward to itself: remove its address from forwarding.to, and set forwarding.keepCopy to keep its mail"),
 )]
 pub struct MailboxSpec {
@@ -105,6 +107,12 @@ pub struct MailboxSpec {
     /// until the value in the Secret changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_secret_ref: Option<SecretKeyRef>,
+
+    /// Set this to a new value, such as an employee number, when you give the address of a deleted Mailbox to another
+    /// person. The mailbox then starts empty and inherits nothing. Cannot be changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64), regex(pattern = "^[ -~]+$"))]
+    pub holder: Option<String>,
 
     /// Facts that the support desk checks a caller against before it resets the password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -165,7 +173,7 @@ pub struct MailboxSpec {
     pub permissions: Permissions,
 
     /// What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
-    /// with the same address in that time recovers it. Delete: it is purged immediately.
+    /// with the same address and holder in that time recovers it. Delete: it is purged immediately.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 
@@ -275,7 +283,7 @@ pub struct Permissions {
     /// Allow receiving mail.
     #[serde(default = "yes")]
     pub receive: bool,
-    /// Allow logging in to read mail.
+    /// Allow logging in to read mail, and to the console. Submission depends only on `send`.
     #[serde(default = "yes")]
     pub login: bool,
     /// Lower-case addresses that the mailbox may use in From and as the envelope sender, besides its address and

@@ -26,9 +26,9 @@ use quorumail_settings::{
     levels::{hold_back, listed_revision},
 };
 use quorumail_store::{
-    Applied, Directory, DkimAlgorithm, DkimKey, DomainRecord, FORWARDING_LEVEL, FilterPolicy, ListId,
-    ListMember, ListRecord, ListRole, ListSecret, MailboxId, MailboxRecord, Op, PartitionId, Posting, Query,
-    RESTORING_LEVEL, RETIRING_LEVEL, Refusal, Reply, StsMode, Subscription, TAGGED_LEVEL, Timestamp,
+    ACCOUNTS_LEVEL, Applied, Directory, DkimAlgorithm, DkimKey, DomainRecord, FORWARDING_LEVEL, FilterPolicy,
+    ListId, ListMember, ListRecord, ListRole, ListSecret, MailboxId, MailboxRecord, Op, PartitionId, Posting,
+    Query, RESTORING_LEVEL, RETIRING_LEVEL, Refusal, Reply, StsMode, Subscription, TAGGED_LEVEL, Timestamp,
 };
 use tonic::Status;
 
@@ -92,6 +92,10 @@ async fn make_one(groups: &Groups, Planned { op, mut remainder, .. }: Planned) -
     let level = groups.consensus.level();
     if matches!(op, Op::RetireList { .. }) && level < RETIRING_LEVEL {
         return not_yet("a mailing list can be deleted", 0);
+    }
+    if !remainder.holder.is_empty() && level < ACCOUNTS_LEVEL {
+        // Nothing is put, since that would revive the previous holder's mailbox.
+        return result(Code::Unavailable, not_yet("a mailbox with a holder is created", 0).message, 0);
     }
     let (op, lacks) = at_level(op, &mut remainder, level);
     let made = propose(groups, op, &remainder.to_extension()).await;

@@ -16,11 +16,17 @@ use quorumail_message::{Address, AddressError};
 use quorumail_model::{Forwarding, MailboxId, MailboxRecord, PartitionId, Permissions, Quota};
 use quorumail_proto::MailboxSettings;
 
+/// Bytes of `holder`.
+const MAX_HOLDER_BYTES: usize = 64;
+
 /// Validates the settings, and returns the record, its forwarding, and the remainder for its extension. The error is a
 /// message for the administrator.
 pub fn split(
     mut settings: MailboxSettings,
 ) -> Result<(MailboxRecord, Option<Forwarding>, MailboxSettings), String> {
+    if settings.holder.len() > MAX_HOLDER_BYTES {
+        return Err(format!("holder is longer than {MAX_HOLDER_BYTES} bytes"));
+    }
     let to = addresses(take(&mut settings.forward_to))?;
     let keep_copy = take(&mut settings.keep_forwarded);
     let record = MailboxRecord {

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Address, Applied, Forwarding, MAX_FORWARDED_TO, MailboxId, MailboxRecord, Referrer, Refusal,
-    StoredMailbox, Timestamp,
+    ACCOUNTS_LEVEL, Address, Applied, Forwarding, MAX_FORWARDED_TO, MailboxId, MailboxRecord, Referrer,
+    Refusal, StoredMailbox, Timestamp,
     accounts::{
         MAX_ALIASES, MAX_PARTITIONS, add, address_key, check_domain, claim_addresses, emptiest_partition,
         mailbox_entry, next_mailbox, put_entry, read, release_address, sorted, tell, write,
@@ -48,11 +48,19 @@ pub(crate) fn put_mailbox(
     let owner = read::<MailboxId>(txn, &address_key(&record.address.key()))?;
     let old = match owner {
         Some(id) => Some(mailbox_entry(txn, id)?),
-        None => revivable(txn, &record.address, at)?,
+        None => revivable(txn, &record, at)?,
     };
     let (id, partition) = if let Some(old) = &old {
         if old.record.address != record.address {
             let text = format!("{} is an alias of mailbox {}", record.address, old.record.address);
+            return Err(Refusal::Conflict(text).into());
+        }
+        if txn.level >= ACCOUNTS_LEVEL && old.record.holder() != record.holder() {
+            let (address, holder) = (&record.address, String::from_utf8_lossy(old.record.holder()));
+            let text = format!(
+                "mailbox {address} exists with holder {holder:?}; keep that spec.holder, or delete the mailbox \
+                 before you give its address to a new person"
+            );
             return Err(Refusal::Conflict(text).into());
         }
         (old.record.id, old.record.partition)
@@ -176,11 +184,28 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     Ok(Applied::Done)
 }
 
-/// The deleted mailbox that gets this address back: its mail may not have been purged yet.
-fn revivable(txn: &Txn<'_>, address: &Address, at: Timestamp) -> Result<Option<StoredMailbox>, Stop> {
-    let Some(id) = read::<MailboxId>(txn, &keys::text(keys::DELETED, &address.key()))? else {
-        return Ok(None);
-    };
-    let entry = mailbox_entry(txn, id)?;
-    Ok(Some(entry).filter(|entry| entry.purge_at.is_some_and(|purge_at| at < purge_at)))
+/// The deleted mailbox that a put brings back: the latest with its address and holder whose mail is still kept.
+fn revivable(
+    txn: &mut Txn<'_>,
+    new: &Lossless<MailboxRecord>,
+    at: Timestamp,
+) -> Result<Option<StoredMailbox>, Stop> {
+    let mut candidates = references::former_holders(txn, &new.address)?;
+    // One that was deleted below `ACCOUNTS_LEVEL` is not in the history.
+    if let Some(last) = read::<MailboxId>(txn, &keys::text(keys::DELETED, &new.address.key()))?
+        && !candidates.contains(&last)
+    {
+        references::depart(txn, &new.address, last, false, at)?;
+        candidates.push(last);
+    }
+    for id in candidates.into_iter().rev() {
+        if let Some(entry) = entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?
+            && entry.purge_at.is_some_and(|purge_at| at < purge_at)
+            && entry.record.address == new.address
+            && (txn.level < ACCOUNTS_LEVEL || entry.record.holder() == new.holder())
+        {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(None)
 }

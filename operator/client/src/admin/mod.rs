@@ -420,14 +420,14 @@ impl AdminClient {
         self.deleted_mailboxes("").await
     }
 
-    /// The deleted mailbox that had this address and is still kept.
+    /// The newest deleted mailbox that had this address and is still kept.
     pub async fn deleted_mailbox(&self, address: &str) -> Result<Option<admin::DeletedMailbox>, AdminError> {
         let now = Timestamp::now().as_millisecond();
         // Mailnodes of older versions tell all.
         let is_it = |one: &admin::DeletedMailbox| {
             !one.list && one.purge_at > now && one.address.eq_ignore_ascii_case(address)
         };
-        Ok(self.deleted_mailboxes(address).await?.into_iter().find(is_it))
+        Ok(self.deleted_mailboxes(address).await?.into_iter().rfind(is_it))
     }
 
     async fn deleted_mailboxes(&self, address: &str) -> Result<Vec<admin::DeletedMailbox>, AdminError> {

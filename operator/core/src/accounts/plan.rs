@@ -455,8 +455,18 @@ fn judge_mailboxes(
     dropped: &BTreeSet<String>,
 ) {
     let ObservedDirectory { listing, tenancy } = seen;
+    let mut leaving: BTreeMap<&str, Vec<&Mailbox>> = BTreeMap::new();
+    for mailbox in mailboxes.iter().copied().filter(|m| is_leaving(*m)) {
+        leaving.entry(&mailbox.spec.address).or_default().push(mailbox);
+    }
     for mailbox in mailboxes.iter().filter(|m| !is_leaving(**m)) {
-        let verdict = judge_mailbox(plan, mailbox, credentials.get(&uid(*mailbox)), seen, dropped);
+        let previous = leaving.get(mailbox.spec.address.as_str());
+        let verdict = if previous.is_some_and(|all| all.iter().any(|old| is_replaced_by(old, mailbox))) {
+            let text = "waiting for the Mailbox of the previous holder of the address to be deleted";
+            Verdict::Blocked(Observed::no(kind::READY, reason::PENDING, text))
+        } else {
+            judge_mailbox(plan, mailbox, credentials.get(&uid(*mailbox)), seen, dropped)
+        };
         plan.verdicts.insert(uid(*mailbox), verdict);
     }
     // Mailboxes without a resource, put in bulk, go with their domain as well.
@@ -476,7 +486,10 @@ fn judge_mailboxes(
         let verdict = if is_paused(*mailbox) {
             Verdict::Paused
         } else if !is_own
-            || plan.is_inherited(&address, mailboxes.iter().map(|m| (*m, &m.spec.address)))
+            || plan.is_inherited(
+                &address,
+                mailboxes.iter().filter(|m| !is_replaced_by(mailbox, m)).map(|m| (*m, &m.spec.address)),
+            )
             || !listing.mailboxes.contains_key(&address)
         {
             Verdict::Released
@@ -486,6 +499,12 @@ fn judge_mailboxes(
         };
         plan.verdicts.insert(uid(*mailbox), verdict);
     }
+}
+
+/// Whether `new` is for the next person at the address of `old`, and so does not take its account over. The deletion of
+/// a younger Mailbox, which never had the address, must not delete the account of the older one.
+fn is_replaced_by(old: &Mailbox, new: &Mailbox) -> bool {
+    old.spec.holder != new.spec.holder && old.namespace() == new.namespace() && age(old) < age(new)
 }
 
 /// For mailing lists, and for mailboxes without a resource: the default of `gracePeriod`, 30 days.

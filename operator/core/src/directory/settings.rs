@@ -45,6 +45,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         address,
         display_name,
         aliases,
+        holder,
         quota,
         retention,
         forwarding,
@@ -68,6 +69,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         address: address.to_lowercase(),
         display_name: display_name.clone().unwrap_or_default(),
         aliases: sorted(aliases),
+        holder: holder.clone().unwrap_or_default(),
         quota_bytes,
         quota_messages,
         retention: retention::to_proto(retention.as_ref().or(defaults.retention.as_ref())),
@@ -101,6 +103,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         address,
         display_name,
         aliases,
+        holder,
         quota_bytes,
         quota_messages,
         retention,
@@ -125,6 +128,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         address: address.to_lowercase(),
         display_name: if_set(display_name),
         aliases: sorted(&aliases),
+        holder: if_set(holder),
         quota: ((quota_bytes, quota_messages) != limits(default_quota)).then(|| Quota {
             storage: if_set(quota_bytes).and_then(|bytes| bytes.to_string().parse().ok()),
             messages: if_set(u32::try_from(quota_messages).unwrap_or(u32::MAX)),
@@ -194,6 +198,7 @@ mod tests {
     const EVERY_SETTING: &str = "
         address: a@x.org
         displayName: A
+        holder: second
         aliases: [b@x.org]
         quota: {storage: '1024', messages: 7}
         retention: {trash: 30d}

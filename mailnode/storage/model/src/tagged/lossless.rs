@@ -53,9 +53,19 @@ impl<T: Message> Lossless<T> {
 
 impl Lossless<MailboxRecord> {
     /// The encoded settings that the record has no fields for, from
-    /// [`Command::encode_extended`]. The store does not interpret them.
+    /// [`Command::encode_extended`]. The store interprets only the [holder](Self::holder).
     pub fn extension(&self) -> Option<&[u8]> {
         Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
+    }
+
+    /// The label that distinguishes successive holders of an address; empty if there is none.
+    pub fn holder(&self) -> &[u8] {
+        /// `Mailbox.holder` in `admin.proto`.
+        const HOLDER: u32 = 55;
+        let fields = self.extension().and_then(|extension| Fields::parse(extension).ok());
+        fields
+            .and_then(|fields| fields.payload(HOLDER, WireType::LengthDelimited).ok().flatten())
+            .unwrap_or_default()
     }
 }
 
