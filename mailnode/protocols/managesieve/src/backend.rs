@@ -59,6 +59,11 @@ pub trait Scripts: Send + Sync {
     /// Compiles a script, and stores or replaces it.
     async fn put(&self, name: &str, text: &str) -> Result<(), Failure>;
 
+    /// What the author of a valid script should know (RFC 5804 1.3, WARNINGS).
+    async fn warning(&self, _text: &str) -> Option<String> {
+        None
+    }
+
     /// Makes a script the active one, or none.
     async fn activate(&self, name: Option<&str>) -> Result<(), Failure>;
 

@@ -148,8 +148,18 @@ impl Session<'_> {
                 let outcome =
                     timeout(self.connection.backend_timeout(), manage(scripts, name, arguments)).await;
                 let data = outcome.map_err(|_| try_later())??;
+                let warning = match (name, arguments) {
+                    ("PUTSCRIPT" | "CHECKSCRIPT", [.., text]) => {
+                        timeout(self.connection.backend_timeout(), scripts.warning(text))
+                            .await
+                            .unwrap_or_default()
+                    }
+                    _ => None,
+                };
+                let done =
+                    warning.map_or_else(|| string("done"), |text| format!("(WARNINGS) {}", string(&text)));
                 let _memory = self.server.backend.memory().try_send(data.len()).map_err(|_| try_later())?;
-                self.connection.put_line(&(data + "OK \"done\""));
+                self.connection.put_line(&(data + "OK " + &done));
                 self.connection.flush_when_full().await?;
             }
         }

@@ -5,12 +5,13 @@ use std::{net::IpAddr, sync::Arc};
 use async_trait::async_trait;
 use quorumail_access::{
     auth::Reader,
+    mailbox::Mailbox,
     scripts::{self, ScriptError},
 };
 use quorumail_listener::session::LoginFailure;
 use quorumail_managesieve::{Backend, Config, Failure, Scripts, Server};
 use quorumail_memory::Budget;
-use quorumail_sieve::{EXTENSIONS, MAX_REDIRECTS, MAX_SCRIPT_BYTES};
+use quorumail_sieve::{EXTENSIONS, Folder, MAX_REDIRECTS, MAX_SCRIPT_BYTES};
 use quorumail_store::{Directory, MailboxId};
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +37,7 @@ impl Backend for Services {
             id: account.id,
             directory: self.mailboxes.groups.directory(),
             scripts: mailbox.scripts(),
+            mailbox,
         };
         Ok((Box::new(scripts), revocation))
     }
@@ -50,6 +52,7 @@ struct UserScripts {
     id: MailboxId,
     directory: Directory,
     scripts: scripts::Scripts,
+    mailbox: Mailbox,
 }
 
 impl UserScripts {
@@ -87,6 +90,17 @@ impl Scripts for UserScripts {
 
     async fn put(&self, name: &str, text: &str) -> Result<(), Failure> {
         self.scripts()?.put(name, text).await.map_err(failure)
+    }
+
+    async fn warning(&self, text: &str) -> Option<String> {
+        let (_, own) = self.mailbox.folders_of(self.id).await.ok()?;
+        let folders: Vec<_> =
+            own.into_iter().map(|folder| Folder { name: folder.path, special_use: None }).collect();
+        let text = text.to_owned();
+        let missing = tokio::task::spawn_blocking(move || {
+            quorumail_sieve::compile(&text).ok()?.missing_folder(&folders)
+        });
+        Some(missing.await.ok()??.to_string())
     }
 
     async fn activate(&self, name: Option<&str>) -> Result<(), Failure> {
