@@ -472,6 +472,13 @@ pub struct Smtp {
     #[schemars(length(max = 32))]
     pub relays: Vec<DomainRelay>,
 
+    /// Envelope sender of bounces and automatic replies that go through a relay, for relays that refuse the empty
+    /// sender (`MAIL FROM:<>`). Use a mailbox that neither forwards nor replies. A change triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 3, max = 254))]
+    #[x_kube(validation = Rule::new(crate::address_rule("self")).message("smtp.relayBounceSender must be an address in lower case, as in bounces@example.org"))]
+    pub relay_bounce_sender: Option<String>,
+
     /// Honour the MTA-STS policies (RFC 8461) of recipient domains. Defaults to true. Policies are fetched over HTTPS.
     /// A change triggers a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -533,6 +540,7 @@ impl Default for Smtp {
             sending_limits: None,
             relay: None,
             relays: Vec::new(),
+            relay_bounce_sender: None,
             mta_sts: None,
             dane: None,
             max_connections_per_destination: None,

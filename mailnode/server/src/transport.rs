@@ -13,6 +13,7 @@ use quorumail_delivery::{
     ConnectFailure, Credentials, DomainRelay, Host, HttpsPolicySource, RecipientResult, RemoteEnvelope,
     Session, SmtpTransport, Tls, TlsReport, Transport, Worker,
 };
+use quorumail_message::Address;
 use quorumail_smtp::client;
 use rustls::RootCertStore;
 
@@ -133,8 +134,16 @@ impl Routing {
         if self.dane {
             worker = worker.with_dane();
         }
-        worker.with_domain_relays(self.relays)
+        worker.with_domain_relays(self.relays).with_relay_bounce_sender(relay_bounce_sender())
     }
+}
+
+/// An invalid address does not keep the node from serving mail: what a relay then refuses waits in the bad queue.
+fn relay_bounce_sender() -> Option<Address> {
+    let text = std::env::var(config::RELAY_BOUNCE_SENDER).ok().filter(|text| !text.is_empty())?;
+    text.parse::<Address>()
+        .inspect_err(|error| tracing::error!(%error, "ignoring smtp.relayBounceSender"))
+        .ok()
 }
 
 /// The settings of delivery; fails where the relay's password cannot be read.

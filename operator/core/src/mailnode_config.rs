@@ -12,6 +12,8 @@ use crate::tuning_config::{LimitsConfig, RateConfig};
 
 /// Where the mailnode finds its data in a pod.
 pub const DATA_DIR: &str = "/var/lib/quorumail";
+/// The environment variable that passes `spec.smtp.relayBounceSender` to a mailnode.
+pub const RELAY_BOUNCE_SENDER: &str = quorumail_config::RELAY_BOUNCE_SENDER;
 
 /// The ports of a mailnode, before `portOffset` is added.
 pub mod port {

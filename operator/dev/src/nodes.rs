@@ -17,6 +17,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use quorumail_core::mailnode_config::RELAY_BOUNCE_SENDER;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -27,6 +28,8 @@ use tokio::{
 
 use crate::layout::Place;
 
+/// The file beside a node's configuration that holds `spec.smtp.relayBounceSender`, or nothing.
+pub(crate) const BOUNCE_SENDER_FILE: &str = "relay-bounce-sender";
 /// Pause before a node that ended is started again.
 const RESTART_AFTER: Duration = Duration::from_secs(2);
 /// A node that ends so often before the cluster was ready will not get better by itself.
@@ -92,7 +95,9 @@ impl Node {
             Some(path) => Stdio::from(open_log(path)?),
             None => Stdio::inherit(),
         };
+        let bounce_sender = std::fs::read_to_string(self.config.with_file_name(BOUNCE_SENDER_FILE));
         let child = Command::new(&self.program)
+            .env(RELAY_BOUNCE_SENDER, bounce_sender.unwrap_or_default())
             .arg("--config")
             .arg(&self.config)
             .arg("--exit-with-stdin")

@@ -538,6 +538,9 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     (!text.is_empty()).then(|| Duration::from_millis(millis))
 }
 
+/// The environment variable with the address that replaces the null reverse-path towards relays.
+pub const RELAY_BOUNCE_SENDER: &str = "QUORUMAIL_RELAY_BOUNCE_SENDER";
+
 impl Config {
     /// Reads and checks the file. The node's number is `node` when given (`--node`), else the file's, else the ordinal
     /// at the end of the environment's `POD_NAME` (`mail-2`: 2). Then the file may be older than the pod, and not name it.

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use quorumail_message::Address;
 use quorumail_model::{CommandId, PartitionId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp};
 use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -39,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) delay_warning: Option<Duration>,
     pub(crate) policies: Policies,
     pub(crate) relays: Vec<DomainRelay>,
+    /// Replaces the null reverse-path towards relays.
+    pub(crate) relay_bounce_sender: Option<Address>,
 }
 
 /// One entry as it was when it was picked.

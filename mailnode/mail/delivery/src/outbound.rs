@@ -176,8 +176,10 @@ impl Outbound<'_> {
         };
         // The field is above our signatures, and none of them covers it.
         let body = without_assessment(&body);
+        let is_relay = matches!(self.destination, Destination::Relay | Destination::DomainRelay(_));
+        let substitute = self.context.relay_bounce_sender.as_ref().filter(|_| is_relay);
         let envelope = RemoteEnvelope {
-            reverse_path: entry.reverse_path,
+            reverse_path: entry.reverse_path.or_else(|| substitute.cloned()),
             recipients: recipients.iter().map(|recipient| recipient.address.clone()).collect(),
             // Not `entry.size`: a list copy has header fields of its own.
             size: u32::try_from(body.len()).unwrap_or(u32::MAX),
@@ -187,7 +189,7 @@ impl Outbound<'_> {
             session.send_with(&envelope, &entry.parameters, body).await?;
         self.signal(Signal::of(&envelope.recipients, &results), host, recipients);
         let mut outcomes: Vec<_> =
-            results.into_iter().map(|result| outcome(host, tls, result, passed_on_dsn)).collect();
+            results.into_iter().map(|result| outcome(host, is_relay, tls, result, passed_on_dsn)).collect();
         // A missing result must not count as a delivery.
         let missing = Reason::own("4.4.2 no reply from the remote host for this recipient");
         outcomes.resize(recipients.len(), Outcome::Deferred(missing));
@@ -277,10 +279,17 @@ fn is_busy(failure: &ConnectFailure) -> bool {
         && (failure.text.starts_with("421") || failure.status.starts_with("4.7."))
 }
 
-fn outcome(host: &Host, tls: &'static str, result: RecipientResult, passed_on_dsn: bool) -> Outcome {
+fn outcome(
+    host: &Host,
+    is_relay: bool,
+    tls: &'static str,
+    result: RecipientResult,
+    passed_on_dsn: bool,
+) -> Outcome {
     let reason = |code: u16, text: String| Reason {
         host: Some(host.name.clone()),
         is_reply: code != 0,
+        is_relay,
         tls: Some(tls),
         ..Reason::own(if code == 0 { text } else { format!("{code} {text}") })
     };

@@ -21,6 +21,8 @@ pub(crate) struct Reason {
     pub(crate) host: Option<String>,
     /// Whether `text` is an SMTP reply.
     pub(crate) is_reply: bool,
+    /// Whether `host` is one of our relays.
+    pub(crate) is_relay: bool,
     /// The TLS policy under which the host was tried, for the mail log.
     pub(crate) tls: Option<&'static str>,
     /// Whether the host that accepted the message supports DSN, and so reports its delivery itself.
@@ -30,7 +32,14 @@ pub(crate) struct Reason {
 impl Reason {
     /// Found out here.
     pub(crate) fn own(text: impl Into<String>) -> Self {
-        Self { text: text.into(), host: None, is_reply: false, tls: None, passed_on_dsn: false }
+        Self {
+            text: text.into(),
+            host: None,
+            is_reply: false,
+            is_relay: false,
+            tls: None,
+            passed_on_dsn: false,
+        }
     }
 }
 
@@ -193,8 +202,11 @@ impl Settlement {
             if entry.parameters.reports(&recipient.address).failure {
                 self.reported.push((recipient, failed));
             }
-        } else if class == QueueClass::Local {
-            // A report must not cause a report (RFC 5321 6.1), and one of our own people misses it.
+        } else if class == QueueClass::Local
+            || (reason.is_relay && reason.is_reply && !blames_recipient(status))
+        {
+            // A report must not cause a report (RFC 5321 6.1), but a local user misses it, or our relay
+            // refuses all such mail. An administrator can repair both.
             self.events.push((class, receiver, Event::Bad));
             let attempts = recipient.attempts.saturating_add(1);
             let last_error = bounded(&reason.text);
@@ -205,6 +217,11 @@ impl Settlement {
             self.done.push(recipient.address);
         }
     }
+}
+
+/// RFC 3463 3.2 and 3.3, RFC 7505. The command that was refused says nothing: Postfix refuses senders at RCPT.
+fn blames_recipient(status: EnhancedStatus) -> bool {
+    matches!((status.subject, status.detail), (1, 1..=4 | 6 | 10) | (2, 1..=4))
 }
 
 /// Without control characters, at most [`MAX_ERROR`] characters.
@@ -300,6 +317,26 @@ mod tests {
         let local = settled(QueueClass::Local, None, failed(), 1);
         assert!(local.reported.is_empty() && local.done.is_empty());
         assert_eq!((local.changed[0].class, local.changed[0].attempts), (QueueClass::Bad, 3));
+    }
+
+    #[test]
+    fn mail_without_a_sender_that_a_relay_refuses_is_kept_unless_its_recipient_is_the_cause() {
+        for (text, is_kept) in [
+            ("501 Invalid MAIL FROM address provided", true),
+            ("550 5.1.7 bad sender", true),
+            ("554 5.7.1 <>: Sender address rejected", true),
+            ("550 5.1.1 user unknown", false),
+        ] {
+            let outcome = Outcome::Failed(Reason { is_reply: true, is_relay: true, ..Reason::own(text) });
+            let settlement = settled(QueueClass::Remote, None, outcome, 1);
+            let class = settlement.changed.first().map(|recipient| recipient.class);
+            assert_eq!(
+                (class, settlement.done.is_empty()),
+                (is_kept.then_some(QueueClass::Bad), is_kept),
+                "{text}"
+            );
+            assert!(settlement.reported.is_empty());
+        }
     }
 
     #[test]

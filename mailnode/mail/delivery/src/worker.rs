@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorumail_message::Address;
 use quorumail_model::{PartitionId, QueueClass, QueueId};
 use tokio::{
     sync::{futures::Notified, watch},
@@ -64,6 +65,7 @@ impl Worker {
             destinations,
             policies: Policies::default(),
             relays: Vec::new(),
+            relay_bounce_sender: None,
             delay_warning: None,
         };
         Self { context: Arc::new(context), in_work: InWork::default() }
@@ -106,6 +108,12 @@ impl Worker {
     /// Sends the mail for some domains through these relays.
     pub fn with_domain_relays(mut self, relays: Vec<DomainRelay>) -> Self {
         self.context_mut().relays = relays;
+        self
+    }
+
+    /// Gives relays this reverse-path instead of the null one. A failure of such mail still causes no DSN here.
+    pub fn with_relay_bounce_sender(mut self, sender: Option<Address>) -> Self {
+        self.context_mut().relay_bounce_sender = sender;
         self
     }
 

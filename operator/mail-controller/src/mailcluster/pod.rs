@@ -209,23 +209,29 @@ fn container(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
     };
+    let pod_name = EnvVar {
+        name: "POD_NAME".to_owned(),
+        value_from: Some(EnvVarSource {
+            field_ref: Some(ObjectFieldSelector {
+                api_version: Some("v1".to_owned()),
+                field_path: "metadata.name".to_owned(),
+            }),
+            ..EnvVarSource::default()
+        }),
+        ..EnvVar::default()
+    };
+    let bounce_sender = cluster.spec.smtp.relay_bounce_sender.clone().map(|address| EnvVar {
+        name: quorumail_core::mailnode_config::RELAY_BOUNCE_SENDER.to_owned(),
+        value: Some(address),
+        value_from: None,
+    });
     Container {
         name: "mailnode".to_owned(),
         image: Some(cluster.spec.image.clone().unwrap_or_else(|| surroundings.image.clone())),
         image_pull_policy: Some(surroundings.pull_policy.clone()),
         command: Some(vec!["mailnode".to_owned()]),
         args: Some(vec!["--config".to_owned(), format!("{CONFIG_DIR}/{config}")]),
-        env: Some(vec![EnvVar {
-            name: "POD_NAME".to_owned(),
-            value_from: Some(EnvVarSource {
-                field_ref: Some(ObjectFieldSelector {
-                    api_version: Some("v1".to_owned()),
-                    field_path: "metadata.name".to_owned(),
-                }),
-                ..EnvVarSource::default()
-            }),
-            ..EnvVar::default()
-        }]),
+        env: Some([pod_name].into_iter().chain(bounce_sender).collect()),
         ports: Some(
             listens
                 .into_iter()
