@@ -31,6 +31,8 @@ pub mod kind {
     pub const PROBED: &str = "Probed";
     /// An outbound IP address is on one of the MailCluster's configured block lists.
     pub const BLOCK_LISTED: &str = "BlockListed";
+    /// Each public outbound IP address has a PTR record whose name resolves back to it.
+    pub const REVERSE_DNS_VERIFIED: &str = "ReverseDnsVerified";
     /// The certificate requested from cert-manager is issued and valid.
     pub const CERTIFICATE_READY: &str = "CertificateReady";
     /// Each filter that the operator runs from an image has a ready pod.
@@ -161,6 +163,8 @@ pub mod reason {
     pub const LISTED: &str = "Listed";
     /// No queried block list has an address of the MailCluster.
     pub const NOT_LISTED: &str = "NotListed";
+    /// An address of the hostname has no reverse DNS. Mail may leave from other addresses, but none is declared.
+    pub const HOST_PTR_MISSING: &str = "HostPtrMissing";
     /// DNS returned no reliable answer.
     pub const NOT_LOOKED_UP: &str = "NotLookedUp";
     /// Deletion is blocked; the message says by what.

@@ -22,6 +22,7 @@ pub mod maildomain;
 pub mod mailinglist;
 pub mod mailnode_config;
 pub mod names;
+pub mod outbound_addresses;
 pub mod probe_account;
 pub mod rebalance;
 pub mod relays_config;

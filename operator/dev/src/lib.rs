@@ -19,6 +19,7 @@ mod relays;
 mod removals;
 mod renames;
 pub mod resources;
+mod reverse_dns;
 mod sample;
 pub mod scale;
 mod sso;
@@ -164,6 +165,7 @@ async fn start(options: Options, state: Option<State>, welcome: bool) -> Result<
     let certificates = state.certificates(&public_names(spec, &places), Timestamp::now())?;
     let nodes = prepare(&options, &state, &cluster, &places, spec, &resources, &program)?;
 
+    reverse_dns::check(spec, &resources, &options.dns_servers);
     overlay::save_sources(state.path(), &options.files)?;
     let console = Console::new(state.path(), &options, &resources)?;
 

@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use quorumail_controller::{
     accounts, desks,
-    dns::{block_lists, watch},
+    dns::{block_lists, reverse, watch},
     mailcluster, probes, resource_metrics, runs,
     runtime::{
         applied::Applied,
@@ -121,6 +121,7 @@ async fn work(
         () = desks::run(context.clone()) => false,
         () = watch::run(context.clone()) => false,
         () = block_lists::run(context.clone()) => false,
+        () = reverse::run(context.clone()) => false,
         () = probes::run(context.clone()) => false,
         () = resource_metrics::run(context.clone()) => false,
         () = runs::run(context) => false,

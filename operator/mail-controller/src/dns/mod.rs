@@ -3,4 +3,5 @@
 pub mod block_lists;
 pub mod endpoint;
 pub mod mta_sts;
+pub mod reverse;
 pub mod watch;

@@ -327,7 +327,8 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         Some(Step::Replace { .. } | Step::RollBack(_) | Step::Settled) => Some(POLL_UPDATE),
         Some(Step::Idle | Step::Stuck(_)) | None => None,
     };
-    let status = status::status(cluster, &seen, now);
+    let mut status = status::status(cluster, &seen, now);
+    status.conditions.extend(context.dns.reverse_condition(cluster, now));
     let ready = status.conditions.iter().any(|c| c.type_ == kind::READY && c.status == "True");
     let is_growing = status.conditions.iter().any(|c| c.reason == reason::ADDING_PARTITIONS);
     report(cluster, context, &status).await?;

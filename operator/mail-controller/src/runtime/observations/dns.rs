@@ -3,14 +3,15 @@
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Instant};
 
 use hickory_resolver::TokioResolver;
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use parking_lot::Mutex;
 use quorumail_authentication::dns as names;
 use quorumail_core::dns;
 use quorumail_crds::{
-    MailDomain,
-    condition::{Observed, find, kind, reason},
+    MailCluster, MailDomain,
+    condition::{Observed, find, kind, merge, reason},
     is_paused,
     maildomain::{DnsRecord, DnsState},
 };
@@ -33,6 +34,8 @@ pub struct Lookups {
     /// Trusts whom this system trusts.
     pub(crate) https: Option<TlsConnector>,
     pub(crate) seen: Mutex<HashMap<String, DnsLookup>>,
+    /// ReverseDnsVerified by the uid of the MailCluster; `None` if it has no address to check.
+    pub(crate) reverse: Mutex<HashMap<String, Option<Observed>>>,
     /// Until then external-dns counts as not installed.
     pub(crate) no_endpoints_until: Mutex<Option<Instant>>,
 }
@@ -44,7 +47,13 @@ impl Lookups {
         let resolver = names::resolver(servers, false)
             .inspect_err(|error| tracing::warn!(%error, "cannot look up DNS records of domains"))
             .ok();
-        Self { resolver, https: connector(), seen: Mutex::default(), no_endpoints_until: Mutex::default() }
+        Self {
+            resolver,
+            https: connector(),
+            seen: Mutex::default(),
+            reverse: Mutex::default(),
+            no_endpoints_until: Mutex::default(),
+        }
     }
 
     /// The resolver, where there is one. It keeps nothing.
@@ -87,6 +96,15 @@ impl Lookups {
 }
 
 impl Lookups {
+    /// The cluster's ReverseDnsVerified, if it has one: from the last check, or else from its status.
+    pub(crate) fn reverse_condition(&self, cluster: &MailCluster, now: Timestamp) -> Option<Condition> {
+        let old = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        match self.reverse.lock().get(&cluster.uid()?) {
+            Some(observed) => merge(old, observed.as_slice(), cluster.metadata.generation, now).pop(),
+            None => find(old, kind::REVERSE_DNS_VERIFIED).cloned(),
+        }
+    }
+
     /// Domains to look at now. Forgets those that are gone.
     pub(crate) fn due(&self, domains: &[Arc<MailDomain>]) -> Vec<Arc<MailDomain>> {
         let mut seen = self.seen.lock();
