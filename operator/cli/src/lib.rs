@@ -6,6 +6,7 @@
 mod approval;
 mod archive;
 mod audit;
+mod audited;
 mod backup;
 mod check;
 pub mod connect;
@@ -45,13 +46,13 @@ mod volume;
 
 use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use quorumail_client::admin::AdminError;
 use quorumail_desk::manifest;
 use quorumail_dev::DevError;
 
 pub use self::desk::actor;
-use self::{connect::Target, output::Format};
+use self::{audited::Audited, connect::Target, output::Format};
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -224,6 +225,7 @@ pub fn main() -> ExitCode {
     // An error means that a provider is installed already, which is as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cli = Cli::parse();
+    let audited = Audited::of(&Cli::command(), &Cli::command().get_matches());
     if matches!(cli.command, Command::Dev(_)) {
         // The console and its background work run in this process.
         quorumail_logging::start(
@@ -235,7 +237,11 @@ pub fn main() -> ExitCode {
         Err(error) => return fail(&Failure::Failed(format!("failed to start: {error}"))),
     };
     let result = runtime.block_on(async {
-        let result = cli.run().await;
+        let (target, command) = (cli.target.clone(), Box::pin(cli.run()));
+        let result = match audited {
+            Some(audited) => audited.run(&target, command).await,
+            None => command.await,
+        };
         quorumail_backup::settle(SETTLE_TIMEOUT).await;
         result
     });
@@ -302,8 +308,6 @@ impl From<DevArgs> for quorumail_dev::Options {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]

@@ -22,16 +22,19 @@ const BATCH: usize = 500;
 /// Records an action even if the cluster has no quorum. If the state document is full or cannot be written either, the
 /// entry goes to the process's log.
 pub async fn log_or_defer(desk: &Desk, entry: Entry) {
+    if let Err(error) = try_log_or_defer(desk, &entry).await {
+        tracing::error!(desk = desk.address(), ?entry, %error, "failed to store an entry of the audit trail");
+    }
+}
+
+/// As [`log_or_defer`], but returns the error instead of logging it.
+pub async fn try_log_or_defer(desk: &Desk, entry: &Entry) -> Result<(), DeskError> {
     // An entry that was stored after all is written again under the same key, so it is not doubled.
     if let Ok(Ok(())) = timeout(LOG_TIMEOUT, log(desk, entry.clone())).await {
-        return;
+        return Ok(());
     }
-    let error = match timeout(DEFER_TIMEOUT, update(desk, |waiting| waiting.push(entry.clone()))).await {
-        Ok(Ok(())) => return,
-        Ok(Err(error)) => error.to_string(),
-        Err(elapsed) => elapsed.to_string(),
-    };
-    tracing::error!(desk = desk.address(), ?entry, error, "failed to store an entry of the audit trail");
+    let deferred = timeout(DEFER_TIMEOUT, update(desk, |waiting| waiting.push(entry.clone()))).await;
+    deferred.map_err(|elapsed| DeskError::Unavailable(elapsed.to_string()))?
 }
 
 /// Moves deferred entries into the trail.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     csv::{CSV_HEADER, csv_rows},
-    deferred::{log_or_defer, tick},
+    deferred::{log_or_defer, tick, try_log_or_defer},
     search::{Filter, Results, search},
 };
 use crate::{Desk, DeskError, records::Batch};

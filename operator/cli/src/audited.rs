@@ -1,0 +1,197 @@
+//! Records the commands that change something, or that read users' mail, in the support desk's audit trail.
+//!
+//! The entry is derived from the parsed command line, so a command needs only its row in [`AUDITED`]. These commands
+//! repair outages, so they run even if the entry cannot be stored, with a warning.
+
+use std::time::Duration;
+
+use clap::{ArgMatches, Command, parser::ValueSource};
+use quorumail_desk::audit::{self, Entry};
+
+use crate::{Failure, actor, connect::Target};
+
+/// For finding the desk.
+const DESK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Commands, with `.` between their words. Those that work through the desk write their own entries.
+#[rustfmt::skip]
+const AUDITED: &[&str] = &[
+    "backup.archive.start", "backup.archive.stop", "backup.now",
+    "domain.rename",
+    "list.approve", "list.refuse", "list.remove", "list.resume", "list.show",
+    "mailbox.export", "mailbox.import", "mailbox.passwd", "mailbox.rename", "mailbox.reuse", "mailbox.suspend",
+    "mailbox.undelete",
+    "node.drain",
+    "partition.grow",
+    "quarantine.delete", "quarantine.digest", "quarantine.release", "quarantine.show",
+    "queue.bounce", "queue.delete", "queue.hold", "queue.release", "queue.retry", "queue.show",
+    "restore",
+];
+/// Commands that need only a repository. They are recorded if the command line names a cluster.
+const OFFLINE: &[&str] = &["backup.delete", "backup.key.add", "backup.key.remove", "backup.prune"];
+/// Options that name the object of a command without positional arguments.
+const OBJECTS: [&str; 4] = ["--mailbox", "--sender", "--domain", "--from"];
+
+/// A command that is recorded.
+pub(super) struct Audited {
+    entry: Entry,
+    is_offline: bool,
+    /// A restore of everything brings the trail back, and needs an empty cluster.
+    is_recorded_last: bool,
+}
+
+impl Audited {
+    /// `None` for a command that is not recorded here.
+    pub(super) fn of(mut command: &Command, mut matches: &ArgMatches) -> Option<Self> {
+        let mut words = Vec::new();
+        while let Some((word, inner)) = matches.subcommand() {
+            (command, matches) = (command.find_subcommand(word)?, inner);
+            words.push(word);
+        }
+        let name = words.join(".");
+        if !AUDITED.contains(&name.as_str()) && !OFFLINE.contains(&name.as_str()) {
+            return None;
+        }
+        let given = arguments(command, matches);
+        let value = |option: &str| given.iter().find(|(known, _)| known == option).map(|(_, value)| value);
+        let has = |option: &str| value(option).is_some();
+        if has("--dry-run") || has("--print") {
+            return None;
+        }
+        // The console's names for the same actions.
+        let action = match name.as_str() {
+            "mailbox.suspend" if has("--undo") => "mailbox.resume",
+            "quarantine.show" => "quarantine.read",
+            "restore" => "restore.backup",
+            name => name,
+        };
+        let object =
+            value("").or_else(|| OBJECTS.into_iter().find_map(value)).map_or("cluster", String::as_str);
+        words.extend(given.iter().flat_map(|(option, value)| [option.as_str(), value.as_str()]));
+        words.retain(|word| !word.is_empty());
+        let is_export = name == "restore" && (has("--to-maildir") || has("--to-mbox"));
+        Some(Self {
+            entry: Entry::new(actor(), action, object).detail(words.join(" ")),
+            is_offline: is_export || OFFLINE.contains(&name.as_str()),
+            is_recorded_last: name == "restore" && has("--all") && !is_export,
+        })
+    }
+
+    /// Records the command and runs it.
+    pub(super) async fn run(
+        self,
+        target: &Target,
+        command: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let (recorded, result);
+        if self.is_recorded_last {
+            result = command.await;
+            recorded = self.record(target).await;
+        } else {
+            recorded = self.record(target).await;
+            result = command.await;
+        }
+        // A command that has failed too reports the common cause itself.
+        if let (Err(error), Ok(())) = (recorded, &result) {
+            eprintln!("warning: this command is missing from the audit trail: {error}");
+        }
+        result
+    }
+
+    async fn record(&self, target: &Target) -> Result<(), Failure> {
+        let Target { dev, namespace, cluster, context, .. } = target;
+        if self.is_offline && dev.is_none() && namespace.is_none() && cluster.is_none() && context.is_none() {
+            return Ok(());
+        }
+        let found = tokio::time::timeout(DESK_TIMEOUT, Box::pin(target.find_desk())).await;
+        match found.map_err(|_| Failure::Failed("timed out looking for the SupportDesk".to_owned()))?? {
+            Some(desk) => Ok(audit::try_log_or_defer(&desk, &self.entry).await?),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The command's own arguments that were typed: the option, which is empty for a positional one, and its values.
+fn arguments(command: &Command, matches: &ArgMatches) -> Vec<(String, String)> {
+    let mut given = Vec::new();
+    for argument in command.get_arguments() {
+        let id = argument.get_id().as_str();
+        if matches.value_source(id) != Some(ValueSource::CommandLine) {
+            continue;
+        }
+        let values = matches.get_raw(id).filter(|_| argument.get_action().takes_values());
+        let values: Vec<_> =
+            values.into_iter().flatten().map(|value| without_login(&value.to_string_lossy())).collect();
+        given.push((
+            argument.get_long().map(|long| format!("--{long}")).unwrap_or_default(),
+            values.join(" "),
+        ));
+    }
+    given
+}
+
+/// No option takes a secret, but a URL can contain one.
+fn without_login(value: &str) -> String {
+    match value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
+        Some((scheme, rest)) => format!("{scheme}://…@{rest}"),
+        None => value.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::Cli;
+
+    /// Commands and groups of commands that change nothing in a cluster, or write their own entries.
+    const OTHERS: &str = "approval audit backup.archive.status backup.archive.window backup.key.list backup.key.new \
+        backup.list backup.show backup.verify check dev diagnose domain.dns domain.reports incident list.held \
+        list.members list.status mailbox.access mailbox.archive mailbox.deleted mailbox.move mailbox.moves \
+        mailbox.reset mailbox.secure mailbox.shares mailbox.unused mailbox.usage partition.list partition.rebalance \
+        probe quarantine.list queue.list report status ticket trace volume";
+
+    fn names(command: &Command, prefix: &str, found: &mut Vec<String>) {
+        for inner in command.get_subcommands() {
+            let name = format!("{prefix}{}", inner.get_name());
+            if OTHERS.split(' ').any(|other| other == name) {
+                continue;
+            }
+            names(inner, &format!("{name}."), found);
+            found.extend((!inner.has_subcommands()).then_some(name));
+        }
+    }
+
+    #[test]
+    fn every_command_is_audited_or_known_to_need_no_entry() {
+        let (mut found, mut listed) = (Vec::new(), [AUDITED, OFFLINE].concat());
+        names(&Cli::command(), "", &mut found);
+        found.sort();
+        listed.sort_unstable();
+        assert_eq!(found, listed);
+    }
+
+    #[test]
+    fn an_entry_has_the_object_and_the_arguments_but_no_secret() {
+        for (line, expected) in [
+            (
+                "mailbox suspend --undo a@b.org --dev d",
+                "mailbox.resume|a@b.org|mailbox suspend a@b.org --undo",
+            ),
+            ("queue delete --sender a@b.org", "queue.delete|a@b.org|queue delete --sender a@b.org"),
+            (
+                "backup now --to s3://mail/a --endpoint https://key:secret@s3",
+                "backup.now|cluster|backup now --to s3://mail/a --endpoint https://…@s3",
+            ),
+            ("mailbox import a@b.org --from-mbox m --dry-run", ""),
+            ("queue list", ""),
+        ] {
+            let matches =
+                Cli::command().try_get_matches_from(format!("quorumail {line}").split(' ')).unwrap();
+            let entry = Audited::of(&Cli::command(), &matches).map(|audited| audited.entry);
+            let found = entry.map(|entry| [entry.action, entry.target, entry.detail].join("|"));
+            assert_eq!(found.unwrap_or_default(), expected);
+        }
+    }
+}
