@@ -225,6 +225,17 @@ def test_unused_mailboxes_are_found_and_archived(console, tmp_path):
     assert [entry["target"] for entry in console.audit("mailbox.archive")] == [DORMANT]
 
 
+def test_commands_that_bypass_the_desk_are_in_its_audit_trail(console):
+    console.run("mailbox", "passwd", DORMANT, "--stdin", stdin="a secret from the pipe")
+    assert console.run("queue", "retry", "--all", "--class", "remote").returncode == 0
+    for action, target, detail in [
+        ("mailbox.passwd", DORMANT, f"mailbox passwd {DORMANT} --stdin"),
+        ("queue.retry", "cluster", "queue retry --all --class remote"),
+    ]:
+        entry = console.audit(action)[0]
+        assert (entry["actor"][:4], entry["target"], entry["detail"]) == ("cli:", target, detail)
+
+
 def test_one_browser_stays_signed_in_to_the_console_and_the_account_pages(console):
     staff, user = console.login(AGENT), Client(url(console.dev))
     # Browsers share cookies between the ports of a host, as under `make dev`.

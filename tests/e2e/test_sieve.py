@@ -135,7 +135,7 @@ def test_copies_go_to_each_folder_once_whether_or_not_the_message_was_queued(wor
     "script, cause",
     [
         ('fileinto "Missing";', "folder Missing does not exist"),
-        ('fileinto :create "#users/bob@example.org/INBOX";', "own folders"),
+        ('set "to" "#users/bob@example.org/INBOX"; fileinto :create "${to}";', "own folders"),
         ('discard;\ninclude "main";', 'line 3: the script "main" includes itself'),
         ('redirect "nobody@example.org";', "does not exist"),
     ],
