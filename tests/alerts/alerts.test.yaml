@@ -262,8 +262,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "3 bounces on mail/mc could not be delivered to a local mailbox"
-              description: "Manual action is required: a message from a local sender failed, and the sender cannot be notified."
+              summary: "3 bounces on mail/mc could not be delivered to a local mailbox or through a relay"
+              description: "Manual action is required: a sender cannot be notified of a failure, or a relay refuses bounces and automatic replies."
               runbook_url: RUNBOOKS/BadQueueNotEmpty.md
 
   - name: one message over a sending limit

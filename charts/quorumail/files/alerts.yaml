@@ -236,8 +236,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} bounces on {{ $labels.namespace }}/{{ $labels.mailcluster }} could not be delivered to a local mailbox"
-          description: "Manual action is required: a message from a local sender failed, and the sender cannot be notified."
+          summary: "{{ $value }} bounces on {{ $labels.namespace }}/{{ $labels.mailcluster }} could not be delivered to a local mailbox or through a relay"
+          description: "Manual action is required: a sender cannot be notified of a failure, or a relay refuses bounces and automatic replies."
           runbook_url: RUNBOOKS/BadQueueNotEmpty.md
       - alert: DeliverabilityBelowTarget
         expr: >-
