@@ -43,6 +43,8 @@ pub struct Desk {
     default_url: Arc<str>,
     /// Only used for a tenant.
     domains: Arc<BTreeSet<String>>,
+    /// The address in `spec.staff` of each renamed staff member, by current address.
+    renamed_staff: Arc<std::collections::BTreeMap<String, String>>,
 }
 
 impl Desk {
@@ -61,7 +63,16 @@ impl Desk {
             hasher.update(&(part.len() as u64).to_be_bytes()).update(part.as_bytes());
         }
         let root_key = hasher.finalize().into();
-        Self { resource, admin, scope, platform, root_key, default_url: "".into(), domains: Arc::default() }
+        Self {
+            resource,
+            admin,
+            scope,
+            platform,
+            root_key,
+            default_url: "".into(),
+            domains: Arc::default(),
+            renamed_staff: Arc::default(),
+        }
     }
 
     /// Sets the base of links for a desk without `spec.url`.
@@ -78,6 +89,18 @@ impl Desk {
             self.domains = Arc::new(covered_domains(namespace, domains));
         }
         self
+    }
+
+    /// Lets staff who were renamed keep their roles while `spec.staff` has their old addresses.
+    #[must_use]
+    pub fn with_renamed_staff(mut self, resources: &crate::Resources) -> Self {
+        self.renamed_staff = Arc::new(resources.renamed_staff(self.spec()));
+        self
+    }
+
+    /// The address under which `spec.staff` lists the user with this address.
+    pub fn staff_address<'a>(&'a self, address: &'a str) -> &'a str {
+        self.renamed_staff.get(&address.to_lowercase()).map_or(address, String::as_str)
     }
 
     /// The spec of the resource.
@@ -125,7 +148,8 @@ impl Desk {
 
     /// The role of a staff member. An address outside the scope has none.
     pub fn role_of(&self, address: &str) -> Option<Role> {
-        let member = self.spec().staff.iter().find(|member| member.address.eq_ignore_ascii_case(address))?;
+        let listed = self.staff_address(address);
+        let member = self.spec().staff.iter().find(|member| member.address.eq_ignore_ascii_case(listed))?;
         self.covers(address).then_some(member.role)
     }
 

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorumail_core::maildomain::is_served;
-use quorumail_crds::{MailDomain, Mailbox};
+use quorumail_crds::{
+    MailDomain, Mailbox, SupportDeskSpec,
+    condition::{find, kind},
+};
 
 use crate::Resources;
 
@@ -58,6 +61,20 @@ impl Resources {
                 Arc::make_mut(list).spec.address = address;
             }
         }
+    }
+
+    /// The old address of each staff member whom a desk lists only by that, by current address.
+    pub(crate) fn renamed_staff(&self, desk: &SupportDeskSpec) -> BTreeMap<String, String> {
+        let renamed = desk.staff.iter().filter_map(|member| {
+            let mailbox = self.mailbox_named(&member.address)?;
+            // Until the Mailbox is Ready, a previous address is only a claim.
+            let ready = find(&mailbox.status.as_ref()?.conditions, kind::READY)?;
+            let is_confirmed =
+                ready.status == "True" && ready.observed_generation == mailbox.metadata.generation;
+            let is_listed = desk.staff.iter().any(|other| other.address == mailbox.spec.address);
+            (is_confirmed && !is_listed).then(|| (mailbox.spec.address.clone(), member.address.clone()))
+        });
+        renamed.collect()
     }
 
     /// Like [`Self::mailbox`], but also by an address from before a rename. A miss scans all Mailboxes.

@@ -106,7 +106,7 @@ async fn folders(
     owner: MailboxId,
 ) -> Result<(Arc<MailboxRecord>, Vec<AccountFolder>), MailboxError> {
     let (owner, mut visible) = mailbox.folders_of(owner).await?;
-    let address = owner.address.to_string();
+    let address = mailbox.id_seed(&owner);
     // IMAP lets several folders have one special use. The oldest gets the role.
     visible.sort_by_key(|visible| visible.folder.id);
     let mut taken = HashSet::new();

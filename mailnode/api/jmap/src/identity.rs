@@ -112,6 +112,18 @@ pub(crate) async fn address(call: &Call<'_>, id: &str) -> Result<Option<Address>
     Ok(identities.position(id).ok().and_then(|at| address_of(&identities.list[at])))
 }
 
+fn derived_id(address: &Address) -> String {
+    format!("I{}", content_state(&Value::String(address.key())))
+}
+
+/// The addresses from before a rename, oldest first. An identity inherits their name and signatures.
+fn previous_names(directory: &quorumail_store::Directory, address: &Address) -> Vec<Address> {
+    match directory.login(address) {
+        Some(owner) => directory.previous_addresses(&owner),
+        None => directory.previous_domains(address.domain()).iter().map(|old| address.at(old)).collect(),
+    }
+}
+
 impl Identities {
     async fn read(call: &Call<'_>) -> Result<Self, MailboxError> {
         let mut saved = BTreeMap::<String, Object>::new();
@@ -119,13 +131,19 @@ impl Identities {
             let object = serde_json::from_slice(&record.value).unwrap_or_default();
             saved.insert(record.key[KEY_PREFIX.len()..].to_owned(), object);
         }
-        let stored = saved.clone();
+        let (mut stored, directory) = (saved.clone(), call.jmap.groups.directory());
         let (pipeline, user) = (&call.jmap.pipeline, &call.user.account);
         let mut list = Vec::new();
         for (name, address) in pipeline.sender_addresses(user) {
-            let id = format!("I{}", content_state(&Value::String(address.key())));
+            let id = derived_id(&address);
             let mut identity = defaults(&id, &name, &address, false);
-            let own = saved.remove(&id).unwrap_or_default();
+            let inherited = || {
+                let names = previous_names(&directory, &address);
+                let own = names.iter().rev().find_map(|old| stored.get(&derived_id(old)))?.clone();
+                stored.insert(id.clone(), own.clone());
+                Some(own)
+            };
+            let own = saved.remove(&id).or_else(inherited).unwrap_or_default();
             identity.extend(own.into_iter().filter(|(name, _)| is_editable(name)));
             list.push(identity);
         }

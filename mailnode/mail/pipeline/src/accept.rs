@@ -249,7 +249,7 @@ impl Pipeline {
     /// sends the same. `message`: with all that it was given here.
     async fn signatures(&self, envelope: &Envelope, message: &Bytes, at: Timestamp) -> String {
         let directory = self.groups.directory();
-        let Some(account) = envelope.user.as_ref().and_then(|user| directory.login(user)) else {
+        let Some(account) = envelope.user.as_ref().and_then(|user| directory.mailbox_named(user)) else {
             return String::new();
         };
         let owned = |author: &Address| may_send_as(&directory, &account, author);

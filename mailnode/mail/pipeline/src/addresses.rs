@@ -26,7 +26,7 @@ impl Pipeline {
         };
         let directory = self.groups.directory();
         // The account may have gone or been suspended since the log-in.
-        let Some(account) = directory.login(user).filter(|account| !account.suspended) else {
+        let Some(account) = directory.mailbox_named(user).filter(|account| !account.suspended) else {
             return Err(reject(550, "5.7.1", "this account is not allowed to send mail"));
         };
         if !account.permissions.send {

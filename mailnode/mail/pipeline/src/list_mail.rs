@@ -116,7 +116,7 @@ pub(crate) fn author<'a>(
     body: &[u8],
 ) -> Author {
     let address = authentication::author(body).and_then(|author| author.parse::<Address>().ok());
-    let account = user.map(|user| directory.login(user));
+    let account = user.map(|user| directory.mailbox_named(user));
     // For a list of another namespace, an unverified domain still belongs to its real owner.
     let is_shown = match (&account, &address) {
         (Some(Some(account)), Some(address)) => {

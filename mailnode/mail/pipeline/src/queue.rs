@@ -115,10 +115,18 @@ impl DeliveryQueue {
         let reverse_path = entry.reverse_path.as_ref();
         // Without the right token it is no copy: the other list tells its people something, or somebody forged its return path.
         let sending = reverse_path.and_then(|path| {
-            self.groups.directory().sending_list(path, |list| token::is_sent_to(list, address, path))
+            // The copy may have been queued before the list's domain was renamed.
+            let directory = self.groups.directory();
+            let path =
+                directory.domain(path.domain()).map_or_else(|| path.clone(), |own| path.at(&own.domain));
+            directory.sending_list(&path, |list| token::is_sent_to(list, address, &path))
         });
+        let as_member = |list: &Address| {
+            let previous = self.groups.directory().previous_domains(list.domain());
+            previous.iter().chain([list.domain()]).find_map(|domain| record.member(&list.at(domain)).cloned())
+        };
         let (by_list, has_passed) = match sending {
-            Some(sending) => (record.member(&sending.address).cloned(), token::passes(&sending, record)),
+            Some(sending) => (as_member(&sending.address), token::passes(&sending, record)),
             None => (None, false),
         };
         let id = match self.lists.origin(entry, address) {

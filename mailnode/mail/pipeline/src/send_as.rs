@@ -40,9 +40,12 @@ fn is_granted(directory: &Directory, account: &MailboxRecord, address: &Address)
     let is_subaddress = directory.subaddress_owner(&address).is_some();
     let is_in_force =
         |granted: &&Address| !directory.is_reused(&Referrer::SendAs(account.id), &account.address, granted);
+    let was_renamed_to_it =
+        |granted: &Address| directory.mailbox_named(granted).is_some_and(|owner| owner.address == address);
     may_grant
         && account.send_as.iter().filter(is_in_force).map(canonical).any(|granted| {
             granted == address
+                || was_renamed_to_it(&granted)
                 || (granted.local() == WHOLE_DOMAIN && granted.domain() == address.domain())
                 || (is_subaddress && address.bases().any(|base| base == granted))
         })
@@ -57,7 +60,7 @@ pub(crate) fn check_from(directory: &Directory, user: &Address, message: &[u8]) 
             return Err(reject(550, "5.7.1", &format!("{error}; send one From field with your address")));
         }
     };
-    let account = directory.login(user);
+    let account = directory.mailbox_named(user);
     for author in authors {
         let address = author.parse::<Address>().ok();
         if !account

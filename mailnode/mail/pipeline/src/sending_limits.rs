@@ -22,7 +22,7 @@ impl Pipeline {
     /// Counts the recipients of a submitted message. Returns the reason to hold it if they exceed the account's limit;
     /// they do not count then. If the count is unavailable, the message is not held.
     pub(crate) async fn exceeded_sending_limit(&self, envelope: &Envelope) -> Option<String> {
-        let account = self.groups.directory().login(envelope.user.as_ref()?)?;
+        let account = self.groups.directory().mailbox_named(envelope.user.as_ref()?)?;
         let limit = limit_of(&self.groups, &account, self.limits.recipients_per_hour)?;
         if matches!(&envelope.recipients[..], [to] if probe::is_submitted(Some(&account.address), to)) {
             return None;

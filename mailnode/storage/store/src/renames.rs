@@ -330,8 +330,15 @@ impl Directory {
 
     /// Like [`Self::login`], but also by a [previous address](Self::previous_addresses).
     pub fn mailbox_named(&self, address: &Address) -> Option<Arc<MailboxRecord>> {
-        self.login(address)
-            .or_else(|| self.owner(address).filter(|owner| self.previous_addresses(owner).contains(address)))
+        self.login(address).or_else(|| {
+            let (owner, domain) = (self.owner(address)?, self.domain(address.domain())?);
+            // Its domain may have been renamed since.
+            let is_it = |old: &Address| {
+                old.at(address.domain()) == *address
+                    && self.domain(old.domain()).is_some_and(|at| at.domain == domain.domain)
+            };
+            self.previous_addresses(&owner).iter().any(is_it).then_some(owner)
+        })
     }
 
     /// The live mailboxes that have had another address, by id.

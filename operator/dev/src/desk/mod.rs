@@ -94,7 +94,9 @@ fn desks(
         });
         let desk = Desk::new(resource.clone(), admin.clone(), scope, platform, &ca_key);
         desks.push(
-            desk.with_default_url(&snapshot.url).with_domains(all.domains.iter().map(|domain| &**domain)),
+            desk.with_default_url(&snapshot.url)
+                .with_renamed_staff(&all)
+                .with_domains(all.domains.iter().map(|domain| &**domain)),
         );
     }
     desks.sort_by_key(|desk| desk.scope != Scope::Cluster);

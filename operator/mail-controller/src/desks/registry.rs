@@ -144,7 +144,11 @@ impl Builder {
                     };
                     let desk = Desk::new(resource.clone(), admin.clone(), scope, Arc::new(platform), ca_key);
                     let domains = own.domains.iter().map(|domain| &**domain);
-                    snapshot.desks.push(desk.with_default_url(&self.default_url).with_domains(domains));
+                    snapshot.desks.push(
+                        desk.with_default_url(&self.default_url)
+                            .with_renamed_staff(&own)
+                            .with_domains(domains),
+                    );
                 }
             }
             snapshot.assessments.push((resource.clone(), assessment));

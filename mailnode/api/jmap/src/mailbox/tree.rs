@@ -137,8 +137,11 @@ pub(crate) struct Tree {
 
 impl Tree {
     pub(crate) fn new(account: &Account, preferences: &Preferences) -> Self {
-        let mut tree =
-            Self { owner: account.owner.address.to_string(), nodes: BTreeMap::new(), paths: HashMap::new() };
+        let mut tree = Self {
+            owner: account.mailbox.id_seed(&account.owner),
+            nodes: BTreeMap::new(),
+            paths: HashMap::new(),
+        };
         for entry in &account.folders {
             tree.insert(Node::new(account, entry, preferences));
         }

@@ -92,10 +92,11 @@ impl From<&Entry> for Row {
 }
 
 pub(super) async fn show(visit: Visit, query: Fields) -> PageResult {
-    let (address, since) = (visit.user.account.address.key(), held_since(&visit));
+    let held = held_since(&visit);
     let before = Some(query.get("before")).filter(|id| (1..=MAX_ID_BYTES).contains(&id.len()));
     let mut entries: Vec<Entry> = Vec::new();
-    if let Some(prefix) = account_audit_prefix(&address) {
+    for (address, _) in &held {
+        let Some(prefix) = account_audit_prefix(address) else { continue };
         for desk in support::desks(&visit.portal.groups, &visit.user.account).await? {
             let after = before.map(|id| format!("{prefix}{id}"));
             let page = desk.records.scan(&prefix, after, PAGE_SIZE as u32 + 1, true).await?;
@@ -104,7 +105,11 @@ pub(super) async fn show(visit: Visit, query: Fields) -> PageResult {
             );
         }
     }
-    entries.retain(|entry| entry.target.eq_ignore_ascii_case(&address) && parse_time(&entry.at) >= since);
+    entries.retain(|entry| {
+        held.iter().any(|(address, since)| {
+            entry.target.eq_ignore_ascii_case(address) && parse_time(&entry.at) >= *since
+        })
+    });
     entries.sort_by(|a, b| b.id.cmp(&a.id));
     let older = (entries.len() > PAGE_SIZE).then(|| entries[PAGE_SIZE - 1].id.clone());
     let rows = entries.iter().take(PAGE_SIZE).map(Row::from).collect();

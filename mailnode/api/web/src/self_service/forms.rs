@@ -45,14 +45,18 @@ pub(super) fn folder_label(name: &str) -> String {
     }
 }
 
-/// The time from which a desk's records about the user's address are about this user. Earlier ones are about a previous
-/// holder of the address.
-pub(super) fn held_since(visit: &Visit) -> Timestamp {
-    let history = visit.portal.groups.directory().logins(visit.user.account.id);
-    let since = history.map_or_else(quorumail_access::groups::now, |history| history.since);
-    let address = &visit.user.account.address;
-    let vacated = visit.portal.groups.directory().vacated_at(address, address);
-    since.plus_millis(-CREATION_GRACE_MILLIS).max(vacated.unwrap_or(Timestamp(0)))
+/// The user's current and previous addresses, each with the time from which a desk's records about it are about this
+/// user. Earlier ones are about a previous holder of the address.
+pub(super) fn held_since(visit: &Visit) -> Vec<(String, Timestamp)> {
+    let (directory, account) = (visit.portal.groups.directory(), &visit.user.account);
+    let created =
+        directory.logins(account.id).map_or_else(quorumail_access::groups::now, |history| history.since);
+    let previous = directory.previous_addresses(account);
+    let held = previous.iter().chain([&account.address]).map(|address| {
+        let vacated = directory.vacated_at(address, address).unwrap_or(Timestamp(0));
+        (address.key(), created.plus_millis(-CREATION_GRACE_MILLIS).max(vacated))
+    });
+    held.collect()
 }
 
 /// A time in a desk's record.

@@ -44,7 +44,7 @@ struct Ticket {
 
 impl Ticket {
     fn is_own(&self, visit: &Visit) -> bool {
-        self.belongs_to(&visit.user.account.address.key(), held_since(visit))
+        held_since(visit).iter().any(|(address, since)| self.belongs_to(address, *since))
     }
 
     /// A ticket from before `since` is that of a previous holder of the address, even if staff have touched it since.
@@ -213,16 +213,21 @@ async fn tickets(
     desk: &SupportDesk,
     before: Option<u64>,
 ) -> Result<(Vec<Ticket>, Option<u64>), PageError> {
-    let Some(prefix) = requester_prefix(&visit.user.account.address.key()) else {
-        return Ok((Vec::new(), None));
-    };
-    let after = before.map(|number| format!("{prefix}{number:010}"));
-    let page = desk.records.scan(&prefix, after, PAGE_SIZE, true).await?;
-    let numbers: Vec<u64> = decoded(&page.records);
+    let (mut numbers, mut more) = (Vec::<u64>::new(), false);
+    for (address, _) in held_since(visit) {
+        let Some(prefix) = requester_prefix(&address) else { continue };
+        let after = before.map(|number| format!("{prefix}{number:010}"));
+        let page = desk.records.scan(&prefix, after, PAGE_SIZE, true).await?;
+        numbers.extend(decoded::<u64>(&page.records));
+        more |= page.more;
+    }
+    numbers.sort_by(|a, b| b.cmp(a));
+    more |= numbers.len() > PAGE_SIZE as usize;
+    numbers.truncate(PAGE_SIZE as usize);
     let mut tickets: Vec<Ticket> =
         decoded(&desk.records.get(numbers.iter().copied().map(ticket_key).collect()).await?);
     tickets.retain(|ticket| ticket.is_own(visit));
-    Ok((tickets, numbers.last().copied().filter(|_| page.more)))
+    Ok((tickets, numbers.last().copied().filter(|_| more)))
 }
 
 /// Another user's ticket is treated like one that does not exist.
@@ -359,7 +364,7 @@ async fn submit(visit: &Visit, ticket: Option<&Ticket>, form: &Form) -> Result<(
         }
     }
     let request = TicketRequest {
-        requester: account.address.key(),
+        requester: ticket.map_or_else(|| account.address.key(), |ticket| ticket.requester.clone()),
         name: account.display_name.clone(),
         ticket: ticket.map(|ticket| ticket.number),
         subject,

@@ -190,8 +190,12 @@ impl Mailbox {
 
     fn annotations_in(&self, group: GroupId, mailbox: MailboxId) -> Result<Annotations, MailboxError> {
         let user = self.record()?;
-        let guest =
-            (mailbox != self.id).then(|| format!("{GUESTS}{}", user.address.to_string().to_lowercase()));
+        // A renamed user keeps the first address, unless another user could have that by now.
+        let directory = self.groups.directory();
+        let first = directory.original_address(&user);
+        let address =
+            if directory.previous_addresses(&user).contains(&first) { &first } else { &user.address };
+        let guest = (mailbox != self.id).then(|| format!("{GUESTS}{}", address.to_string().to_lowercase()));
         Ok(Annotations { data: MailboxData::in_group(self.groups.clone(), group, mailbox), guest })
     }
 }

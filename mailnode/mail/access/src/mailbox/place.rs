@@ -238,10 +238,17 @@ impl Mailbox {
     ) -> Result<(Arc<MailboxRecord>, Grants, &'n str), MailboxError> {
         let (address, name) = split_user(name).ok_or(MailboxError::NonExistent)?;
         self.refresh_directory().await?;
-        let owner = address.parse().ok().and_then(|address: Address| self.groups.directory().login(&address));
-        let owner = owner.filter(|owner| owner.address.to_string() == address);
+        let owner = self.owner_named(address);
         let (owner, grants) = self.grants_in(owner.ok_or(MailboxError::NonExistent)?.id)?;
         Ok((owner, grants, name))
+    }
+
+    /// The account that has or had exactly this address. Scripts and subscriptions keep the name from before a rename.
+    pub(super) fn owner_named(&self, address: &str) -> Option<Arc<MailboxRecord>> {
+        let directory = self.groups.directory();
+        let is_it = |name: &Address| name.to_string() == address;
+        let owner = directory.owner(&address.parse().ok()?)?;
+        (is_it(&owner.address) || directory.previous_addresses(&owner).iter().any(is_it)).then_some(owner)
     }
 
     /// Another user's account and the grants in it; [`MailboxError::NonExistent`] if there are none.

@@ -19,6 +19,22 @@ const MAX_SUBSCRIPTIONS: usize = 10_000;
 impl Mailbox {
     /// The subscribed names in addition to the folders that are marked as subscribed. They need not exist.
     pub async fn subscriptions(&self) -> Result<Vec<String>, MailboxError> {
+        let stored = self.stored_subscriptions().await?;
+        let names: std::collections::BTreeSet<String> =
+            stored.iter().map(|name| self.current_name(name)).collect();
+        Ok(names.into_iter().collect())
+    }
+
+    /// The name of another user's folder changes when that user is renamed.
+    fn current_name(&self, name: &str) -> String {
+        let renamed = super::place::split_user(name).and_then(|(address, _)| {
+            let owner = self.owner_named(address).filter(|owner| self.grants_in(owner.id).is_ok())?;
+            Some(name.replacen(address, &owner.address.to_string(), 1))
+        });
+        renamed.unwrap_or_else(|| name.to_owned())
+    }
+
+    async fn stored_subscriptions(&self) -> Result<Vec<String>, MailboxError> {
         self.record()?;
         let records = self.data().scan(PREFIX).await?;
         Ok(records.iter().filter_map(|record| record.key.strip_prefix(PREFIX)).map(str::to_owned).collect())
@@ -39,6 +55,12 @@ impl Mailbox {
             }
         }
         if !subscribed {
+            let stored = if is_shared(&name) { self.stored_subscriptions().await? } else { Vec::new() };
+            for old in stored {
+                if old != name && self.current_name(&old) == name {
+                    self.remove_subscription(&old).await?;
+                }
+            }
             return self.remove_subscription(&name).await;
         }
         if self.add_subscriptions(vec![name]).await? {
@@ -80,7 +102,7 @@ impl Mailbox {
 
     /// Adds the names that fit the limits, and returns whether all did.
     async fn add_subscriptions(&self, mut names: Vec<String>) -> Result<bool, MailboxError> {
-        let present = self.subscriptions().await?;
+        let present = self.stored_subscriptions().await?;
         names.retain(|name| present.binary_search(name).is_err());
         let writes: Vec<RecordWrite> = names
             .iter()
