@@ -15,6 +15,7 @@ const SECRET: &[&str] = &[
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(
         [
+            "proto/access.proto",
             "proto/accounts.proto",
             "proto/admin.proto",
             "proto/changes.proto",

@@ -28,6 +28,7 @@ use quorumail_access::{
 };
 use quorumail_admin::{
     AdminService,
+    access::AccessService,
     accounts::AccountService,
     backup::Backups,
     changes::{self, ChangeService},
@@ -340,11 +341,13 @@ impl Node {
         );
         let admins =
             channels::incoming(admin, Arc::clone(&internal_tls), &[Role::Node, Role::Operator], rest.clone());
+        let access = AccessService::server(&service, Arc::clone(&passwords));
         let moves = MoveService::server(&service);
         let service =
             channels::server().add_service(service.into_server()).add_service(traces).add_service(moves);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
+        let service = service.add_service(access);
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));

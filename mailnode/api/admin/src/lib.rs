@@ -2,6 +2,7 @@
 //!
 //! Any node answers for the whole cluster. `admin.proto` documents the calls; `quorumail-server` binds the port.
 
+pub mod access;
 pub mod accounts;
 mod archive;
 pub mod backup;

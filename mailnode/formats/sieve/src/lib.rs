@@ -16,6 +16,7 @@ mod matching;
 mod outcome;
 mod posix_regex;
 mod reason;
+mod redirects;
 mod run;
 mod script;
 mod strings;

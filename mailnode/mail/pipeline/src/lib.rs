@@ -7,6 +7,7 @@
 //! (submission), RFC 8601 (Authentication-Results).
 
 mod accept;
+pub mod account_access;
 mod address_book;
 mod addresses;
 mod admission;

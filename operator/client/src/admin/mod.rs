@@ -4,6 +4,7 @@
 //! reached, to the others in turn. Every attempt has a deadline. Servers are verified as
 //! [`NODE_NAME`](crate::pki::NODE_NAME), whatever address they are reached at.
 
+mod access;
 mod accounts;
 mod backup;
 mod desk;

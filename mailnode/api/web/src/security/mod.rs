@@ -2,6 +2,7 @@
 //!
 //! Revoking and signing out need only the session. Changes that grant access are in [`actions`].
 
+mod access;
 mod actions;
 
 use std::sync::Arc;
@@ -43,6 +44,8 @@ struct Overview {
     has_few_recovery_codes: bool,
     app_passwords: Vec<Item>,
     sessions: Vec<Item>,
+    /// `None` if it cannot be read.
+    access: Option<Vec<access::AccessRow>>,
     /// `None` if they cannot be read.
     logins: Option<Vec<LoginRow>>,
 }
@@ -92,7 +95,9 @@ impl From<SecurityError> for PageError {
 async fn show(visit: Visit) -> PageResult {
     let security = current_security(&visit).await?;
     // The rest of the page is useful without the mailbox's partition.
-    let logins = recent_logins::list(&visit.data()).await.ok();
+    let data = visit.data();
+    let (logins, access) = tokio::join!(recent_logins::list(&data), access::rows(&visit));
+    let logins = logins.ok();
     let codes_left = security.totp.as_ref().map_or(0, |totp| totp.recovery_codes.len());
     let sessions = visit.portal.gate.sessions(&visit.user);
     let mut sessions: Vec<_> = sessions.iter().map(|session| session_item(session, &visit)).collect();
@@ -108,6 +113,7 @@ async fn show(visit: Visit) -> PageResult {
             .map(|each| password_item(each, logins.as_deref()))
             .collect(),
         sessions,
+        access,
         logins: logins.map(|logins| logins.iter().map(|login| login_row(login, &security)).collect()),
     }))
 }

@@ -32,6 +32,7 @@ const ACTIONS: &[(&str, &str, bool)] = &[
     ("mailbox.passwd", "Set your password", false),
     ("mailbox.rename", "Changed the address of the mailbox", false),
     ("mailbox.resume", "Lifted the suspension of the mailbox", false),
+    ("mailbox.secure", "Secured the account against an intruder", true),
     ("mailbox.suspend", "Suspended the mailbox", false),
     ("mailbox.undelete", "Brought back deleted mail", false),
     ("password.reset", "Reset your password", false),

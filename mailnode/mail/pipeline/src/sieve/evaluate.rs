@@ -10,6 +10,7 @@ use quorumail_access::{
     data::MailboxData,
     groups::{CommandFailure, Groups},
 };
+use quorumail_message::Address;
 use quorumail_sieve::{FileInto, Folder, Input, MAX_INCLUDED_SCRIPTS, Outcome, Script, TrackingKey};
 use quorumail_store::{
     MailboxRecord, Query, Reply, SpecialUse, StoredRecord,
@@ -87,6 +88,27 @@ pub(super) async fn evaluate(
         }
     }
     Ok(outcome)
+}
+
+/// The [targets](Script::redirect_targets) of the scripts in force, each with the name of the user's script, or `None`
+/// for the resource's. Scripts that fail to load redirect nothing.
+pub(crate) async fn redirects(
+    groups: &Groups,
+    data: &MailboxData,
+    mailbox: &MailboxRecord,
+) -> Result<BTreeSet<(Option<String>, Option<Address>)>, CommandFailure> {
+    let Program { mut scripts, included, .. } = match load(groups, data, mailbox).await {
+        Ok(program) => program,
+        Err(Failure::Script(_)) => Program::default(),
+        Err(Failure::Temporary(failure)) => return Err(failure),
+    };
+    let declared = scripts.pop_if(|_| !mailbox.sieve.is_empty()).map(|(_, script)| (None, script));
+    let own = scripts.into_iter().chain(included).filter(|_| !mailbox.forbids_user_forwarding());
+    let mut redirects = BTreeSet::new();
+    for (name, script) in own.map(|(name, script)| (Some(name), script)).chain(declared) {
+        redirects.extend(script.redirect_targets().into_iter().map(|target| (name.clone(), target)));
+    }
+    Ok(redirects)
 }
 
 /// Runs again whenever a run has checked an id that turns out to be known.

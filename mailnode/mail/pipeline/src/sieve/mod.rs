@@ -12,6 +12,7 @@ use quorumail_access::groups::Groups;
 use quorumail_store::{CommandId, MailboxRecord, RecordQuery, mailbox_data};
 
 pub(crate) use self::{
+    evaluate::redirects,
     plan::{Plan, Reply},
     report::Report,
 };

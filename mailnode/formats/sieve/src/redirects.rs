@@ -1,0 +1,39 @@
+//! Finds where a script can redirect mail to, without running it.
+
+use std::collections::BTreeSet;
+
+use quorumail_message::Address;
+
+use crate::{Script, addresses, script::CommandKind};
+
+impl Script {
+    /// The targets of its `redirect` commands, whatever their conditions. `None` is one that depends on variables.
+    pub fn redirect_targets(&self) -> BTreeSet<Option<Address>> {
+        let (mut targets, mut blocks) = (BTreeSet::new(), vec![&self.commands]);
+        while let Some(block) = blocks.pop() {
+            for command in block {
+                match &command.kind {
+                    CommandKind::If(branches) => blocks.extend(branches.iter().map(|branch| &branch.block)),
+                    CommandKind::Redirect { address, .. } => {
+                        let parsed = address.constant().and_then(|text| addresses::parse_one(text).ok());
+                        targets.insert(parsed.map(|(_, address)| address));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        targets
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn redirects_are_found_in_every_branch_and_encoding() {
+        let script = r#"require ["variables", "encoded-character"];
+            # redirect "comment@x.test";
+            if false { if true { redirect "${hex:61}@x.test"; } } else { redirect "${to}"; }"#;
+        let targets = crate::compile(script).unwrap().redirect_targets();
+        assert_eq!(Vec::from_iter(targets), [None, Some("a@x.test".parse().unwrap())]);
+    }
+}
