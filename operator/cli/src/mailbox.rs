@@ -26,7 +26,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    Failure,
+    Failure, access,
     connect::Target,
     deleted, export, import,
     members::{Realm, Which},
@@ -63,6 +63,11 @@ pub(super) enum MailboxCommand {
     },
     /// Replace a forgotten password with a one-time password, which lets the user choose a new one.
     Reset(password_reset::ResetArgs),
+    /// Show who can read a mailbox's mail and who can send as it, by any way.
+    Access(access::AccessArgs),
+    /// Secure a stolen account: reset its password, switch off its user's forwarding, filters and sharing, and hold
+    /// its outgoing mail.
+    Secure(access::SecureArgs),
     /// List mailboxes that nobody has logged in to for a long time.
     Unused(unused::UnusedArgs),
     /// Suspend a mailbox, then export it to files. Deletes nothing.
@@ -99,6 +104,8 @@ struct Usage {
 pub(super) async fn run(target: &Target, format: Format, command: &MailboxCommand) -> Result<(), Failure> {
     match command {
         MailboxCommand::Reset(args) => password_reset::run(target, format, args).await,
+        MailboxCommand::Access(args) => access::show(target, format, args).await,
+        MailboxCommand::Secure(args) => access::secure(target, format, args).await,
         MailboxCommand::Shares(args) => shares::list(target, format, args).await,
         MailboxCommand::Unused(args) => unused::list(target, format, args).await,
         MailboxCommand::Archive(args) => unused::archive(target, format, args).await,

@@ -9,7 +9,7 @@ use quorumail_desk::{accounts, reset};
 use serde::Serialize;
 
 use crate::{
-    Failure,
+    Failure, access,
     connect::Target,
     output::{self, Format},
 };
@@ -55,12 +55,14 @@ pub(super) async fn run(target: &Target, format: Format, args: &ResetArgs) -> Re
             let (actor, turn_off_totp) = (crate::actor(), args.turn_off_totp && account.has_totp);
             let issued =
                 reset::issue(&desk, &actor, &account.address, &method, expires(), turn_off_totp).await?;
+            access::warn_of_remaining(&desk.admin, &account.address).await;
             (account, issued)
         }
         None => {
             let admin = target.connect().await?;
             let account = accounts::lookup(&admin, &args.address).await?;
             let issued = admin.reset_password(&account.address, expires(), None, args.turn_off_totp).await?;
+            access::warn_of_remaining(&admin, &account.address).await;
             (account, issued)
         }
     };

@@ -2,6 +2,7 @@
 //!
 //! This crate holds the rules and the background work. The console and the CLI present them.
 
+pub mod access;
 pub mod accounts;
 pub mod approvals;
 pub mod assessment;

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::{Form, extract::Path};
-use quorumail_desk::{audit, preview::Preview};
+use quorumail_desk::{access, audit, preview::Preview};
 use quorumail_proto::admin::{ActOnListRequest, HeldPost, ListState, act_on_list_request::Action};
 
 use super::{
@@ -64,6 +64,10 @@ pub(super) async fn act(staff: Staff, Path(address): Path<String>, Form(fields):
         Some(_) => (format!("post {} from {}", row.id, row.from), "post"),
         None => (format!("subscription request of {}", row.from), "request"),
     };
+    // A held post may be an approval link, and a new member would get the next one.
+    if matches!((fields.get("action"), &row.subject), ("read", Some(_)) | ("approve", None)) {
+        access::require_unprotected(desk, staff.role, &list).await?;
+    }
     let (action, name, done) = match fields.get("action") {
         "read" if row.subject.is_some() => {
             audit::log(desk, entry(&staff, "held.read", &list).detail(what)).await?;

@@ -101,6 +101,9 @@ pub(super) async fn act(staff: Staff, Path(address): Path<String>, Form(fields):
         "remove" => (Action::Remove, "list.remove", "removed"),
         _ => return Err(PageError::invalid("Choose Reinstate or Remove.")),
     };
+    if action == Action::Resume {
+        quorumail_desk::access::require_unprotected(&staff.desk, staff.role, &list).await?;
+    }
     if action == Action::Remove && !is_confirmed(&fields) {
         let confirm = Confirm {
             title: format!("Remove {} from {list}?", counted(members.len(), "member")),

@@ -6,7 +6,12 @@ use askama::Template;
 use axum::extract::Path;
 use kube::ResourceExt as _;
 use quorumail_crds::{Mailbox, Size};
-use quorumail_desk::{Desk, DeskError, platform::Resources, units};
+use quorumail_desk::{
+    Desk, DeskError,
+    access::{self, AccountAccess},
+    platform::Resources,
+    units,
+};
 use quorumail_proto::admin::Usage;
 
 use super::{PAGE_ROWS, badge::Badge, extra, parameter};
@@ -36,6 +41,8 @@ struct Detail {
     rights: String,
     lists: Vec<String>,
     managed_by_git: bool,
+    /// `None` if it cannot be read.
+    account_access: Option<AccountAccess>,
 }
 
 struct Row {
@@ -84,8 +91,12 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         rights.map(|(granted, right)| format!("{} {right}", if granted { "may" } else { "may not" }));
     let lists =
         resources.lists.iter().filter(|list| list.spec.members.iter().any(|one| one.address == spec.address));
+    let shown = [mailbox];
+    let (usage, account_access) =
+        tokio::join!(usage(desk, &shown), extra(access::lookup(&desk.admin, Some(desk), &spec.address)));
     render(Detail {
-        row: Row::new(&page, &resources, mailbox, &usage(desk, &[mailbox]).await),
+        account_access: account_access.filter(|access| desk.covers(&access.address)),
+        row: Row::new(&page, &resources, mailbox, &usage),
         problem: unready(mailbox).map(|(_, message)| message.to_owned()),
         is_covered: desk.covers(&spec.address),
         resource: format!("{}/{}", mailbox.namespace().unwrap_or_default(), mailbox.name_any()),

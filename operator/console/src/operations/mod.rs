@@ -17,6 +17,7 @@ mod overview;
 mod quarantine;
 mod queues;
 mod restore;
+mod secure;
 mod trace;
 
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/mailboxes/{address}/suspend", AnyStaff(Admin), mailbox_actions::suspend),
         Route::post("/mailboxes/{address}/resume", AnyStaff(Admin), mailbox_actions::resume),
         Route::post("/mailboxes/{address}/delete", AnyStaff(Admin), mailbox_actions::delete),
+        Route::post("/mailboxes/{address}/secure", AnyStaff(Agent), secure::secure),
         Route::get("/domains/", AnyStaff(Viewer), domains::list),
         Route::get("/domains/{domain}", AnyStaff(Viewer), domains::show),
         Route::get("/lists/", AnyStaff(Viewer), lists::list),
@@ -82,7 +84,7 @@ async fn read<T, E: Into<DeskError>>(call: impl Future<Output = Result<T, E>>) -
 }
 
 /// The result of a read that the page can do without, if it comes soon.
-async fn extra<T, E>(call: impl Future<Output = Result<T, E>>) -> Option<T> {
+pub(crate) async fn extra<T, E>(call: impl Future<Output = Result<T, E>>) -> Option<T> {
     tokio::time::timeout(EXTRA_TIMEOUT, call).await.ok()?.ok()
 }
 

@@ -5,12 +5,12 @@ use axum::Form;
 use quorumail_client::admin::OneTimePassword;
 use quorumail_crds::mailbox::Identity;
 use quorumail_desk::{
-    DeskError, Role,
+    DeskError, Role, access,
     reset::{Case, Fact, Verification},
 };
 use serde::Deserialize;
 
-use crate::{Access, Page, PageError, PageResult, Route, Staff, refused, render};
+use crate::{Access, Page, PageError, PageResult, Route, Staff, operations::extra, refused, render};
 
 const TITLE: &str = "Password reset";
 
@@ -46,6 +46,8 @@ struct DonePage {
     issued: OneTimePassword,
     account_url: String,
     turned_off_totp: bool,
+    /// Whether access that the user has set is still in force.
+    has_other_access: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -89,7 +91,7 @@ impl ResetForm {
 }
 
 /// Changes with each reset, so that reloading the result does not replace a password that was already read out.
-fn stamp(case: &Case) -> String {
+pub(crate) fn stamp(case: &Case) -> String {
     case.account.password_set.map(|at| at.as_millisecond().to_string()).unwrap_or_default()
 }
 
@@ -125,7 +127,10 @@ async fn reset(staff: Staff, Form(form): Form<ResetForm>) -> PageResult {
     match issued.await {
         Ok(issued) => {
             let page = staff.page.titled("The password was reset");
-            render(DonePage { page, case, issued, account_url, turned_off_totp })
+            let access =
+                extra(access::lookup(&staff.desk.admin, Some(&staff.desk), &case.account.address)).await;
+            let has_other_access = access.is_some_and(|access| access.outlasts_reset());
+            render(DonePage { page, case, issued, account_url, turned_off_totp, has_other_access })
         }
         Err(DeskError::Invalid(error)) => {
             refused(VerifyPage { page: staff.page.titled(TITLE), case, form, error: Some(error) })

@@ -1,13 +1,17 @@
 //! Whose password a staff member may not reset.
 //!
 //! Whoever resets a password can take over the mailbox, and with it its console role and the approval links that it
-//! receives. So mailboxes that get such mail by an alias, forwarding or a list are protected too.
+//! receives. So every mailbox that has [`access`] to such an account is protected too.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
+use futures::future::try_join_all;
 use quorumail_crds::SupportDesk;
 
-use crate::{Desk, DeskError, Role, Scope};
+use crate::{Desk, DeskError, Role, Scope, access};
+
+/// Addresses whose access is read at a time.
+const CONCURRENT_READS: usize = 16;
 
 /// Why `role` at this desk may not reset the mailbox `address`; `None` if it may.
 pub(super) async fn refusal(
@@ -24,10 +28,23 @@ pub(super) async fn refusal(
     }
     if reaches(desk, of_admins, address).await? {
         return Ok(Some(
-            "This mailbox gets the mail of an Admin, an approver or the desk itself. Only an Admin can reset it.",
+            "This mailbox gets the mail of an Admin, an approver or the desk itself, or can send as one. Only an \
+             Admin can reset it.",
         ));
     }
     Ok(None)
+}
+
+/// Fails with `Forbidden` if the mailbox or list `address` gets mail that `role` must not get hold of.
+pub async fn require_unprotected(desk: &Desk, role: Role, address: &str) -> Result<(), DeskError> {
+    let resources = desk.platform.resources().await?;
+    let home = resources.cluster.metadata.namespace.as_deref().unwrap_or_default();
+    match refusal(desk, role, address, home).await? {
+        None => Ok(()),
+        Some(_) => Err(DeskError::Forbidden(format!(
+            "{address} gets the mail of a desk, its staff or an approver; only an Admin of that desk can do this"
+        ))),
+    }
 }
 
 /// The addresses whose mail a staff member must not get hold of.
@@ -58,8 +75,33 @@ pub(crate) async fn protected(
 }
 
 async fn reaches(desk: &Desk, addresses: Vec<String>, mailbox: &str) -> Result<bool, DeskError> {
-    Ok(!addresses.is_empty()
-        && desk.admin.resolve_recipients(addresses).await?.iter().any(|found| found == mailbox))
+    Ok(with_access(desk, addresses).await?.contains(mailbox))
+}
+
+/// The mailboxes and lists that have these addresses, can read their mail or can send as them.
+pub(crate) async fn with_access(
+    desk: &Desk,
+    mut addresses: Vec<String>,
+) -> Result<BTreeSet<String>, DeskError> {
+    addresses.sort();
+    addresses.dedup();
+    let mut all = BTreeSet::new();
+    for batch in addresses.chunks(CONCURRENT_READS) {
+        let reads: Vec<_> = batch.iter().map(|address| access::holders(desk, address)).collect();
+        for holders in try_join_all(reads).await? {
+            if holders.is_partial && desk.covers(&holders.owner) {
+                let text =
+                    format!("{} has too many readers to check; only an Admin can do this", holders.owner);
+                return Err(DeskError::Forbidden(text));
+            }
+            // Another namespace must not be able to stop a tenant's desk with a large list.
+            if holders.is_partial {
+                all.extend(desk.admin.resolve_recipients(vec![holders.owner]).await?);
+            }
+            all.extend(holders.readers.into_iter().chain(holders.senders));
+        }
+    }
+    Ok(all)
 }
 
 /// A desk's own address, its approvers, and its staff from role `least` up.
