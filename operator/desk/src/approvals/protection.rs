@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 
 use quorumail_core::accounts::change::Proposal;
 
-use super::Change;
+use super::{Change, Rights};
 use crate::{
-    Desk, DeskError, Role,
+    Desk, DeskError, Role, access,
     platform::Resources,
-    reset::protection::{Protected, protected},
+    reset::protection::{Protected, protected, with_access},
 };
 
-/// Refuses a change of a mailbox that gets protected mail, and an account or alias that would get it. `is_reviewed`:
-/// an approver of this desk decides on the change, which suffices except towards the cluster's desk.
+/// Refuses a change of a mailbox that gets protected mail, an account or alias that would get it, the right to send as
+/// such a mailbox, and a change in the actor's own favour.
+///
+/// `is_reviewed`: an approver of this desk decides on the change, which suffices except towards the cluster's desk.
 pub(super) async fn check(
     desk: &Desk,
     actor: &str,
@@ -29,6 +31,14 @@ pub(super) async fn check(
     };
     claimed.insert(proposal.address.clone());
     let role = if is_reviewed { Role::Admin } else { desk.role_of(actor).unwrap_or(Role::Viewer) };
+    let send_as = match &proposal.change {
+        Change::NewMailbox { rights, .. } => rights.send_as.clone(),
+        Change::Rights { before, after } => &after.send_as - &before.send_as,
+        Change::NewList { .. } | Change::Posting { .. } => BTreeSet::new(),
+    };
+    for address in &send_as {
+        claimed.insert(access::holders(desk, address).await?.owner);
+    }
     let home = resources.cluster.metadata.namespace.as_deref().unwrap_or_default();
     let Protected { of_cluster, of_admins } = protected(desk, role, home).await?;
     for (addresses, whose, who) in [
@@ -39,14 +49,48 @@ pub(super) async fn check(
             continue;
         }
         let mut reached = destinations(resources, &addresses);
-        reached.extend(desk.admin.resolve_recipients(addresses).await?);
-        if let Some(address) = claimed.intersection(&reached).next() {
+        reached.extend(with_access(desk, addresses).await?);
+        // `*@domain` also covers aliases in that domain, so any protected address within the scope counts.
+        let has_wildcard = send_as.iter().any(|address| address.starts_with("*@"));
+        let is_claimed =
+            |address: &&String| claimed.contains(*address) || (has_wildcard && desk.covers(address));
+        if let Some(address) = reached.iter().find(is_claimed) {
             return Err(DeskError::Forbidden(format!(
                 "{address} gets the mail of {whose}; only {who} can do this"
             )));
         }
     }
+    if role < Role::Admin && benefits(desk, actor, proposal).await? {
+        return Err(DeskError::Forbidden(
+            "this would give you more rights or another user's mail; only an Admin can do this".to_owned(),
+        ));
+    }
     Ok(())
+}
+
+/// Whether a change adds to the rights of the actor's own mailbox, or forwards mail to where the actor can read it.
+async fn benefits(desk: &Desk, actor: &str, proposal: &Proposal) -> Result<bool, DeskError> {
+    let Change::Rights { before, after } = &proposal.change else { return Ok(false) };
+    let actor = access::holders(desk, actor).await?.owner;
+    if proposal.address == actor {
+        return Ok(adds_rights(before, after));
+    }
+    for target in &after.forward_to - &before.forward_to {
+        let holders = access::holders(desk, &target).await?;
+        if holders.is_partial || holders.readers.contains(&actor) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn adds_rights(before: &Rights, after: &Rights) -> bool {
+    let permissions =
+        [(before.send, after.send), (before.receive, after.receive), (before.login, after.login)];
+    permissions.contains(&(false, true))
+        || !after.send_as.is_subset(&before.send_as)
+        || !after.aliases.is_subset(&before.aliases)
+        || !after.forward_to.is_subset(&before.forward_to)
 }
 
 /// Every address whose holder would get the mail for `addresses`, also those that nobody has yet: by subaddress, domain
