@@ -6,7 +6,7 @@
 use jiff::Timestamp;
 
 use super::{
-    Action, Event, Origin, Request, State, check_comment, fulfil,
+    Action, Event, Origin, Request, State, check_comment, fulfil, independence,
     mailing::{self, MAILINGS, Mailing},
     store::{self, Stored},
 };
@@ -122,6 +122,10 @@ pub async fn decide(
         requests.retain(|stored| ids.contains(&stored.request.id));
         if requests.is_empty() {
             return Err(DeskError::Invalid("select at least one change".to_owned()));
+        }
+        if approves {
+            let selected: Vec<&Request> = requests.iter().map(|stored| &stored.request).collect();
+            independence::check(desk, &approver, &selected, now).await?;
         }
         let (mut batch, event) = (Batch::new(), Event::new(now, &approver, action, &comment));
         for stored in &mut requests {

@@ -3,6 +3,8 @@
 //! A few requests get a mail each. Many at once share one mail and one link, and a token bucket bounds the mail that a
 //! desk sends, so that a bulk apply floods nobody.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use jiff::{SignedDuration, Timestamp};
 use quorumail_proto::admin::address_state::Kind;
 use serde::{Deserialize, Serialize};
@@ -10,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Action, Event, Mailed, Request, SYSTEM, Topic,
     describe::one_line,
-    links,
+    independence, links,
     request::new_id,
     store::{self, Stored},
 };
@@ -49,6 +51,9 @@ const MAX_WAIT_FOR_MAILBOX: SignedDuration = SignedDuration::from_mins(2);
 pub(super) struct Mailing {
     pub(super) requests: Vec<String>,
     pub(super) expires: Timestamp,
+    /// By approver, the requests whose requester could read this mail.
+    #[serde(default)]
+    pub(super) conflicts: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// Whether the desk knows the address of its console. Without it no link can be mailed.
@@ -154,11 +159,14 @@ async fn send(
         stored.record(&mut batch, Event::new(now, SYSTEM, Action::Mailed, &approvers.join(", ")));
     }
     let requests: Vec<&Request> = requests.iter().map(|stored| &stored.request).collect();
+    let mut conflicts = BTreeMap::new();
     for approver in approvers {
+        conflicts.insert(approver.clone(), independence::conflicts(desk, approver, &requests, now).await?);
         let url = links::url(desk, &id, &requests, approver, expires);
         outbox::enqueue(&mut batch, desk, invitation(desk, &requests, approver, &url, expires));
     }
-    let mailing = Mailing { requests: requests.iter().map(|request| request.id.clone()).collect(), expires };
+    let mailing =
+        Mailing { requests: requests.iter().map(|request| request.id.clone()).collect(), expires, conflicts };
     let key = format!("{MAILINGS}{id}");
     batch.expect(&key, None).put(key, &mailing).put(BUDGET, &budget.full_at);
     desk.records().commit(batch).await

@@ -8,6 +8,7 @@ mod describe;
 mod draft;
 mod fulfil;
 mod gatekeeper;
+mod independence;
 mod links;
 mod mailing;
 mod protection;

@@ -6,6 +6,8 @@ mod attempts;
 mod facts;
 pub(crate) mod protection;
 
+use std::collections::BTreeSet;
+
 use jiff::{SignedDuration, Timestamp};
 use quorumail_client::admin::OneTimePassword;
 use quorumail_crds::mailbox::Identity;
@@ -20,6 +22,10 @@ use crate::{
 
 /// How long a one-time password is valid by default; the CLI can set another time.
 pub const VALIDITY: SignedDuration = SignedDuration::from_hours(24);
+/// Prefix of the records of who last reset a mailbox, and when.
+const LAST_RESET: &str = "reset-by/";
+/// For how long the staff member who reset a mailbox counts as having access to it.
+const RESET_ACCESS_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// A mailbox that a caller asks about, as one staff member may see it.
 pub struct Case {
@@ -128,6 +134,21 @@ impl Case {
     }
 }
 
+/// The staff members who made the last reset of one of these mailboxes recently, and so may know its password.
+pub(crate) async fn recent_actors(
+    desk: &Desk,
+    mailboxes: &BTreeSet<String>,
+    now: Timestamp,
+) -> Result<BTreeSet<String>, DeskError> {
+    let keys: Vec<String> = mailboxes.iter().map(|address| format!("{LAST_RESET}{address}")).collect();
+    let records = desk.records().get_many::<(String, Timestamp)>(&keys).await?;
+    let resets = records.into_iter().flatten().map(|record| record.value);
+    Ok(resets
+        .filter(|(_, at)| now.duration_since(*at) < RESET_ACCESS_PERIOD)
+        .map(|(actor, _)| actor)
+        .collect())
+}
+
 /// Records a reset in the audit trail and then makes it. The caller has checked that `actor` may.
 pub async fn issue(
     desk: &Desk,
@@ -138,7 +159,7 @@ pub async fn issue(
     turn_off_totp: bool,
 ) -> Result<OneTimePassword, DeskError> {
     let mut batch = Batch::new();
-    batch.delete(attempts::key(address));
+    batch.delete(attempts::key(address)).put(format!("{LAST_RESET}{address}"), &(actor, Timestamp::now()));
     audit::record(&mut batch, Entry::new(actor, "password.reset", address).detail(method));
     if turn_off_totp {
         audit::record(&mut batch, Entry::new(actor, "totp.reset", address).detail(method));
