@@ -23,6 +23,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Registrations that are read for one scope.
 const MAX_REGISTRATIONS: u32 = 16;
+/// The record of the namespaces in which forwarding needs approval. The empty name stands for all.
+const FORWARDING_APPROVAL_KEY: &str = "forwarding-approval";
 
 /// A support desk that is in service.
 #[derive(Clone)]
@@ -75,6 +77,25 @@ pub async fn desks(groups: &Arc<Groups>, account: &MailboxRecord) -> Result<Vec<
         }
     }
     Ok(desks)
+}
+
+/// Whether this mailbox needs an approval to forward mail, also while the desk that decides is out of service.
+pub async fn forwarding_needs_approval(
+    groups: &Arc<Groups>,
+    account: &MailboxRecord,
+) -> Result<bool, MailboxError> {
+    let domain = groups.directory().domain(account.address.domain());
+    let own = domain.as_ref().and_then(|record| Revision::parse(&record.revision).namespace);
+    let registry = DeskRecords { groups: Arc::clone(groups), space: DESK_REGISTRY.to_owned() };
+    if let Some(record) = registry.get(vec![FORWARDING_APPROVAL_KEY.to_owned()]).await?.pop() {
+        let namespaces: Vec<String> =
+            serde_json::from_slice(&record.value).map_err(|_| MailboxError::Unavailable)?;
+        if namespaces.iter().any(|namespace| namespace.is_empty() || own == Some(namespace.as_str())) {
+            return Ok(true);
+        }
+    }
+    // An operator of 0.2.0 writes only registrations.
+    Ok(desks(groups, account).await?.iter().any(|desk| desk.approves_forwarding))
 }
 
 /// The desk that this mailbox's user turns to.

@@ -81,6 +81,12 @@ impl Policy {
         self.desks.iter().filter(move |(_, desk)| names_any(desk)).map(|(realm, _)| realm)
     }
 
+    /// The realms whose desk names approvers for a topic, or cannot be read. The cluster's realm stands for all.
+    pub fn governed_realms(&self, topic: Topic) -> BTreeSet<Realm> {
+        let named = self.desks.iter().filter(|(_, desk)| !topic.approvers(&desk.spec.approvers).is_empty());
+        named.map(|(realm, _)| realm).chain(&self.unreadable).cloned().collect()
+    }
+
     /// Whether nothing needs an approval.
     pub fn is_open(&self) -> bool {
         self.unreadable.is_empty() && self.realms_with_approvers().next().is_none()

@@ -16,6 +16,7 @@ use quorumail_core::accounts::{
 
 use super::{
     Action, Event, Origin, Request, SYSTEM, State,
+    publication::Publication,
     store::{self, MAX_OPEN, Stored},
 };
 use crate::{Desk, DeskError, Scope};
@@ -53,6 +54,7 @@ pub struct Gatekeeper {
     /// The pause after which the last round is to be repeated.
     retry: Option<Duration>,
     held: BTreeSet<String>,
+    publication: Publication,
 }
 
 /// The open requests of one desk.
@@ -94,11 +96,13 @@ pub(super) async fn in_force(
 
 impl Gatekeeper {
     /// Takes out of `plan` what is not approved, and requests its approval. It cannot fail: what cannot be read is held.
-    /// Without approvers it does no I/O.
     pub async fn review(&mut self, plan: &mut Plan, review: Review<'_>) {
         let Review { gate, admin, desks, .. } = &review;
+        let is_unpublished = self.publication.update(admin, gate).await;
         if gate.policy.is_open() {
-            *self = Self::default();
+            self.watched.clear();
+            self.held.clear();
+            self.retry = is_unpublished.then_some(RETRY.1);
             return;
         }
         let mut ledgers = BTreeMap::new();
@@ -156,6 +160,7 @@ impl Gatekeeper {
                 None => unsettled = true,
             }
         }
+        unsettled |= is_unpublished;
         self.retry = unsettled.then(|| self.retry.map_or(RETRY.0, |last| (last * 2).min(RETRY.1)));
         self.held = held;
     }

@@ -12,6 +12,7 @@ mod independence;
 mod links;
 mod mailing;
 mod protection;
+mod publication;
 mod request;
 mod store;
 

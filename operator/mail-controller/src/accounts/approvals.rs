@@ -39,15 +39,13 @@ pub(super) async fn hold_unapproved(
     let mut desks = stores.registry.all().await;
     desks.retain(|desk| resources.iter().any(|resource| resource.uid() == desk.resource.uid()));
     let mut unreadable = stores.unreadable.within::<SupportDesk>(is_member);
-    // A desk without clusterRef loses its cluster when a second one is created. That must not lift its approvers.
-    let home = cluster.namespace().unwrap_or_default();
-    if stores.cluster_here(&home, None).is_err() {
-        let ambiguous = stores.desks.state_filter(|desk| {
-            desk.metadata.namespace == cluster.metadata.namespace
-                && desk.spec.cluster_ref.is_none()
-                && desk.spec.approvers != Approvers::default()
-        });
-        unreadable.extend(ambiguous.iter().map(|desk| (home.clone(), desk.name_any())));
+    // A desk loses its cluster by a wrong clusterRef, or without one when a second cluster is created. That must not
+    // lift its approvers.
+    for desk in stores.desks.state_filter(|desk| desk.spec.approvers != Approvers::default()) {
+        let namespace = desk.namespace().unwrap_or_default();
+        if is_member(&namespace) && stores.cluster_of(&namespace, desk.spec.cluster_ref.as_ref()).is_err() {
+            unreadable.push((namespace, desk.name_any()));
+        }
     }
     let policy =
         Policy::new(resources, unreadable.iter().map(|(namespace, _)| namespace.as_str()), &members.tenancy);

@@ -64,12 +64,9 @@ pub(super) async fn prohibition(visit: &Visit) -> Result<Option<&'static str>, P
         Some(false) => Some("Your administrator does not allow you to forward mail."),
         _ if !account.permissions.send => Some("This mailbox may not send mail, so it cannot forward any."),
         Some(true) => None,
-        None => {
-            let desks = support::desks(&visit.portal.groups, account).await?;
-            let needs_approval = desks.iter().any(|desk| desk.approves_forwarding);
-            needs_approval
-                .then_some("Forwarding needs an approval in your organization. Ask your support desk for it.")
-        }
+        None => support::forwarding_needs_approval(&visit.portal.groups, account)
+            .await?
+            .then_some("Forwarding needs an approval in your organization. Ask your support desk for it."),
     })
 }
 
