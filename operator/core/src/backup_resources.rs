@@ -271,7 +271,7 @@ fn cleaned<K: Serialize>(object: &K) -> Value {
     clean(serde_json::to_value(object).expect("resources are plain JSON"))
 }
 
-/// Whether a status says that the spec has not been approved. A recovery must not apply such a spec.
+/// Whether a status says that the spec has not been approved.
 fn is_unapproved(status: &Value) -> bool {
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     conditions
@@ -280,8 +280,10 @@ fn is_unapproved(status: &Value) -> bool {
 
 /// An object as a person would apply it: without its status and what the API server, kubectl and controllers add.
 fn clean(mut object: Value) -> Value {
+    let was_marked = object["metadata"]["annotations"][UNAPPROVED_ANNOTATION] == "true";
     let Some(fields) = object.as_object_mut() else { return object };
-    let is_unapproved = fields.remove("status").is_some_and(|status| is_unapproved(&status));
+    // An object that is read back from a backup has no status, and keeps its mark.
+    let is_unapproved = fields.remove("status").map_or(was_marked, |status| is_unapproved(&status));
     let mut metadata = Map::new();
     if let Some(Value::Object(mut found)) = fields.remove("metadata") {
         if let Some(annotations) = found.get_mut("annotations").and_then(Value::as_object_mut) {

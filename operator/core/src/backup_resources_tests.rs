@@ -232,6 +232,7 @@ fn only_an_object_that_is_still_unapproved_is_marked_so() {
             if was_marked { json!({"annotations": {UNAPPROVED_ANNOTATION: "true"}}) } else { json!({}) };
         let kept = clean(json!({"metadata": metadata, "status": {"conditions": [{"reason": reason}]}}));
         assert_eq!(kept["metadata"]["annotations"][UNAPPROVED_ANNOTATION] == "true", is_marked, "{reason}");
+        assert_eq!(clean(kept.clone()), kept, "reading it back keeps the mark");
     }
 }
 

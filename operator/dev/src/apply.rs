@@ -185,6 +185,9 @@ impl Applier {
         self.planned.get_mut().set_names(resources);
         outcome.problems.extend(self.removals.review(&mut steps, resources).await);
         self.remember(resources);
+        if listing.domains.is_empty() && !steps.is_empty() && resources.clusters.iter().any(awaits_restore) {
+            self.client.expect_accounts(true).await?;
+        }
         for batch in batches(&steps) {
             let results = self.send(batch.to_vec()).await?;
             self.judge(resources, batch, results, &mut outcome)?;

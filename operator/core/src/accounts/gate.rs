@@ -157,7 +157,8 @@ pub struct Evidence {
     pub in_force: Option<BTreeMap<String, InForce>>,
     /// The requests.
     pub decisions: Decisions,
-    /// Whether the cluster is being rebuilt from a backup. Its resources were approved in its earlier life.
+    /// Whether the cluster is being rebuilt from a backup. Only the backup shows what was approved, so accounts that
+    /// may need an approval wait until the restore has created them.
     pub recovering: bool,
 }
 
@@ -177,7 +178,7 @@ impl Gate<'_> {
         });
         let lists =
             plan.desired.lists.iter().filter(|(address, list)| match self.listing.lists.get(*address) {
-                None => governs(&list.owner, Topic::Lists),
+                None => governs(&list.owner, Topic::Lists) || governs(&list.owner, Topic::Permissions),
                 Some(entry) => {
                     governs(&list.owner, Topic::Permissions) && entry.revision != self.key.list(list)
                 }
@@ -247,12 +248,11 @@ impl Round<'_> {
         let redirects = self.remove_redirecting_script(desired);
         let in_force = self.evidence.in_force.as_ref().map(|all| all.get(address));
         let result = match in_force {
-            _ if self.evidence.recovering && !was_unapproved(mailbox) => Ok(None),
             Some(Some(InForce::Mailbox(rights))) => Ok(self.change_rights(desired, mailbox, rights)),
             None if self.gate.listing.mailboxes.contains_key(address) => {
                 self.suspend_only(desired).map(|()| None)
             }
-            _ if self.evidence.recovering => Err(awaits_restore()),
+            _ if self.evidence.recovering => Err(self.awaits_restore()),
             _ => self.create(desired, mailbox),
         };
         match result {
@@ -354,7 +354,6 @@ impl Round<'_> {
     fn list(&mut self, plan: &mut Plan, list: &MailingList, address: &str) -> Option<Verdict> {
         let desired = plan.desired.lists.get_mut(address)?;
         let why = match self.evidence.in_force.as_ref().map(|all| all.get(address)) {
-            _ if self.evidence.recovering && !was_unapproved(list) => return None,
             Some(Some(InForce::List(before))) if *before == desired.posting => return None,
             Some(Some(&InForce::List(before))) => {
                 let change = Change::Posting { before, after: desired.posting };
@@ -365,7 +364,7 @@ impl Round<'_> {
             None if self.gate.listing.lists.contains_key(address) => {
                 self.unreadable("the mailnodes do not report the posting policy in force")
             }
-            _ if self.evidence.recovering => awaits_restore(),
+            _ if self.evidence.recovering => self.awaits_restore(),
             _ => self.decide(&desired.owner, address, Change::new_list(&list.spec)).err()?,
         };
         plan.desired.lists.remove(address);
@@ -411,6 +410,11 @@ impl Round<'_> {
         }
     }
 
+    /// The restore brings back the account as it was approved, and its requests.
+    fn awaits_restore(&mut self) -> Observed {
+        self.unreadable("waits for the restore of the MailCluster (annotation quorumail.io/awaits-restore)")
+    }
+
     fn unreadable(&mut self, why: &str) -> Observed {
         self.outcome.unsettled = true;
         Observed::no(
@@ -419,17 +423,6 @@ impl Round<'_> {
             format!("the change may need an approval, and {why}"),
         )
     }
-}
-
-/// Whether the object was awaiting approval when it was backed up.
-fn was_unapproved<K: kube::Resource>(object: &K) -> bool {
-    object.annotations().contains_key(UNAPPROVED_ANNOTATION)
-}
-
-/// The restore brings back the account as it was, and the request.
-fn awaits_restore() -> Observed {
-    let text = "it was awaiting approval when it was backed up, and waits for the restore to finish";
-    Observed::no(kind::READY, reason::AWAITING_APPROVAL, text)
 }
 
 /// Whether a mailbox has the desk's address, or that of a staff member or an approver. Whoever can name it there can

@@ -334,15 +334,27 @@ fn a_deletion_does_not_wait() {
 
 #[test]
 fn a_recovery_brings_back_everything_but_what_was_never_approved() {
-    let mut cluster = Cluster::new(&[], &[], &[desk("help@x.org", ALL)]);
-    cluster.evidence.recovering = true;
-    let mut unapproved = (*mailbox("b@x.org", "")).clone();
-    unapproved.annotations_mut().insert(UNAPPROVED_ANNOTATION.to_owned(), "true".to_owned());
-    let mailboxes = [mailbox("a@x.org", "permissions: {sendAs: [ceo@x.org]}"), Arc::new(unapproved)];
-    let (plan, outcome) = cluster.apply(&mailboxes, &[list("all@x.org", "")]);
-    assert_eq!(plan.desired.mailboxes.keys().collect::<Vec<_>>(), ["a@x.org"]);
-    assert_eq!((plan.desired.mailboxes["a@x.org"].send_as.len(), plan.desired.lists.len()), (1, 1));
-    assert!(outcome.proposals.is_empty());
+    let approved = mailbox("a@x.org", "permissions: {sendAs: [ceo@x.org]}");
+    let in_git =
+        [approved.clone(), mailbox("b@x.org", ""), mailbox("c@x.org", "forwarding: {to: [f@out.net]}")];
+    let lists = [list("all@x.org", "posting: Anyone")];
+    for approvers in [ALL, "{permissions: [it@out.net]}"] {
+        let desks = [desk("help@x.org", approvers)];
+        let mut empty = Cluster::new(&[], &[], &desks);
+        empty.evidence.recovering = true;
+        let (plan, outcome) = empty.apply(&in_git, &lists);
+        assert!(plan.desired.mailboxes.is_empty() && plan.desired.lists.is_empty());
+        assert!(outcome.proposals.is_empty() && outcome.unsettled);
+
+        let mut restored =
+            Cluster::new(&[approved.clone(), mailbox("c@x.org", "")], &[list("all@x.org", "")], &desks);
+        restored.evidence.recovering = true;
+        let (plan, _) = restored.apply(&in_git, &lists);
+        assert_eq!(plan.desired.mailboxes.keys().collect::<Vec<_>>(), ["a@x.org", "c@x.org"]);
+        assert_eq!(plan.desired.mailboxes["a@x.org"].send_as.len(), 1);
+        assert!(plan.desired.mailboxes["c@x.org"].forward_to.is_empty());
+        assert_eq!(plan.desired.lists["all@x.org"].posting, Posting::Members);
+    }
 }
 
 #[test]
