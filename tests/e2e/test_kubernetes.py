@@ -320,6 +320,36 @@ def test_a_generated_password_goes_only_when_another_takes_its_place(service):
     service.kubectl("-n", NAMESPACE, "delete", "mailbox/turn", "secret/turn", "--timeout=60s")
 
 
+def test_a_renamed_mailbox_and_domain_keep_their_mail_and_password(service):
+    def served():
+        conditions = service.get("-n", NAMESPACE, "mailbox", "maiden")["status"]["conditions"]
+        return next((one["message"] for one in conditions if one["type"] == "ServedAs"), None)
+
+    service.apply(json.dumps({"apiVersion": "quorumail.io/v1alpha1", "kind": "MailDomain",
+                              "metadata": {"name": "firm", "namespace": NAMESPACE}, "spec": {"domain": "old.example"}}))
+    service.apply(mailbox("maiden", {"address": "maiden@old.example"}))
+    service.wait("Ready", "maildomain/firm", "mailbox/maiden", within=60)
+    password = service.secret("maiden-credentials", "password")
+    sent = [mail.message("friend@remote.example", "maiden@old.example", "hello") for _ in range(2)]
+    mail.send(smtp(service), sent[0])
+
+    service.apply(mailbox("maiden", {"address": "alice@example.org", "previousAddresses": ["maiden@old.example"]}))
+    mail.wait_for(lambda: service.condition("mailbox", "maiden").get("reason") == "Conflict", what="the refusal")
+    assert served() == "maiden@old.example"
+    service.apply(mailbox("maiden", {"address": "maiden@old.example"}))
+
+    service.apply(mailbox("maiden", {"address": "married@old.example", "previousAddresses": ["maiden@old.example"]}))
+    mail.wait_for(lambda: service.secret("maiden-credentials", "address") == "married@old.example", within=90, what="the rename")
+    kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, "domain", "rename", "old.example", "new.example", env=service.env, timeout=60)
+    mail.wait_for(lambda: served() == "married@new.example", what="the Mailbox to follow its domain")
+    service.wait("Ready", "maildomain/firm", "mailbox/maiden", within=60)
+    mail.send(smtp(service), sent[1])
+    with open_imap(service, "married@new.example", password) as client:
+        assert sorted(mail.tokens(client)) == sorted(one["X-Token"] for one in sent)
+    service.kubectl("-n", NAMESPACE, "delete", "mailbox/maiden", "maildomain/firm", "--timeout=60s")
+    mail.wait_for(lambda: not mail.opens(service.address("service/mail", 993), "married@new.example", password), what="the deletion")
+
+
 def test_a_wrong_resource_is_refused_with_a_plain_message(service):
     for spec, word in [({"address": "no address"}, "address"), ({"address": "x@example.org", "quota": {"storage": "lots"}}, "quota")]:
         with pytest.raises(RuntimeError) as refused:
