@@ -142,14 +142,13 @@ def test_the_proxy_header_names_the_client_for_the_log_and_the_limit(dev):
 def test_a_suspended_user_cannot_change_scripts_in_an_open_session(dev):
     with session(dev, BOB) as client:
         dev.write("people.yaml", people(NAMES).replace(f'"address": "{BOB}"', f'"address": "{BOB}", "suspended": true'))
-        mail.wait_for(lambda: client.command("LISTSCRIPTS")[0] == 'NO "the account is disabled"', what="the suspension")
-        assert client.command('PUTSCRIPT "late"', "keep;")[0] == 'NO "the account is disabled"'
+        assert client.response()[0] == 'BYE "the account or its password was changed; log in again"'
 
 
 def test_a_password_reset_and_a_shutdown_end_sessions_with_their_reason(dev):
     with session(dev, ALICE) as alice, session(dev, ERIN) as erin:
         asked(dev, "mailbox", "reset", ALICE)
-        assert alice.response()[0] == 'BYE "the password was changed; log in again"'
+        assert alice.response()[0] == 'BYE "the account or its password was changed; log in again"'
         assert erin.ok("LISTSCRIPTS") == ['"first"']
         os.kill(dev.node(0)["pid"], signal.SIGTERM)
         assert erin.response()[0].startswith("BYE (TRYLATER)")

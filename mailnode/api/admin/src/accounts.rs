@@ -79,7 +79,7 @@ impl Accounts for AccountService {
             |outcome: Outcome| VerifyLoginResponse { outcome: outcome.into(), ..Default::default() };
         let accepted = |login: Credential| VerifyLoginResponse {
             address: login.record.address.key(),
-            fingerprint: login.fingerprint(),
+            fingerprint: self.auth.session_fingerprint(&login),
             ..outcome(Outcome::Accepted)
         };
         let ask = |challenge: String, code_error: String| VerifyLoginResponse {
@@ -115,7 +115,8 @@ impl Accounts for AccountService {
         self.require_directory()?;
         let address = request.into_inner().address.parse().ok();
         let credential = self.auth.credential(address.as_ref()).filter(|credential| credential.is_usable());
-        let fingerprint = credential.map(|credential| credential.fingerprint()).unwrap_or_default();
+        let fingerprint =
+            credential.map(|credential| self.auth.session_fingerprint(&credential)).unwrap_or_default();
         Ok(Response::new(GetCredentialFingerprintResponse { fingerprint }))
     }
 

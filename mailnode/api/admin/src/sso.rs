@@ -74,7 +74,7 @@ impl SingleSignOn for SignOnService {
             Ok(login) => FinishSignOnResponse {
                 outcome: Outcome::Accepted.into(),
                 address: login.credential.record.address.key(),
-                fingerprint: login.credential.fingerprint(),
+                fingerprint: self.auth.session_fingerprint(&login.credential),
             },
             Err(Failure::Denied) => refused(Outcome::Refused),
             Err(Failure::Throttled) => refused(Outcome::Throttled),
@@ -89,7 +89,7 @@ impl SingleSignOn for SignOnService {
         self.require_directory()?;
         let address = request.into_inner().address.parse().ok();
         let credential = self.auth.credential(address.as_ref()).filter(|found| !found.record.suspended);
-        let fingerprint = credential.map(|found| found.fingerprint()).unwrap_or_default();
+        let fingerprint = credential.map(|found| self.auth.session_fingerprint(&found)).unwrap_or_default();
         Ok(Response::new(GetSignOnFingerprintResponse { fingerprint }))
     }
 }

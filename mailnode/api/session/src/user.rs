@@ -7,7 +7,7 @@ use quorumail_store::{BrowserSession, Directory, MailboxId, MailboxRecord, Secre
 use tokio_util::sync::CancellationToken;
 
 /// How often [`User::revoked`] looks at this node's copy of the directory.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The user of a request.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl User {
         quorumail_pages::csrf::matches(self.csrf_token(), token)
     }
 
-    /// Completes within seconds after the session has ended, the password was revoked or the mailbox may no longer log
+    /// Completes within a second after the session has ended, the password was revoked or the mailbox may no longer log
     /// in. Long-lived responses end then.
     pub async fn revoked(&self) {
         while self.is_valid() {

@@ -64,7 +64,7 @@ pub enum Failure {
 pub struct Login {
     /// The mailbox.
     pub credential: Credential,
-    /// Cancelled when what the client logged in with is replaced or revoked.
+    /// Cancelled when the account is locked or deleted, or what the client logged in with is replaced or revoked.
     pub revoked: CancellationToken,
 }
 
@@ -467,6 +467,15 @@ impl Authenticator {
         let directory = self.groups.directory();
         let (record, password) = directory.login_with_password(name?)?;
         Some(Credential { security: directory.security(record.id), record, password })
+    }
+
+    /// What a console session remembers of its login. It changes whenever the account's sessions end, and from format
+    /// level 4 on never changes back.
+    pub fn session_fingerprint(&self, credential: &Credential) -> String {
+        match self.groups.directory().session_epochs(credential.record.id).primary {
+            0 => credential.fingerprint(),
+            epoch => format!("{}.{epoch}", credential.fingerprint()),
+        }
     }
 
     /// `limit` is acquired in addition to a thread, unless the password is cached.

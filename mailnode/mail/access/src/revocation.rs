@@ -1,14 +1,11 @@
-//! Ends the open connections of a mailbox when what they logged in with is replaced or revoked.
+//! Ends the open connections of an account when it is locked or deleted, or what they logged in with is replaced.
 //!
 //! Every node has a replica of the directory, so each one ends its own connections when it applies the change.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use quorumail_store::{Directory, MailboxId, PasswordOverride};
+use quorumail_store::{Directory, MailboxId, PasswordOverride, SessionEpochs};
 use tokio_util::sync::CancellationToken;
 
 use crate::credential::{Credential, Proof};
@@ -17,62 +14,79 @@ use crate::credential::{Credential, Proof};
 #[derive(Default)]
 pub(crate) struct Revocations(Mutex<HashMap<(MailboxId, Proof), Sessions>>);
 
+/// The state of the account when they logged in. Below format level 4 the epochs do not change, and the rest decides.
 struct Sessions {
-    /// The override that was in force when they logged in.
+    epochs: SessionEpochs,
+    declared_hash: String,
     password: Option<Arc<PasswordOverride>>,
+    /// False for an account that may only send.
+    may_log_in: bool,
     revoked: CancellationToken,
 }
 
 impl Revocations {
     /// A token that is cancelled once the proof of this login is no longer good.
     pub(crate) fn token(&self, directory: &Directory, login: &Credential, proof: Proof) -> CancellationToken {
-        let fresh = || Sessions { password: login.password.clone(), revoked: CancellationToken::new() };
-        let mut all = self.0.lock();
+        let id = login.record.id;
         // Under the lock: a change is either seen here, or its sweep comes later and finds the entry.
-        if !holds(directory, login.record.id, proof, login.password.as_ref()) {
-            let revoked = CancellationToken::new();
-            revoked.cancel();
-            return revoked;
+        let mut all = self.0.lock();
+        let mut new = Sessions {
+            epochs: directory.session_epochs(id),
+            declared_hash: login.record.password_hash.clone(),
+            password: login.password.clone(),
+            may_log_in: login.record.permissions.login,
+            revoked: CancellationToken::new(),
+        };
+        if !new.keep_or_end(directory, id, proof) {
+            return new.revoked;
         }
-        let sessions = all.entry((login.record.id, proof)).or_insert_with(fresh);
-        if !holds(directory, login.record.id, proof, sessions.password.as_ref()) {
-            std::mem::replace(sessions, fresh()).revoked.cancel();
+        if let Some(old) = all.remove(&(id, proof))
+            && old.keep_or_end(directory, id, proof)
+        {
+            new.revoked = old.revoked;
         }
-        sessions.revoked.clone()
+        all.entry((id, proof)).or_insert(new).revoked.clone()
     }
 
     /// Cancels the tokens of proofs that are no longer good. Never returns.
     pub(crate) async fn run(&self, directory: &Directory) {
         loop {
             let changed = directory.passwords_changed();
-            let deleted: HashSet<_> = directory.deleted().iter().map(|mailbox| mailbox.record.id).collect();
-            self.0.lock().retain(|(id, proof), sessions| {
-                let is_current = holds(directory, *id, *proof, sessions.password.as_ref())
-                    && (directory.mailbox(*id).is_some() || deleted.contains(id));
-                if !is_current {
-                    sessions.revoked.cancel();
-                }
-                is_current
-            });
+            self.0.lock().retain(|(id, proof), sessions| sessions.keep_or_end(directory, *id, *proof));
             changed.await;
         }
     }
 }
 
-/// Whether a proof that was accepted while `password` was in force is still good.
-fn holds(
-    directory: &Directory,
-    id: MailboxId,
-    proof: Proof,
-    password: Option<&Arc<PasswordOverride>>,
-) -> bool {
-    let is_unchanged = || directory.password(id).as_ref() == password;
-    let security = directory.security(id);
-    match proof {
-        Proof::Password => is_unchanged() && security.is_none_or(|security| security.totp.is_none()),
-        Proof::AppPassword(hash) => {
-            security.is_some_and(|security| security.app_passwords.iter().any(|known| known.hash == hash))
+impl Sessions {
+    /// Ends them unless they are still valid, and returns whether they are.
+    fn keep_or_end(&self, directory: &Directory, id: MailboxId, proof: Proof) -> bool {
+        let are_valid = self.are_valid(directory, id, proof);
+        if !are_valid {
+            self.revoked.cancel();
         }
-        Proof::Vouched => is_unchanged(),
+        are_valid
+    }
+
+    fn are_valid(&self, directory: &Directory, id: MailboxId, proof: Proof) -> bool {
+        let Some(record) = directory.mailbox(id) else { return false };
+        if record.suspended || (self.may_log_in && !record.permissions.login) {
+            return false;
+        }
+        let (epochs, security) = (directory.session_epochs(id), directory.security(id));
+        let is_unchanged = || {
+            epochs.primary == self.epochs.primary
+                && record.password_hash == self.declared_hash
+                && directory.password(id) == self.password
+        };
+        match proof {
+            Proof::Password => is_unchanged() && security.is_none_or(|security| security.totp.is_none()),
+            Proof::AppPassword(hash) => {
+                epochs.app_passwords == self.epochs.app_passwords
+                    && security
+                        .is_some_and(|security| security.app_passwords.iter().any(|known| known.hash == hash))
+            }
+            Proof::Vouched => is_unchanged(),
+        }
     }
 }

@@ -35,7 +35,7 @@ const TLS_BUFFER: usize = 16 * 1024;
 #[cfg(target_os = "linux")]
 const UNSENT_LIMIT: u32 = 64 * 1024;
 
-const REVOKED: &str = "* BYE the password was changed; log in again";
+const REVOKED: &str = "* BYE the account or its password was changed; log in again";
 
 /// Plain or under TLS.
 pub(crate) enum Stream {

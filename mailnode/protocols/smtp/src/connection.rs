@@ -205,7 +205,7 @@ impl Clock {
             return Read::Stopped;
         }
         if self.revoked.is_cancelled() {
-            machine.stop("4.7.0", "The password was changed; log in again", Closed::Ended);
+            machine.stop("4.7.0", "The account or its password was changed; log in again", Closed::Ended);
             return Read::Stopped;
         }
         if context.shutdown.is_cancelled() {

@@ -125,7 +125,7 @@ pub enum Closed {
     #[error("too many failed logins")]
     AuthFailures,
     /// The password of the login was replaced.
-    #[error("the password was changed; log in again")]
+    #[error("the account or its password was changed; log in again")]
     Revoked,
     /// The server is stopping.
     #[error("the server is restarting; connect again")]
