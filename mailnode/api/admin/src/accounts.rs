@@ -114,7 +114,10 @@ impl Accounts for AccountService {
     ) -> Result<Response<GetCredentialFingerprintResponse>, Status> {
         self.require_directory()?;
         let address = request.into_inner().address.parse().ok();
-        let credential = self.auth.credential(address.as_ref()).filter(|credential| credential.is_usable());
+        let credential = self
+            .auth
+            .credential(address.as_ref())
+            .filter(|found| found.is_usable() && found.record.permissions.login);
         let fingerprint =
             credential.map(|credential| self.auth.session_fingerprint(&credential)).unwrap_or_default();
         Ok(Response::new(GetCredentialFingerprintResponse { fingerprint }))

@@ -88,7 +88,10 @@ impl SingleSignOn for SignOnService {
     ) -> Result<Response<GetSignOnFingerprintResponse>, Status> {
         self.require_directory()?;
         let address = request.into_inner().address.parse().ok();
-        let credential = self.auth.credential(address.as_ref()).filter(|found| !found.record.suspended);
+        let credential = self
+            .auth
+            .credential(address.as_ref())
+            .filter(|found| !found.record.suspended && found.record.permissions.login);
         let fingerprint = credential.map(|found| self.auth.session_fingerprint(&found)).unwrap_or_default();
         Ok(Response::new(GetSignOnFingerprintResponse { fingerprint }))
     }

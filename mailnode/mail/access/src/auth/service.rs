@@ -64,13 +64,14 @@ impl Service {
 
 /// Why the right proof does not open a service.
 pub(super) fn refusal(service: Service, found: &Credential, proof: Proof) -> Option<Cause> {
-    let reads_mail = matches!(service, Service::Imap | Service::Reader(_) | Service::Jmap | Service::Web);
+    // An account without the permission may still submit mail, and change the password that it needs for that.
+    let needs_permission = !matches!(service, Service::Smtp | Service::Account);
     let is_one_time = proof == Proof::Password && found.one_time_until().is_some();
     if found.record.suspended {
         Some(Cause::Suspended)
     } else if is_one_time {
         (!matches!(service, Service::Account | Service::Web)).then_some(Cause::OneTimePassword)
-    } else if reads_mail && !found.record.permissions.login {
+    } else if needs_permission && !found.record.permissions.login {
         Some(Cause::NotPermitted)
     } else if proof == Proof::Password && service.is_for_programs() && found.totp().is_some() {
         Some(Cause::AppPasswordRequired)
