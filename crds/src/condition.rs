@@ -127,6 +127,8 @@ pub mod reason {
     pub const FORWARDING_NOT_FOUND: &str = "ForwardingNotFound";
     /// A mailing list has a member whose local address does not exist.
     pub const MEMBER_NOT_FOUND: &str = "MemberNotFound";
+    /// A member, forwarding target or `sendAs` entry was meant for a previous holder of its address.
+    pub const ADDRESS_REUSED: &str = "AddressReused";
     /// A mailing list needs or names moderators, and none can be reached.
     pub const MODERATOR_NOT_FOUND: &str = "ModeratorNotFound";
     /// The Mailbox of a SupportDesk does not exist, or a share of a Mailbox names or selects none.

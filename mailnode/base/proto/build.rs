@@ -26,6 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/partitions.proto",
             "proto/peer.proto",
             "proto/quarantine.proto",
+            "proto/references.proto",
             "proto/renames.proto",
             "proto/reports.proto",
             "proto/sharing.proto",

@@ -38,6 +38,7 @@ use quorumail_admin::{
     mailbox_data::MailboxDataService,
     moves::MoveService,
     quarantine::QuarantineService,
+    references::ReferenceService,
     renames::RenameService,
     reports::ReportService,
     sharing::SharingService,
@@ -353,6 +354,7 @@ impl Node {
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
+        let service = service.add_service(ReferenceService::server(Arc::clone(&groups)));
         let service = service.add_service(GrowthService::server(Arc::clone(&groups)));
         let service = service.add_service(RenameService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));

@@ -24,6 +24,7 @@ use quorumail_core::{
         DEFAULT_KEEP_SECONDS, DomainKeys, Plan, Verdict, keep_list_seconds, keep_seconds, plan,
     },
     accounts::renames::Renames,
+    accounts::reused,
     directory::{
         self, Credential, FingerprintKey, Hasher, Listing, Orphans, Step, batches, diff, with_hasher,
     },
@@ -95,6 +96,8 @@ pub struct Applier {
     /// For how long all that each mailbox and mailing list has is kept once its resource is gone.
     keep: BTreeMap<String, u64>,
     removals: Removals,
+    /// As of the end of the last round.
+    reused: Vec<quorumail_proto::admin::ReusedReference>,
     proofs: Proofs,
     /// In DNS records.
     hostname: Option<String>,
@@ -117,6 +120,7 @@ impl Applier {
             dir: dir.to_owned(),
             keep: BTreeMap::new(),
             removals: Removals::default(),
+            reused: Vec::new(),
             proofs: Proofs::default(),
             hostname,
             planned: Mutex::default(),
@@ -160,7 +164,11 @@ impl Applier {
             total.changes += outcome.changes;
             total.problems = outcome.problems;
             total.new_passwords.extend(outcome.new_passwords);
-            if outcome.changes == 0 || !pending.awaits_alias() {
+            // The changes are made, so a failure here only delays the report.
+            let reused = self.client.reused_references().await.unwrap_or_else(|_| self.reused.clone());
+            let is_reported = reused == self.reused;
+            self.reused = reused;
+            if is_reported && (outcome.changes == 0 || !pending.awaits_alias()) {
                 break;
             }
         }
@@ -177,6 +185,7 @@ impl Applier {
         let mut plan = self.plan(resources, &credentials, &keys, &listing);
         self.hold_unapproved(&mut plan, resources, &listing).await?;
         renames.report(&mut plan);
+        reused::report(&mut plan, &resources.mailboxes, &resources.lists, &self.reused);
         let mut steps = self.steps(plan, resources, &listing, &mut outcome.problems);
         steps.retain(|step| {
             !(matches!(step, Step::DeleteMailbox { .. } | Step::DeleteList { .. })

@@ -22,6 +22,7 @@ pub mod moves;
 mod ordered_import;
 pub mod quarantine;
 mod queue;
+pub mod references;
 pub mod renames;
 pub mod reports;
 pub mod sharing;

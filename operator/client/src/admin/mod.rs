@@ -14,6 +14,7 @@ mod inspect;
 mod mailbox_data;
 mod moves;
 mod quarantine;
+mod references;
 mod renames;
 mod reports;
 mod sharing;

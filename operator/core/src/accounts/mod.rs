@@ -5,6 +5,7 @@ pub mod gate;
 mod lists;
 pub mod plan;
 pub mod renames;
+pub mod reused;
 pub mod shares;
 mod unresolved;
 

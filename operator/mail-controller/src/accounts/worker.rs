@@ -95,6 +95,8 @@ pub struct Worker {
     cluster: Key,
     /// When the mailnodes were last asked what they hold, and what they answered and took since.
     listing: Option<(Instant, Listing)>,
+    /// Read together with the listing.
+    reused: Vec<quorumail_proto::admin::ReusedReference>,
     /// The previous names of mailboxes and domains at that time.
     history: Vec<RenamedEntry>,
     statuses: Statuses,
@@ -115,6 +117,7 @@ impl Worker {
             secrets,
             cluster,
             listing: None,
+            reused: Vec::new(),
             history: Vec::new(),
             marks: Marks::default(),
             departed: None,
@@ -202,6 +205,7 @@ impl Worker {
         let Members { domains, mailboxes, lists, .. } = &members;
         let mut plan = plan(domains, mailboxes, lists, &credentials, &signing, &listing, tenancy);
         verify(&mut plan, domains, &listing, tenancy, Timestamp::now());
+        quorumail_core::accounts::reused::report(&mut plan, mailboxes, lists, &self.reused);
         tombstones::remove(&mut plan, &departed, &tombstones::wanted(&members), &listing, tenancy);
         let inputs =
             Inputs { cluster: &cluster, members: &members, connection: &connection, listing: &listing };
@@ -342,6 +346,7 @@ impl Worker {
         let asked = Instant::now();
         let listing = connection.admin.list_directory_with_deleted().await?;
         self.history = connection.admin.renames().await?.entries;
+        self.reused = connection.admin.reused_references().await?;
         self.statuses.renew(&connection, members, asked).await?;
         self.listing = Some((asked, listing.clone()));
         Ok((connection, listing))

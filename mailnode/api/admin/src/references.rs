@@ -1,0 +1,90 @@
+//! References by address: the staff of desks, and the settings that have lapsed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorumail_access::groups::{self, DIRECTORY, Groups};
+use quorumail_message::Address;
+use quorumail_proto::admin::{
+    AddressHolder, DeskAddresses, GetHoldersResponse, ListReusedReferencesRequest,
+    ListReusedReferencesResponse, ReusedReference, SetStaffResponse,
+    references_server::{References, ReferencesServer},
+};
+use quorumail_store::{ACCOUNTS_LEVEL, Directory, Operation, Referrer};
+use tonic::{Request, Response, Status};
+
+use crate::{TIMEOUT, failed, parse_address, unreadable};
+
+/// References in one response.
+const MAX_LISTED: usize = 10_000;
+
+/// The service of `references.proto`.
+pub struct ReferenceService {
+    groups: Arc<Groups>,
+}
+
+impl ReferenceService {
+    /// The tonic service.
+    pub fn server(groups: Arc<Groups>) -> ReferencesServer<Self> {
+        ReferencesServer::new(Self { groups })
+    }
+}
+
+#[tonic::async_trait]
+impl References for ReferenceService {
+    async fn set_staff(&self, request: Request<DeskAddresses>) -> Result<Response<SetStaffResponse>, Status> {
+        let DeskAddresses { desk, addresses, .. } = request.into_inner();
+        let staff: Vec<Address> = addresses.iter().filter_map(|text| text.parse().ok()).collect();
+        if self.groups.consensus.level() >= ACCOUNTS_LEVEL && self.groups.directory().staff(&desk) != staff {
+            let (id, operation) = (groups::random_command(), Operation::SetStaff { desk, staff });
+            self.groups.execute(DIRECTORY, id, operation, Bytes::new(), TIMEOUT).await.map_err(failed)?;
+        }
+        Ok(Response::new(SetStaffResponse {}))
+    }
+
+    async fn get_holders(
+        &self,
+        request: Request<DeskAddresses>,
+    ) -> Result<Response<GetHoldersResponse>, Status> {
+        let DeskAddresses { desk, desk_address, addresses } = request.into_inner();
+        let (directory, from) = (self.groups.directory(), parse_address(&desk_address)?);
+        if directory.founding().is_none() && directory.domains().is_empty() {
+            return Err(Status::unavailable("this node has no copy of the directory yet"));
+        }
+        let desk = Referrer::Desk(desk);
+        let holders = addresses.into_iter().map(|text| holder(&directory, &desk, &from, text)).collect();
+        Ok(Response::new(GetHoldersResponse { holders }))
+    }
+
+    async fn list_reused_references(
+        &self,
+        _: Request<ListReusedReferencesRequest>,
+    ) -> Result<Response<ListReusedReferencesResponse>, Status> {
+        self.groups.directory_is_current().await.map_err(unreadable)?;
+        let found = self.groups.directory().reused_references().into_iter().take(MAX_LISTED);
+        let references = found.map(|(referrer, owner, address)| {
+            let field = match referrer {
+                Referrer::SendAs(_) => "permissions.sendAs",
+                Referrer::List(_) => "members",
+                _ => "forwarding.to",
+            };
+            ReusedReference { owner: owner.key(), field: field.to_owned(), address: address.key() }
+        });
+        Ok(Response::new(ListReusedReferencesResponse { references: references.collect() }))
+    }
+}
+
+fn holder(directory: &Directory, desk: &Referrer, from: &Address, text: String) -> AddressHolder {
+    let Ok(address) = text.parse::<Address>() else {
+        return AddressHolder { address: text, ..AddressHolder::default() };
+    };
+    let owner = directory.owner(&address);
+    let vacated = directory.vacated_at(from, &address).filter(|_| owner.is_some());
+    let renamed = owner.filter(|owner| directory.previous_addresses(owner).contains(&address));
+    AddressHolder {
+        address: text,
+        lapsed: directory.has_lapsed(desk, from, &address),
+        renamed_to: renamed.map(|owner| owner.address.key()).unwrap_or_default(),
+        vacated_at: vacated.map_or(0, |time| time.0),
+    }
+}

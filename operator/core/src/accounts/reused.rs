@@ -1,0 +1,59 @@
+//! Reports what resources still grant to the previous holder of an address. Pure.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use quorumail_crds::{
+    Mailbox, MailingList,
+    condition::{Observed, kind, reason},
+};
+use quorumail_proto::admin::ReusedReference;
+
+use super::{
+    plan::{Plan, Verdict, uid},
+    unresolved::both,
+};
+
+/// References that one condition names.
+const MAX_NAMED: usize = 5;
+
+/// Adds a Degraded condition to each served resource that has one of these references.
+pub fn report(
+    plan: &mut Plan,
+    mailboxes: &[Arc<Mailbox>],
+    lists: &[Arc<MailingList>],
+    reused: &[ReusedReference],
+) {
+    let mut by_owner: BTreeMap<&str, Vec<&ReusedReference>> = BTreeMap::new();
+    for reference in reused.iter().filter(|reference| is_declared(plan, reference)) {
+        by_owner.entry(&reference.owner).or_default().push(reference);
+    }
+    let mailboxes = mailboxes.iter().map(|one| (uid(&**one), &one.spec.address));
+    for (uid, address) in mailboxes.chain(lists.iter().map(|one| (uid(&**one), &one.spec.address))) {
+        if let Some(references) = by_owner.get(address.as_str())
+            && matches!(plan.verdicts.get(&uid), Some(Verdict::Wanted | Verdict::Partly(_)))
+        {
+            let condition = both(plan.lacking.remove(&uid), Some(condition(references)));
+            plan.lacking.extend(condition.map(|condition| (uid, condition)));
+        }
+    }
+}
+
+/// False if the plan removes the reference.
+fn is_declared(plan: &Plan, reference: &ReusedReference) -> bool {
+    let ReusedReference { owner, address, .. } = reference;
+    let mailbox = plan.desired.mailboxes.get(owner);
+    mailbox.is_some_and(|mailbox| mailbox.send_as.contains(address) || mailbox.forward_to.contains(address))
+        || plan.desired.lists.get(owner).is_some_and(|list| list.members.contains_key(address))
+}
+
+fn condition(references: &[&ReusedReference]) -> Observed {
+    let named: Vec<String> =
+        references.iter().take(MAX_NAMED).map(|one| format!("{} in {}", one.address, one.field)).collect();
+    let more = if references.len() > MAX_NAMED { ", …" } else { "" };
+    let text = format!(
+        "{}{more} was meant for a previous holder of the address and has no effect; remove it, and add it again if \
+         you mean the new holder",
+        named.join(", ")
+    );
+    Observed::yes(kind::DEGRADED, reason::ADDRESS_REUSED, text)
+}
