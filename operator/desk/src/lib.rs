@@ -15,6 +15,7 @@ pub mod diagnose;
 mod error;
 pub mod health;
 pub mod history;
+pub mod holders;
 pub mod incidents;
 pub mod kubernetes;
 pub mod link;

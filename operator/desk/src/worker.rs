@@ -50,6 +50,7 @@ const JOBS: &[Job] = &[
     job!("routine", 10, crate::routine::tick),
     job!("samples", 5, crate::routine::samples::tick),
     job!("resources", 60, check_resources),
+    job!("staff", 1, crate::holders::tick),
     job!("ticket intake", 1, crate::tickets::intake::tick),
     job!("ticket requests", 1, crate::tickets::requests::tick),
     job!("ticket warnings", 5, crate::tickets::warnings::tick),

@@ -20,6 +20,7 @@ use quorumail_crds::supportdesk::Role;
 use quorumail_desk::{
     Desk,
     audit::{self, Entry},
+    holders,
 };
 use serde::Deserialize;
 
@@ -171,9 +172,14 @@ async fn log_in(context: Context, Form(form): Form<Credentials>) -> PageResult {
         [desk] => desk.admin.verify_login(address, &form.password, client).await,
         _ => return again(StatusCode::UNPROCESSABLE_ENTITY, "Choose a desk, and enter your password again."),
     };
-    match (outcome, desks.first()) {
-        // An alias logs in as its mailbox, which must be staff itself.
-        (Ok(Login::Accepted { address, fingerprint }), Some(desk)) if desk.role_of(&address).is_some() => {
+    // An alias logs in as its mailbox, which must be staff itself.
+    let is_staff = match (&outcome, desks.first()) {
+        (Ok(Login::Accepted { address, .. }), Some(desk)) => holders::is_staff(desk, address).await,
+        _ => Ok(false),
+    };
+    let is_admitted = matches!(is_staff, Ok(true));
+    match (is_staff.and(outcome), desks.first()) {
+        (Ok(Login::Accepted { address, fingerprint }), Some(desk)) if is_admitted => {
             console.logins.refund(client);
             audit::log_or_defer(
                 desk,

@@ -17,8 +17,9 @@ use kube::ResourceExt as _;
 use quorumail_client::admin::{AdminClient, Login};
 use quorumail_config::sso::DEFAULT_DISPLAY_NAME;
 use quorumail_desk::{
-    Desk,
+    Desk, DeskError,
     audit::{self, Entry},
+    holders,
 };
 use serde::{Deserialize, Serialize};
 
@@ -169,8 +170,12 @@ async fn enter(
     let (page, next) = (&context.page, local_path(&flow.next));
     let detail = format!("from {}, with single sign-on", context.client);
     let is_chosen = |desk: &Desk| flow.choice.as_ref().is_none_or(|id| desk.id() == *id);
-    let desks: Vec<&Desk> =
-        provider.desks.iter().filter(|desk| desk.role_of(&address).is_some() && is_chosen(desk)).collect();
+    let mut desks: Vec<&Desk> = Vec::new();
+    for desk in &provider.desks {
+        if is_chosen(desk) && holders::is_staff(desk, &address).await.map_err(DeskError::from)? {
+            desks.push(desk);
+        }
+    }
     match desks[..] {
         [] => {
             if let Some(desk) = provider.desks.iter().find(|desk| desk.covers(&address)) {

@@ -69,7 +69,7 @@ async fn resolve(
     let is_approver = |stored: &Stored| {
         stored.request.topic().approvers(&desk.spec().approvers).iter().any(|one| one == approver)
     };
-    if !all.iter().all(is_approver) {
+    if !all.iter().all(is_approver) || crate::holders::lapsed(desk).await?.iter().any(|one| one == approver) {
         return Err(DeskError::Forbidden(format!("{approver} is no longer an approver of such changes")));
     }
     let count = all.len();

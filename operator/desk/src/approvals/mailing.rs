@@ -126,7 +126,8 @@ fn fitting(requests: &[Stored]) -> usize {
 /// is sent too early would bounce.
 async fn reachable(desk: &Desk, topic: Topic, waited: SignedDuration) -> Result<Vec<String>, DeskError> {
     let mut addresses = topic.approvers(&desk.spec().approvers).to_vec();
-    addresses.retain(|address| outbox::is_address(address));
+    let lapsed = crate::holders::lapsed(desk).await?;
+    addresses.retain(|address| outbox::is_address(address) && !lapsed.contains(address));
     addresses.sort();
     addresses.dedup();
     addresses.push(desk.address().to_owned());

@@ -173,7 +173,8 @@ pub(super) async fn remind(desk: &Desk, now: Timestamp) -> Result<(), DeskError>
         schedule.due.strftime("%A, %-d %B %Y"),
         desk.url("/checks/"),
     );
-    for member in &desk.spec().staff {
+    let lapsed = crate::holders::lapsed(desk).await?;
+    for member in desk.spec().staff.iter().filter(|member| !lapsed.contains(&member.address)) {
         if desk.role_of(&member.address) >= Some(Role::Agent) && outbox::is_address(&member.address) {
             outbox::enqueue(
                 &mut batch,

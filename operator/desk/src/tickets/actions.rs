@@ -115,6 +115,14 @@ pub async fn act(
         if let Some(ticket) = edit::already_applied(desk, &once).await? {
             return Ok(ticket);
         }
+        if matches!(action, Action::Reply | Action::Offer | Action::Close(Closing::Resolved))
+            && crate::holders::has_changed_since(desk, &edit.ticket.requester, edit.ticket.received_at).await?
+        {
+            return invalid(
+                "The requester's address belongs to another person by now. Change the address, or close the ticket \
+                 without mail.",
+            );
+        }
         edit.once(&once);
         apply(&mut edit, action, &submission, stored.as_ref())?;
         edit.commit().await

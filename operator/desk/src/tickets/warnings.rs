@@ -15,13 +15,15 @@ const MAX_TICKETS: usize = 50;
 
 /// Mails the owner of each ticket that is due soon, or every Agent and Admin if it has none.
 pub async fn tick(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
-    let (records, agents) = (desk.records(), input::agents(desk));
+    let (records, mut agents) = (desk.records(), input::agents(desk));
     let mut scheduled = records.scan::<u64>(Scan::prefix(keys::WARNINGS).limit(MAX_TICKETS)).await?;
     let end = format!("{}{}", keys::WARNINGS, keys::time(now));
     scheduled.retain(|(key, _)| *key < end);
     if scheduled.is_empty() || agents.is_empty() {
         return Ok(());
     }
+    let lapsed = crate::holders::lapsed(desk).await?;
+    agents.retain(|agent| !lapsed.iter().any(|one| one == agent));
     let keys: Vec<String> = scheduled.iter().map(|(_, number)| keys::ticket(number.value)).collect();
     let (mut batch, mut due) = (Batch::new(), Vec::new());
     for (((warning, _), key), stored) in
