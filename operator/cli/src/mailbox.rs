@@ -88,6 +88,14 @@ pub(super) enum MailboxCommand {
     Deleted(deleted::DeletedArgs),
     /// Restore deleted messages to their original folders, with new UIDs.
     Undelete(deleted::UndeleteArgs),
+    /// Give the address of a deleted mailbox to a new person, who inherits nothing.
+    Reuse {
+        /// Address of the deleted mailbox.
+        address: String,
+        /// Print the Mailbox instead of creating it.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 #[derive(Debug, Serialize)]
@@ -116,6 +124,9 @@ pub(super) async fn run(target: &Target, format: Format, command: &MailboxComman
         MailboxCommand::Import(args) => import::run(target, format, args).await,
         MailboxCommand::Deleted(args) => deleted::list(target, format, args).await,
         MailboxCommand::Undelete(args) => deleted::undelete(target, format, args).await,
+        MailboxCommand::Reuse { address, dry_run } => {
+            crate::undelete::reuse(target, format, &address.to_lowercase(), *dry_run).await
+        }
         MailboxCommand::Usage { addresses } => usage(target, format, addresses).await,
         MailboxCommand::Passwd { address, stdin } => passwd(target, &address.to_lowercase(), *stdin).await,
         MailboxCommand::Suspend { address, undo } => suspend(target, &address.to_lowercase(), !undo).await,

@@ -1,4 +1,4 @@
-//! Mailboxes that were deleted as a whole: they come back with a resource as it was, and with all that they had.
+//! Mailboxes that were deleted as a whole: a new resource brings one back, or gives its address to a new person.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,14 @@ use quorumail_crds::{
     condition::{WAITING, find, kind},
 };
 use quorumail_desk::{
-    deleted_mailbox::{names, resource, resource_in, unknown},
+    deleted_mailbox::{names, new_holder, resource, resource_in, unknown},
     manifest,
 };
-use quorumail_proto::admin::DeletedMailbox;
+use quorumail_dev::overlay;
+use quorumail_proto::{
+    MailboxSettings,
+    admin::{DeletedMailbox, address_state::Kind},
+};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -49,12 +53,69 @@ pub(super) async fn bring_back(
     print: bool,
 ) -> Result<(), Failure> {
     let address = deleted.address.to_lowercase();
-    let [name, other] = names(&address);
+    let [name, _] = names(&address);
     let was = deleted.was.clone().unwrap_or_else(|| unknown(&address));
     if target.dev.is_some() || target.tls_dir.is_some() {
         eprintln!("add this to your resources to restore the mailbox with all its mail:");
         return output::line(manifest::documents(&[resource(&was, &name, None, None)]).trim_end());
     }
+    create(target, format, deleted, &was, print, "restored with all its mail").await
+}
+
+/// Creates or prints a Mailbox with a new holder at the address of a deleted one.
+pub(super) async fn reuse(
+    target: &Target,
+    format: Format,
+    address: &str,
+    print: bool,
+) -> Result<(), Failure> {
+    let client = target.connect().await?;
+    let states = client.addresses(&[address.to_owned()]).await?.addresses;
+    if states.iter().any(|state| matches!(state.kind(), Kind::Mailbox | Kind::List)) {
+        return Err(Failure::Failed(format!("{address} is in use; delete its mailbox, list or alias first")));
+    }
+    let deleted = client.deleted_mailbox(address).await?.ok_or_else(|| {
+        Failure::Failed(format!(
+            "no deleted mailbox {address} is kept; any new Mailbox with this address starts empty"
+        ))
+    })?;
+    let settings = MailboxSettings { holder: new_holder(), ..unknown(address) };
+    if target.dev.is_none() && target.tls_dir.is_none() {
+        let deleted = DeletedMailbox { was: None, ..deleted };
+        return create(target, format, &deleted, &settings, print, "created for a new person").await;
+    }
+    let name = format!("{}-{}", names(address)[0], settings.holder);
+    let mut object = resource(&settings, &name, None, None);
+    let Some(dir) = target.dev.as_ref().filter(|_| !print) else {
+        return output::line(manifest::documents(&[object]).trim_end());
+    };
+    let domains = overlay::resources(dir)?.domains;
+    let domain = domains.iter().find(|domain| domain.spec.domain == domain_of(address));
+    let domain =
+        domain.ok_or_else(|| Failure::Failed(format!("there is no MailDomain {}", domain_of(address))))?;
+    let namespace = domain.namespace().unwrap_or_default();
+    object["metadata"]["namespace"] = namespace.clone().into();
+    if let Some(cluster) = &domain.spec.cluster_ref {
+        object["spec"]["clusterRef"] = json!(cluster);
+    }
+    overlay::create(dir, object)?;
+    let created = Back { address: address.to_owned(), namespace, mailbox: name, credentials_secret: None };
+    output::print(format, &created, |_| {
+        format!("{address} is being created for a new person; quorumail dev prints its password\n")
+    })
+}
+
+/// Creates a Mailbox with these settings in the namespace of the deleted one, and waits until it is served.
+async fn create(
+    target: &Target,
+    format: Format,
+    deleted: &DeletedMailbox,
+    settings: &MailboxSettings,
+    print: bool,
+    result: &str,
+) -> Result<(), Failure> {
+    let address = deleted.address.to_lowercase();
+    let [name, other] = names(&address);
     let kubernetes = target.kubernetes().await?;
     let owner = Owner::read(&deleted.revision).unwrap_or_default();
     let namespace = owner.namespace(&kubernetes.namespace).to_owned();
@@ -67,7 +128,7 @@ pub(super) async fn bring_back(
     let default = domains.map(|domain| domain.spec).find(|spec| spec.domain == domain_of(&address));
     // Where limits are not told, those of the domain are as good a guess as any.
     let default = default.filter(|_| deleted.was.is_some());
-    let mut object = resource_in(&was, &name, cluster, default.as_ref());
+    let mut object = resource_in(settings, &name, cluster, default.as_ref());
     object["metadata"]["namespace"] = namespace.clone().into();
     if print {
         return output::line(manifest::documents(&[object]).trim_end());
@@ -109,7 +170,7 @@ pub(super) async fn bring_back(
     output::print(format, &back, |back| {
         let secret = back.credentials_secret.as_deref().unwrap_or("-");
         format!(
-            "{} restored with all its mail: Mailbox {1}/{2}, new password in Secret {1}/{secret}\n",
+            "{} {result}: Mailbox {1}/{2}, new password in Secret {1}/{secret}\n",
             back.address, back.namespace, back.mailbox
         )
     })
@@ -123,6 +184,7 @@ async fn make(api: &Api<Mailbox>, object: &Value, address: &str) -> Result<Optio
             let there = api.get_opt(&mailbox.name_any()).await?;
             let is_it = |there: &Mailbox| {
                 there.spec.address.eq_ignore_ascii_case(address)
+                    && there.spec.holder == mailbox.spec.holder
                     && there.metadata.deletion_timestamp.is_none()
             };
             Ok(there.filter(is_it))

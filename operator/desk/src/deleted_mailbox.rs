@@ -1,9 +1,11 @@
 //! Rebuilds the Mailbox resource of a deleted mailbox. Applying it within the grace period recovers all its mail.
 
 use quorumail_core::directory::settings::{default_spec, to_spec};
-use quorumail_crds::{MailDomainSpec, mailbox::Quota};
+use quorumail_crds::{MailDomainSpec, MailboxSpec, mailbox::Quota};
 use quorumail_proto::admin;
 use serde_json::{Value, json};
+
+use crate::{Desk, Resources, holders};
 
 /// Characters of a name; a Mailbox may have 240.
 const MAX_NAME: usize = 200;
@@ -49,6 +51,47 @@ pub fn names(address: &str) -> [String; 2] {
             name => name.to_owned(),
         }
     })
+}
+
+/// A value for `spec.holder` that no earlier holder of an address has: the date and a random suffix.
+pub fn new_holder() -> String {
+    format!("{}-{:08x}", jiff::Timestamp::now().strftime("%Y-%m-%d"), rand::random::<u32>())
+}
+
+/// The fields of other resources that name one of a mailbox's addresses, and so need an edit when it is deleted.
+pub fn mentions(desk: &Desk, resources: &Resources, mailbox: &MailboxSpec) -> Vec<String> {
+    let is_own = |address: &String| {
+        *address == mailbox.address
+            || mailbox.aliases.contains(address)
+            || mailbox.previous_addresses.contains(address)
+    };
+    let mut found = Vec::new();
+    let mut note = |is_named: bool, field: &str, owner: &str| {
+        if is_named {
+            found.push(format!("{field} of {owner}"));
+        }
+    };
+    note(holders::with_roles(desk).iter().any(is_own), "staff or approvers", "this desk");
+    for spec in resources.domains.iter().map(|domain| &domain.spec) {
+        note(spec.catch_all.as_ref().is_some_and(is_own), "catchAll", &spec.domain);
+    }
+    for spec in resources.lists.iter().map(|list| &list.spec) {
+        note(spec.members.iter().any(|member| is_own(&member.address)), "members", &spec.address);
+    }
+    for spec in resources.mailboxes.iter().map(|other| &other.spec).filter(|spec| !is_own(&spec.address)) {
+        note(
+            spec.shares.iter().filter_map(|share| share.address.as_ref()).any(is_own),
+            "shares",
+            &spec.address,
+        );
+        note(spec.permissions.send_as.iter().any(is_own), "sendAs", &spec.address);
+        note(
+            spec.forwarding.iter().flat_map(|forwarding| &forwarding.to).any(is_own),
+            "forwarding",
+            &spec.address,
+        );
+    }
+    found
 }
 
 #[cfg(test)]

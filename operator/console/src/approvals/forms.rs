@@ -11,6 +11,7 @@ use quorumail_crds::{
 use quorumail_desk::{
     Desk, DeskError,
     approvals::{self, Draft, InForce, MAX_COMMENT, Rights, State, Topic, posting_label, subscription_label},
+    deleted_mailbox::new_holder,
     diagnose::normalize,
 };
 use serde::{Deserialize, de::DeserializeOwned};
@@ -31,6 +32,7 @@ pub(super) struct Fields {
     reason: String,
     name: String,
     quota: String,
+    afresh: Option<String>,
     phone: String,
     postal_address: String,
     member_number: String,
@@ -132,6 +134,7 @@ impl Fields {
             "address": normalize(&self.address),
             "displayName": self.name.trim(),
             "aliases": addresses(&self.aliases),
+            "holder": self.afresh.is_some().then(new_holder),
             "quota": quota,
             "identity": without_blanks(json!(identity)),
         }))))

@@ -6,7 +6,7 @@ use axum::{Form, extract::Path};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, SupportDesk, VERSION};
-use quorumail_desk::audit;
+use quorumail_desk::{audit, deleted_mailbox};
 use serde_json::{Value, json};
 
 use super::{
@@ -14,6 +14,9 @@ use super::{
     entry, mailboxes,
 };
 use crate::{PageError, PageResult, Staff};
+
+/// Other resources that the confirmation of a deletion names.
+const MAX_MENTIONS: usize = 20;
 
 pub(super) async fn suspend(
     staff: Staff,
@@ -51,7 +54,7 @@ pub(super) async fn delete(
     let (mailbox, path) = target(&staff, &address).await?;
     check_dispensable(&staff, &mailbox).await?;
     let (desk, address) = (&staff.desk, &mailbox.spec.address);
-    let fate = match mailbox.spec.deletion_policy {
+    let mut fate = match mailbox.spec.deletion_policy {
         DeletionPolicy::Delete => "Its mail is erased at once. Only a backup can bring it back.".to_owned(),
         DeletionPolicy::Retain => {
             let end =
@@ -62,6 +65,14 @@ pub(super) async fn delete(
             )
         }
     };
+    let resources = desk.platform.resources().await?;
+    let mentions = deleted_mailbox::mentions(desk, &resources, &mailbox.spec);
+    if !mentions.is_empty() {
+        let more = if mentions.len() > MAX_MENTIONS { ", and more" } else { "" };
+        let named = mentions[..mentions.len().min(MAX_MENTIONS)].join(", ");
+        fate =
+            format!("{fate} Its rights and memberships end with it. Remove its address from: {named}{more}.");
+    }
     if desk.spec().managed_by_git {
         let instruction = format!("To delete {address}, remove this Mailbox from the repository. {fate}");
         return show_for_git(

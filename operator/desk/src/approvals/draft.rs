@@ -135,6 +135,13 @@ async fn propose(
             let spec: MailboxSpec = serde_json::from_value(json.clone()).map_err(unreadable)?;
             check_mailbox(&spec)?;
             check_free(desk, resources, &spec.address, None).await?;
+            if spec.holder.is_none() && desk.admin.deleted_mailbox(&spec.address).await?.is_some() {
+                return invalid(format!(
+                    "the mail of a deleted mailbox {} is still kept; for the same person, an Admin can restore it on \
+                     the Restore page; for another person, choose to start afresh",
+                    spec.address
+                ));
+            }
             check_rights(desk, resources, &spec.address, &Rights::of_spec(&spec), None).await?;
             (spec.address.clone(), Change::new_mailbox(&spec), Some(json))
         }
