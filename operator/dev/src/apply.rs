@@ -178,6 +178,7 @@ impl Applier {
     async fn apply_round(&mut self, resources: &Resources, renames: &Renames) -> Result<Outcome, ApplyError> {
         let told = resources.problems.iter().chain(&resources.ignored).cloned().collect();
         let mut outcome = Outcome { problems: told, ..Outcome::default() };
+        crate::holders::discard_passwords(&self.client, &self.dir, resources).await?;
         let credentials = self.credentials(resources, &mut outcome)?;
         let keys = self.keys(resources).await?;
         self.proofs.refresh(resources, &state::dns_records(&self.dir)?).await;

@@ -11,6 +11,7 @@ mod content_filters;
 pub mod desk;
 pub mod fleet;
 mod growth;
+mod holders;
 pub mod layout;
 pub mod nodes;
 mod normalize;
