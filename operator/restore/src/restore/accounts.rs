@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorumail_client::{
-    admin::{AdminClient, Listing},
+    admin::{AdminClient, AdminError, Listing},
     ownership::{Owner, RESTORED},
 };
 use quorumail_core::directory::BATCH;
@@ -62,6 +62,9 @@ pub(super) async fn restore(
         if request.accounts {
             leave_out_aliases(parts, &owners, tally);
         }
+    }
+    if request.into.is_none() {
+        leave_out_reused(admin, parts, &listing, tally).await?;
     }
     if !request.accounts {
         return leave_out_missing(parts, &listing, tally);
@@ -183,6 +186,43 @@ fn leave_out_anothers(parts: &mut Parts, owners: &Owners<'_>, tally: &Tally<'_>)
          the mailbox on its own and name it explicitly as the target",
         named(&anothers)
     ));
+}
+
+/// Leaves out the mailboxes whose address has another holder by now, and reports them.
+async fn leave_out_reused(
+    admin: &AdminClient,
+    parts: &mut Parts,
+    listing: &Listing,
+    tally: &Tally<'_>,
+) -> Result<(), RestoreError> {
+    let (mut addresses, mut holders) = (Vec::new(), Vec::new());
+    for part in &parts.mailboxes {
+        if let Some(extension) = parts.extensions.get(&part.mailbox)
+            && listing.mailboxes.contains_key(&part.to.to_lowercase())
+        {
+            addresses.push(part.to.to_lowercase());
+            holders.push(MailboxSettings::from_extension(extension).holder);
+        }
+    }
+    let states = match with_retries("the directory", || admin.addresses(&addresses)).await {
+        Err(AdminError::Refused { code: tonic::Code::Unimplemented, .. }) => return Ok(()),
+        answer => answer?.addresses,
+    };
+    let mut reused = BTreeSet::new();
+    for ((address, holder), state) in addresses.into_iter().zip(holders).zip(states) {
+        if state.mailbox.is_some_and(|current| current.holder != holder) {
+            reused.insert(address);
+        }
+    }
+    if !reused.is_empty() {
+        leave_out(parts, &reused, tally);
+        tally.problem(format!(
+            "{}: not restored, because the address has another spec.holder than in the backup. Restore the mailbox \
+             on its own and name the target explicitly",
+            named(&reused)
+        ));
+    }
+    Ok(())
 }
 
 /// Has what is missing made without the aliases that are another namespace's by now, and tells of them.
