@@ -140,6 +140,16 @@ pub(crate) fn set_staff(txn: &mut Txn<'_>, desk: String, staff: Vec<Address>) ->
     Ok(Applied::Done)
 }
 
+/// Moves the histories of a domain to its new name.
+pub(crate) fn rename_domain(txn: &mut Txn<'_>, from: &Domain, to: &Domain) -> Result<(), Stop> {
+    for history in all_histories(txn)?.into_iter().filter(|history| history.address.domain() == from) {
+        txn.remove(history_key(&history.address));
+        txn.effects.directory.push(DirectoryChange::History(history.address.clone(), None));
+        put_history(txn, History { address: history.address.at(to), ..history });
+    }
+    Ok(())
+}
+
 /// Adds all entries, as changes from nothing.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     all.extend(all_histories(view)?.into_iter().map(history_change));

@@ -16,7 +16,7 @@ use crate::{
     directory::DirectoryChange,
     entries,
     error::Stop,
-    keys, records, sharing,
+    keys, records, references, sharing,
     tagged::Lossless,
     txn::{Txn, View},
 };
@@ -59,6 +59,7 @@ pub(crate) fn rename_mailbox(
         }
         replace(txn, entry, new, &renamed)?;
     }
+    references::depart(txn, &old.address, id, false, at)?;
     sharing::bind_waiting(txn, &to.key(), id)?;
     Ok(Applied::Done)
 }
@@ -109,6 +110,7 @@ fn move_domain(txn: &mut Txn<'_>, from: &Domain, to: &Domain, at: Timestamp) -> 
     for (address, id) in arrived {
         sharing::bind_waiting(txn, &address, id)?;
     }
+    references::rename_domain(txn, from, to)?;
     move_lists(txn, &renamed)?;
     let mut record = domain_record(txn, from)?;
     let signing = entries::get::<StoredKeys>(txn, &keys::text(keys::DKIM_KEYS, from.as_str()))?;
