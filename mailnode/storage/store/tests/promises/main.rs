@@ -18,6 +18,7 @@ mod emails;
 mod flag_ranges;
 mod formats;
 mod levels;
+mod lifecycle;
 mod limits;
 mod lists;
 mod mail_settings;
