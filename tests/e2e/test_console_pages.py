@@ -321,6 +321,7 @@ def test_a_tenant_sees_and_changes_only_its_own(console):
     for path, fields, status in [
         (f"/mailboxes/{ALICE}/suspend", {}, 404),
         (f"/mailboxes/{ALICE}/resume", {}, 404),
+        (f"/mailboxes/{ALICE}/secure", {}, 404),
         (f"/mailboxes/{ALICE}/delete", {}, 404),
         (f"/lists/{NEWS}/members", {"action": "remove", "id": ALICE}, 404),
         (f"/held/{NEWS}", {"action": "read", "id": post}, 404),
