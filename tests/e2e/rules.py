@@ -365,6 +365,7 @@ CHANGED = [
     ("Mailbox", {}, {"address": "bob@example.org"}, "address cannot be changed: create a new Mailbox, or add an alias"),
     ("Mailbox", {}, {"address": "bob@example.org", "previousAddresses": ["alice@example.org"]}, None),
     ("Mailbox", CLUSTER, {"clusterRef": GONE}, "clusterRef cannot be changed: delete the Mailbox"),
+    ("Mailbox", {}, {"holder": "second"}, "holder cannot be changed: delete the Mailbox"),
     ("Mailbox", CLUSTER, {"suspended": True}, None),
     ("MailingList", {}, {"address": "some@example.org"}, "address cannot be changed: create a new MailingList"),
     ("MailingList", CLUSTER, {"clusterRef.name": "third"}, "clusterRef cannot be changed: delete the MailingList"),

@@ -64,6 +64,22 @@ fn reason_of<'a>(plan: &'a Plan, uid: &str) -> &'a str {
 }
 
 #[test]
+fn a_new_holder_waits_for_the_deletion_instead_of_taking_the_account_over() {
+    let planned = |old: &str, new: &str| {
+        let mailboxes: [Arc<Mailbox>; 2] = [
+            object("old", 100, "{address: bob@x.org}", old),
+            object("new", 200, "{address: bob@x.org, holder: second}", new),
+        ];
+        run(&[md("x", "{domain: x.org}")], &mailboxes, &listed(&["x.org"], &["bob@x.org"]))
+    };
+    let plan = planned(DELETED, "");
+    assert_eq!((&plan.verdicts["old"], reason_of(&plan, "new")), (&Verdict::Leaving, reason::PENDING));
+    assert!(plan.desired.mailboxes.is_empty());
+    let plan = planned("", DELETED);
+    assert_eq!((&plan.verdicts["old"], &plan.verdicts["new"]), (&Verdict::Wanted, &Verdict::Released));
+}
+
+#[test]
 fn the_older_of_two_mailboxes_has_the_address() {
     let young = mbx("a-young", 200, "info@x.org");
     let old: Arc<Mailbox> = object("old", 100, "{address: bob@x.org, aliases: [info@x.org]}", "");
