@@ -19,7 +19,10 @@ from test_lists import PASSWORD, mailing_list, resource
 
 NAMES = "alice bob carol dora team full mute printer away".split()
 ALICE, BOB, CAROL, DORA, TEAM, FULL, MUTE, PRINTER, AWAY = (f"{name}@example.org" for name in NAMES)
+RACER, PACKED = "racer@example.org", "packed@example.org"
 MAILBOXES = {
+    "racer": {},
+    "packed": {"quota": {"messages": 2}},
     "carol": {
         "displayName": "Carol Müller",
         "aliases": ["cm@example.org"],
@@ -200,6 +203,104 @@ def test_concurrent_removals_from_two_mailboxes_leave_a_copy(dev):
             ]
             assert [removal.result() for removal in removals] != [None, None]
     assert dora.call("Email/get", ids=keys, properties=["mailboxIds"])["notFound"] == []
+
+
+def at_once(dev, method, calls):
+    """Sends the calls at the same time, over all nodes. Returns the name and the arguments of each response."""
+    clients = [jmap.connect(dev, RACER, node=number % 3) for number in range(len(calls))]
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return list(pool.map(lambda client, call: client.request((method, call))[0], clients, calls))
+
+
+def test_concurrent_removals_leave_a_copy_while_imap_clients_expunge(dev):
+    user, answers = User(dev, RACER), []
+    folders = {name: user.create("Mailbox/set", {"name": name})["id"] for name in "ab"}
+    both = dict.fromkeys(folders.values(), True)
+    created = user.call("Email/set", create={f"k{n}": {"mailboxIds": both, "subject": f"{n}"} for n in range(20)})
+    keys = [one["id"] for one in created["created"].values()]
+
+    def expunge(imap):
+        while not answers:
+            ok(imap.expunge())
+
+    with ThreadPoolExecutor(2) as pool, user.imap() as a, user.imap() as b:
+        for name, imap in (("a", a), ("b", b)):
+            ok(imap.select(name))
+        expunging = pool.map(expunge, (a, b))
+        calls = [{"update": {key: {f"mailboxIds/{folder}": None} for key in keys}} for folder in both]
+        answers += at_once(dev, "Email/set", calls)
+        list(expunging)
+    found = user.call("Email/get", ids=keys, properties=["mailboxIds"])["list"]
+    assert [len(one["mailboxIds"]) for one in found] == [1] * 20
+    assert sorted(key for _, done in answers for key in done["updated"] or ()) == sorted(keys)
+
+
+def test_only_one_of_several_calls_with_the_same_state_succeeds(dev):
+    user = User(dev, RACER)
+    key, identity = user.draft(RACER)["id"], user.call("Identity/get")["list"][0]["id"]
+    filed = {"blobId": key, "mailboxIds": {user.box["archive"]: True}}
+    sent = [
+        {"identityId": identity, "emailId": key, "envelope": envelope(RACER, f"racer+{n}@example.org")}
+        for n in range(4)
+    ]
+    for method, arguments in [
+        ("Email/set", lambda n: {"update": {key: {f"keywords/k{n}": True}}}),
+        ("Email/set", lambda _: {"update": {key: {"keywords/same": True}}}),
+        ("Email/import", lambda n: {"emails": {"k": filed | {"receivedAt": f"202{n}-01-01T00:00:00Z"}}}),
+        ("Mailbox/set", lambda n: {"create": {"k": {"name": f"new{n}"}}}),
+        ("Mailbox/set", lambda n: {"update": {user.box["junk"]: {"name": f"Junk{n}"}}}),
+        ("Mailbox/set", lambda n: {"update": {user.box["sent"]: {"sortOrder": 20 + n}}}),
+        ("Identity/set", lambda n: {"update": {identity: {"name": f"{n}"}}}),
+        ("VacationResponse/set", lambda n: {"update": {"singleton": {"subject": f"{n}"}}}),
+        ("EmailSubmission/set", lambda n: {"create": {"k": sent[n]}}),
+    ]:
+        get = method.split("/")[0] + "/get"
+        state = user.call(get, ids=[])["state"]
+        answers = at_once(dev, method, [{"ifInState": state, **arguments(n)} for n in range(4)])
+        assert [done["type"] for name, done in answers if name == "error"] == ["stateMismatch"] * 3, answers
+        [winner] = (done for name, done in answers if name == method)
+        assert winner["created"] or winner["updated"], winner
+        assert user.call(get, ids=[])["state"] == winner["newState"] != state
+
+
+def test_concurrent_patches_of_one_object_all_take_effect(dev):
+    user = User(dev, RACER)
+    identity = user.call("Identity/get")["list"][0]["id"]
+    for kind, key, names in [
+        ("Identity", identity, ["name", "textSignature", "htmlSignature"]),
+        ("VacationResponse", "singleton", ["subject", "textBody", "htmlBody"]),
+    ]:
+        at_once(dev, f"{kind}/set", [{"update": {key: {name: name}}} for name in names])
+        [found] = user.call(f"{kind}/get", ids=[key])["list"]
+        assert [found[name] for name in names] == names
+
+
+def test_a_reply_that_names_only_its_parent_stays_in_the_thread(dev):
+    user = User(dev, RACER)
+
+    def reply(own, parent):
+        return f"From: {RACER}\r\nMessage-ID: <{own}@chain>\r\nReferences: <{parent}@chain>\r\n\r\nx\r\n".encode()
+
+    thread = user.add(b"Message-ID: <a@chain>\r\n\r\nx\r\n")["threadId"]
+    mail.submit(dev.node(2)["submission"], RACER, PASSWORD, email.message_from_bytes(reply("b", "a")), RACER, [RACER])
+    mail.wait_for(lambda: len(user.call("Thread/get", ids=[thread])["list"][0]["emailIds"]) == 2)
+    with user.imap() as imap:
+        ok(imap.append("INBOX", None, None, reply("c", "b")))
+        assert user.add(reply("d", "c"))["threadId"] == thread
+        ok(imap.select("INBOX"))
+        assert b" ".join(ok(imap.fetch("1:*", "(THREADID)"))).count(thread.encode()) == 4
+        assert len(ok(imap.search(None, "THREADID", thread))[0].split()) == 4
+
+
+def test_a_full_mailbox_takes_copies_to_trash_up_to_twice_its_quota(dev):
+    with mail.login(dev.node(0)["imaps"], PACKED, PASSWORD) as imap:
+        for _ in range(2):
+            ok(imap.append("INBOX", None, None, b"Subject: x\r\n\r\n"))
+        ok(imap.select("INBOX"))
+        assert b"OVERQUOTA" in imap.copy("1", "Archive")[1][0]
+        assert b"OVERQUOTA" in imap.append("Trash", None, None, b"Subject: x\r\n\r\n")[1][0]
+        ok(imap.copy("1", "Trash"))
+        assert b"OVERQUOTA" in imap.copy("1:2", "Trash")[1][0]
 
 
 def test_a_draft_is_valid_mime_and_no_value_injects_a_header(dev):
