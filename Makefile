@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 # The tests of all checkouts share one build, so that CI, in a new clone, reuses the developer's.
-ifneq ($(filter test test-all check check-programs api-check lint unit% e2e% sim% chaos% manifests,$(MAKECMDGOALS)),)
+ifneq ($(filter test test-all check check-programs api-check lint unit% e2e% sim% chaos% model% manifests,$(MAKECMDGOALS)),)
 CARGO_TARGET_DIR ?= $(HOME)/.cache/quorumail/target
 $(shell CARGO_TARGET_DIR='$(CARGO_TARGET_DIR)' tests/claim-build.sh >&2)
 endif
@@ -60,10 +60,10 @@ suite = @mkdir -p $(OUT); rm -rf $(OUT)/stages $(OUT)/reports; \
 	$(MAKE) --no-print-directory $(addprefix stage-,packages tools build image-archive) $(2); \
 	STAGE_KEY=$$key $(MAKE) --no-print-directory --jobs --output-sync=target $(1) $(2) SEED=$(or $(SEED),101) PREPARED=1
 # A stage that passed with other values of these is not skipped.
-SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
+SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS MODEL PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
 
 .PHONY: test
-test: ## What CI runs: lint, crate and end-to-end tests, short simulation and chaos, the core promises on Kubernetes
+test: ## What CI runs: lint, crate and end-to-end tests, short simulation, chaos and model test, the core promises on Kubernetes
 	$(call suite,lane-tests lane-compute,EXTRAS=versitygw)
 
 .PHONY: test-all
@@ -84,8 +84,12 @@ lane = status=0; for step in $(1); do \
 # Stages that are joined by + run side by side. More of that would not be faster on two cores, and would starve the
 # tests that measure time.
 .PHONY: lane-tests lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local lane-all-compute
+.PHONY: lane-faults
 lane-tests:
-	+@$(call lane,e2e-dev-short e2e-kubernetes-core+chaos-short unit-short)
+	+@status=0; for lanes in stage-e2e-dev-short 'stage-e2e-kubernetes-core lane-faults' stage-unit-short; do \
+	  $(MAKE) --no-print-directory --keep-going $$lanes || status=1; done; exit $$status
+lane-faults:
+	+@$(call lane,chaos-short model-short)
 lane-compute:
 	+@$(call lane,lint sim-short)
 # What `make test` leaves out comes first, because it is the most likely to fail.
@@ -99,7 +103,7 @@ lane-e2e:
 lane-kubernetes:
 	+@$(call lane,e2e-kubernetes-1$(if $(QUORUMAIL_E2E_CONTEXT), ,+)e2e-kubernetes-2)
 lane-all-local:
-	+@$(call lane,e2e-upgrade chaos)
+	+@$(call lane,e2e-upgrade chaos model-long)
 lane-all-compute:
 	+@$(call lane,lint sim check-programs)
 
@@ -111,6 +115,7 @@ sim-beside:
 without-kubernetes:
 	$(MAKE) e2e-dev-built
 	$(MAKE) chaos
+	$(MAKE) model
 
 .PHONY: check
 check: lint unit ## Lint and crate tests: the inner loop
@@ -319,6 +324,19 @@ chaos-long: ## An hour of chaos, or as long as MINUTES says
 .PHONY: chaos-check
 chaos-check: packages
 	$(PYTHON) -m pytest -q -p no:cacheprovider tests/chaos
+
+# MODEL takes further options (tests/model/model.py --help).
+.PHONY: model model-short model-long model-check
+model: packages model-check build ## All protocols and account changes at once, against a reference model (MINUTES=5 SEED=n)
+	$(call say,Model test: $(MINUTES) minutes)
+	$(PYTHON) tests/model/model.py --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(MODEL)
+
+model-short: override MINUTES = 1
+model-long: MINUTES = 10
+model-short model-long: model
+
+model-check: packages
+	$(PYTHON) -m pytest -q -p no:cacheprovider tests/model
 
 # Test tools to build besides the cluster: all, none, or some of certmanager,prometheusoperator,versitygw.
 EXTRAS ?= all

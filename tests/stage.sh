@@ -38,9 +38,11 @@ case $name in
 lint) unused='' ;;
 unit* | sim* | check-programs) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/[^/]*\.py' ;;
 chaos*) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/test_[^/]*\.py' ;;
+model*) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/test_(?!remote|domain_auth)[^/]*\.py' ;;
 e2e-dev* | e2e-upgrade) unused='CONTRIBUTING.md|tests/e2e/test_kubernetes[^/]*\.py' ;;
 *) unused='CONTRIBUTING.md' ;;
 esac
+[[ $name == lint || $name == model* ]] || unused+='|tests/model/.*'
 key=${STAGE_KEY:-}
 [ -z "$key" ] || key=$(git -C "$root" ls-tree -r "${key%-*}" | grep -vP "\t($unused)$" | sha256sum)${key#*-}
 

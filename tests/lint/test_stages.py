@@ -47,6 +47,15 @@ def test_a_changed_test_repeats_only_the_stages_that_use_it(tree):
         assert [name for name in names if runs(tree, name=name)] == names[:count]
 
 
+def test_the_model_test_is_repeated_for_its_own_files_and_those_that_it_imports(tree):
+    names = ["model-short", "chaos"]
+    assert all(runs(tree, name=name) for name in names)
+    for file, count in [("model/team.py", 1), ("e2e/test_remote.py", 1), ("e2e/test_lists.py", 0)]:
+        (tree / "tests" / file).parent.mkdir(exist_ok=True)
+        (tree / "tests" / file).write_text("changed")
+        assert [name for name in names if runs(tree, name=name)] == names[:count]
+
+
 def test_a_failure_cancels_an_earlier_pass(tree):
     assert runs(tree)
     assert runs(tree, status=3, resume="")
