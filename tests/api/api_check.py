@@ -24,6 +24,13 @@ RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format=json --d
 # The keys of rustdoc's JSON under which a number, or each number of a list, is the id of an item.
 ID_KEYS = {"id", "parent", "items", "fields", "tuple", "variants", "impls", "implementations"}
 Json = dict[str, Any]
+# Only the specs of resources and gRPC messages may gain fields. The changelog names those since the last release.
+ADDED_FIELDS = {
+    ("quorumail_crds", "MailboxSpec"): {"holder", "previous_addresses"},
+    ("quorumail_crds", "MailDomainSpec"): {"previous_domains"},
+    ("quorumail_crds", "Smtp"): {"relay_bounce_sender"},
+    ("quorumail_proto", "Mailbox"): {"holder"},
+}
 
 
 def document(workspace: Path, target: Path) -> list[Path]:
@@ -75,6 +82,10 @@ def add_crate(linked: Json, crate: Json, members: set[str], ids: dict[Hashable, 
 
     # Instances of blanket impls make up most of the JSON, and follow from the other impls.
     dropped = {item["id"] for item in crate["index"].values() if item["inner"].get("impl", {}).get("blanket_impl")}
+    for item in crate["index"].values():
+        if "struct" in item["inner"] and (added := ADDED_FIELDS.get((name, item["name"]))):
+            fields = item["inner"]["struct"]["kind"]["plain"]["fields"]
+            dropped.update(field for field in fields if crate["index"][str(field)]["name"] in added)
     for item in crate["index"].values():
         if item["id"] not in dropped and (item["crate_id"] == 0 or new_id(item["id"]) not in linked["index"]):
             copy = renumber(item | {"docs": None, "links": {}, "crate_id": crate_id(item["crate_id"])}, new_id, dropped)

@@ -62,3 +62,10 @@ def test_breaks_in_moved_items_fail_although_the_version_permits_them(released, 
     assert api_check.check(*released) != 0
     report = capfd.readouterr().out
     assert [lint for lint in [*breaks, "pub_module_level_const_missing"] if lint not in report] == []
+
+
+@pytest.mark.parametrize(("field", "is_accepted"), [("listed", True), ("other", False)])
+def test_a_struct_may_gain_only_the_listed_fields(released, tmp_path, monkeypatch, field, is_accepted):
+    monkeypatch.setattr(api_check, "ADDED_FIELDS", {("high", "Record"): {"listed"}})
+    write(tmp_path, "0.3.0", high=ITEMS.replace("pub id: u32", f"pub id: u32, pub {field}: u32"))
+    assert (api_check.check(*released) == 0) == is_accepted
