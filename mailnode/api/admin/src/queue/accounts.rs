@@ -59,7 +59,7 @@ impl<'a> SenderPages<'a> {
         let Self { groups, group, sender, held, after } = *self;
         let (level, sender) = (groups.consensus.level(), sender.clone());
         let page = if level >= ACCOUNTS_LEVEL {
-            let account = groups.directory().login(&sender).map(|account| account.id);
+            let account = groups.directory().mailbox_named(&sender).map(|account| account.id);
             query(groups, group, OriginQuery::Sender { sender, account, held, after, limit: PAGE }).await?
         } else if level >= TAGGED_LEVEL {
             let query = Query::QueueFrom { sender, held, limit: ACT_LIMIT };
@@ -91,16 +91,26 @@ pub(crate) async fn hold_outgoing(
     account: &MailboxRecord,
     reason: &str,
 ) -> Result<u32, Status> {
-    let mut count = 0;
-    for group in groups.partitions() {
-        let mut pages = SenderPages::new(groups, group, &account.address, false);
-        while let Some(page) = pages.next_page().await? {
-            let holds: Vec<_> =
-                page.into_iter().map(|found| hold(groups, group, found, reason).boxed()).collect();
-            let held: Vec<bool> =
-                futures::stream::iter(holds).buffer_unordered(AT_ONCE).try_collect().await?;
-            count += held.into_iter().map(u32::from).sum::<u32>();
-        }
+    // A partition that is unavailable must not leave the mail in the others unheld.
+    let holds: Vec<_> =
+        groups.partitions().map(|group| hold_in(groups, group, account, reason).boxed()).collect();
+    let counts: Vec<Result<u32, Status>> =
+        futures::stream::iter(holds).buffer_unordered(AT_ONCE).collect().await;
+    counts.into_iter().sum()
+}
+
+async fn hold_in(
+    groups: &Groups,
+    group: GroupId,
+    account: &MailboxRecord,
+    reason: &str,
+) -> Result<u32, Status> {
+    let (mut pages, mut count) = (SenderPages::new(groups, group, &account.address, false), 0);
+    while let Some(page) = pages.next_page().await? {
+        let holds: Vec<_> =
+            page.into_iter().map(|found| hold(groups, group, found, reason).boxed()).collect();
+        let held: Vec<bool> = futures::stream::iter(holds).buffer_unordered(AT_ONCE).try_collect().await?;
+        count += held.into_iter().map(u32::from).sum::<u32>();
     }
     Ok(count)
 }
