@@ -327,7 +327,13 @@ pub(crate) fn update(
     queued.entry.recipients.retain(|recipient| !done.contains(&recipient.address));
     for new in changed {
         for recipient in queued.entry.recipients.iter_mut().filter(|r| r.address == new.address) {
-            *recipient = new.clone();
+            // The result of an attempt that began before a hold does not end it. A release counts no attempt.
+            let stays_held = txn.level >= crate::ACCOUNTS_LEVEL
+                && recipient.class == QueueClass::Held
+                && new.attempts > recipient.attempts;
+            if !stays_held {
+                *recipient = new.clone();
+            }
         }
     }
     let after = if queued.entry.recipients.is_empty() {

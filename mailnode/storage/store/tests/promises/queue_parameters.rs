@@ -188,3 +188,16 @@ fn redirects_do_not_use_up_the_limit_for_submissions() {
     assert_eq!(execute(&mut node, redirect), Err(Refusal::OverQuota));
     run(&mut node, Op::CountRecipients { mailbox: MAILBOX, recipients: 2, limit: 2 }).unwrap();
 }
+
+#[test]
+fn a_release_ends_a_hold_and_a_late_deferral_does_not() {
+    let mut node = in_memory();
+    let to = |class, attempts| vec![QueueRecipient { attempts, ..recipient("a@x", class, 1) }];
+    run(&mut node, Op::Enqueue(entry(1, 1, to(QueueClass::Held, 0)))).unwrap();
+    for (attempts, is_due) in [(1, false), (0, true)] {
+        let update =
+            Op::UpdateQueue { id: QueueId(1), done: Vec::new(), changed: to(QueueClass::Remote, attempts) };
+        execute(&mut node, update.into()).unwrap();
+        assert_eq!(node.store.next_due(GROUP).is_some(), is_due);
+    }
+}
