@@ -194,3 +194,23 @@ def test_the_leaver_s_mail_returns_only_to_the_leaver_s_mailbox(console, tmp_pat
     eventually(lambda: not exists(console, address))
     dev.write("twice.yaml", original)
     assert inbox(dev, address, password()) == {old}
+
+
+@pytest.mark.long
+def test_a_purged_mailbox_is_a_member_again_once_its_backup_is_restored(console, tmp_path):
+    dev, address = console.dev, "purged@example.org"
+
+    def is_member():
+        return address in str(console.json("list", "members", LIST))
+
+    dev.write("purged.yaml", account("purged", deletionPolicy="Delete"))
+    console.apply(members(ALICE, LEAVER, address))
+    eventually(lambda: exists(console, address) and is_member())
+    console.json("backup", "now", "--to", tmp_path)
+    console.login(ADMIN).post(f"/mailboxes/{address}/delete", {"confirmed": address})
+    eventually(lambda: not exists(console, address) and address not in str(console.json("mailbox", "deleted")))
+    dev.write("purged.yaml", account("purged"))
+    eventually(lambda: exists(console, address))
+    assert not is_member()
+    console.json("restore", "--from", tmp_path, "--mailbox", address)
+    assert is_member()

@@ -7,10 +7,11 @@ use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_message::Address;
 use quorumail_proto::admin::{
     AddressHolder, DeskAddresses, GetHoldersResponse, ListReusedReferencesRequest,
-    ListReusedReferencesResponse, ReusedReference, SetStaffResponse,
+    ListReusedReferencesResponse, RestoreReferencesRequest, RestoreReferencesResponse, ReusedReference,
+    SetStaffResponse,
     references_server::{References, ReferencesServer},
 };
-use quorumail_store::{ACCOUNTS_LEVEL, Directory, Operation, Referrer};
+use quorumail_store::{ACCOUNTS_LEVEL, Directory, MailboxId, Operation, Referrer};
 use tonic::{Request, Response, Status};
 
 use crate::{TIMEOUT, failed, parse_address, unreadable};
@@ -54,6 +55,31 @@ impl References for ReferenceService {
         let desk = Referrer::Desk(desk);
         let holders = addresses.into_iter().map(|text| holder(&directory, &desk, &from, text)).collect();
         Ok(Response::new(GetHoldersResponse { holders }))
+    }
+
+    async fn restore_references(
+        &self,
+        request: Request<RestoreReferencesRequest>,
+    ) -> Result<Response<RestoreReferencesResponse>, Status> {
+        self.groups.directory_is_current().await.map_err(unreadable)?;
+        let (directory, RestoreReferencesRequest { founding, ids }) =
+            (self.groups.directory(), request.into_inner());
+        let is_own = directory.founding().is_some_and(|own| founding == own.0.to_be_bytes());
+        for (address, id) in ids {
+            if is_own
+                && let Some(record) = directory.login(&parse_address(&address)?)
+                && record.id.0 != id
+                && directory.vacated_at(&record.address, &record.address).is_some()
+            {
+                let operation = Operation::RestoreReferences { mailbox: record.id, previous: MailboxId(id) };
+                let command = groups::random_command();
+                self.groups
+                    .execute(DIRECTORY, command, operation, Bytes::new(), TIMEOUT)
+                    .await
+                    .map_err(failed)?;
+            }
+        }
+        Ok(Response::new(RestoreReferencesResponse {}))
     }
 
     async fn list_reused_references(

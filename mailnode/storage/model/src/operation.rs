@@ -66,6 +66,13 @@ pub enum Operation {
         /// At most [`MAX_EDITED`](crate::MAX_EDITED).
         uids: Vec<Uid>,
     },
+    /// Gives a mailbox that is restored from a backup the references of the deleted account that it was.
+    RestoreReferences {
+        /// The live mailbox.
+        mailbox: MailboxId,
+        /// Its id in the backup. Nothing changes if that account is live.
+        previous: MailboxId,
+    },
     /// Records which addresses have a role at a support desk, so that each role stays with its account.
     SetStaff {
         /// A name that identifies the desk.
@@ -127,7 +134,7 @@ impl Operation {
                 Some(*mailbox)
             }
             Self::Base(op) => op.mailbox(),
-            Self::SealTotp { .. } | Self::SetStaff { .. } => None,
+            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => None,
             Self::Guarded { operation, .. } => operation.mailbox(),
             Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
@@ -142,7 +149,7 @@ impl Operation {
             }
             Self::Base(op) => op.uploads(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
-            Self::SealTotp { .. } | Self::SetStaff { .. } => Vec::new(),
+            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
             Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
@@ -157,7 +164,7 @@ impl Operation {
             }
             Self::Base(op) => op.is_directory(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
-            Self::SealTotp { .. } | Self::SetStaff { .. } => true,
+            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => true,
             Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
         }
@@ -166,7 +173,7 @@ impl Operation {
     /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
     pub fn takes_body(&self) -> bool {
         match self {
-            Self::SealTotp { .. } | Self::SetStaff { .. } => false,
+            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => false,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => false,
             Self::Guarded { operation, .. } => operation.takes_body(),
             Self::EditMessages { edits, .. } => {

@@ -35,6 +35,9 @@ pub(crate) fn execute(
             txn, group, mailbox, at,
         )?
         .remove_messages(folder, uid_validity, uids),
+        Operation::RestoreReferences { mailbox, previous } => {
+            crate::references::restore(txn, mailbox, previous)
+        }
         Operation::SetStaff { desk, staff } => crate::references::set_staff(txn, desk, staff),
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ACCOUNTS_LEVEL, Address, Applied, Domain, ListId, MailboxId, Refusal, StoreError, Timestamp,
     accounts::{name_key, read, write},
+    credentials::live,
     directory::DirectoryChange,
     error::Stop,
     keys, records,
@@ -137,6 +138,21 @@ pub(crate) fn set_staff(txn: &mut Txn<'_>, desk: String, staff: Vec<Address>) ->
     update(txn, &Referrer::Desk(desk.clone()), &old, &staff)?;
     write(txn, key, &staff);
     txn.effects.directory.push(DirectoryChange::Staff(desk, staff));
+    Ok(Applied::Done)
+}
+
+/// Applies [`Operation::RestoreReferences`](crate::Operation::RestoreReferences).
+pub(crate) fn restore(txn: &mut Txn<'_>, mailbox: MailboxId, previous: MailboxId) -> Result<Applied, Stop> {
+    let (Some(entry), None) = (live(txn, mailbox)?, live(txn, previous)?) else { return Ok(Applied::Done) };
+    for address in std::iter::once(&entry.record.address).chain(&entry.record.aliases) {
+        let Some(mut history) = history(txn, address)? else { continue };
+        let departed = history.departures.iter_mut().map(|(id, _)| id);
+        let ids = departed.chain(history.bindings.values_mut().flatten()).chain([&mut history.first]);
+        for id in ids.filter(|id| **id == previous) {
+            *id = mailbox;
+        }
+        put_history(txn, history);
+    }
     Ok(Applied::Done)
 }
 

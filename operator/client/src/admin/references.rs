@@ -1,7 +1,7 @@
 //! Calls for references by address. With mailnodes that lack them, no reference has lapsed.
 
 use quorumail_proto::admin::{
-    AddressHolder, DeskAddresses, ListReusedReferencesRequest, ReusedReference,
+    AddressHolder, DeskAddresses, ListReusedReferencesRequest, RestoreReferencesRequest, ReusedReference,
     references_client::ReferencesClient,
 };
 use tonic::{Code, transport::Channel};
@@ -29,6 +29,17 @@ impl AdminClient {
             .any_node(WRITE_DEADLINE, |node, deadline| {
                 let (mut node, request) = (references(node), timed(request.clone(), deadline));
                 async move { node.set_staff(request).await }
+            })
+            .await;
+        if_supported(answer).map(|_| ())
+    }
+
+    /// Gives mailboxes that are restored after their purge the references that they had.
+    pub async fn restore_references(&self, request: RestoreReferencesRequest) -> Result<(), AdminError> {
+        let answer = self
+            .any_node(WRITE_DEADLINE, |node, deadline| {
+                let (mut node, request) = (references(node), timed(request.clone(), deadline));
+                async move { node.restore_references(request).await }
             })
             .await;
         if_supported(answer).map(|_| ())

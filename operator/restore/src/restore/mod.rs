@@ -27,6 +27,7 @@ mod pack_order;
 mod passwords;
 mod quarantine;
 mod queue;
+mod references;
 mod renames;
 mod reports;
 mod retry;
@@ -485,6 +486,7 @@ pub async fn restore(
     )
     .await?;
     mail_settings::restore(admin, &directory.store().directory(), &parts, request, &tally).await?;
+    references::restore(admin, &directory.store().directory(), &parts, request).await?;
     if request.scope == Scope::Cluster {
         tally.add(|restored| {
             restored.dkim_keys.clone_from(&parts.keys);

@@ -217,6 +217,7 @@ oneofs! {
         191 => EditMessages { 1 => mailbox, 2 => edits, 3 => quota },
         192 => RemoveMessages { 1 => mailbox, 2 => folder, 3 => uid_validity, 4 => uids },
         195 => SetStaff { 1 => desk, 2 => staff },
+        196 => RestoreReferences { 1 => mailbox, 2 => previous },
         210 => WithOrigin { 1 => origin, 2 => op },
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },

@@ -195,3 +195,16 @@ fn undoing_a_change_does_not_bring_its_sessions_back() {
         assert_eq!([after.primary != before.primary, after.app_passwords != before.app_passwords], ends);
     }
 }
+
+#[test]
+fn a_purged_mailbox_that_is_restored_has_its_references_again() {
+    let mut office = Office::new();
+    let purged = office.put("", |_| {}).unwrap();
+    office.delete(BOB);
+    office.run(Op::ForgetMailbox(purged));
+    let mailbox = office.put("", |_| {}).unwrap();
+    for previous in [ALICE, MailboxId(99), purged] {
+        office.run(Operation::RestoreReferences { mailbox, previous });
+        assert_eq!(office.grants(BOB), previous == purged);
+    }
+}
