@@ -39,7 +39,7 @@ def world(tmp_path_factory):
         *(mailbox(name, sendingLimits=limit) for name in ["script", "page", "poster"]),
         mailing_list("club", ["poster@example.org", BOB]),
     ]
-    files = {"all.yaml": "\n---\n".join(resources), "leaver.yaml": mailbox("leaver")}
+    files = {"all.yaml": "\n---\n".join(resources)} | {f"{name}.yaml": mailbox(name) for name in ["leaver", "reused"]}
     with Dev(tmp_path_factory.mktemp("unseen"), files, nodes=1) as dev:
         mail.wait_for(lambda: dev.status()["formatLevel"] >= 4, within=60, what="format level 4")
         yield SimpleNamespace(dev=dev, relay=relay, port=controller.port)
@@ -90,6 +90,7 @@ def test_deleting_a_senders_mail_returns_their_incoming_mail(world):
     assert [copies(world, "bob", one) + copies(world, "script", one) for one in own] == [1, 1, 0]
 
 
+@pytest.mark.long
 def test_a_released_post_still_counts_as_its_members(world):
     post = submit(world, "poster", "club@example.org", "alice@example.org", FRIEND)
     assert run(world.dev, "queue", "release", "--sender", "poster@example.org") == "1 changed\n"
@@ -165,6 +166,20 @@ def test_mail_of_a_suspended_or_deleted_account_is_held(world):
 def diagnosis(dev, address):
     command = [BIN / "quorumail", "--dev", dev.directory / "data", "diagnose", address]
     return subprocess.run(command, capture_output=True, text=True, timeout=60).stdout
+
+
+@pytest.mark.long
+def test_the_next_holder_of_an_address_gets_no_mail_that_waited_for_the_previous_one(world):
+    dev, address = world.dev, "reused@example.org"
+    waiting = submit(world, "poster", address, "alice@example.org", FRIEND)
+    dev.write("reused.yaml", "")
+    mail.wait_for(lambda: "deleted" in diagnosis(dev, address), what="the deletion")
+    dev.write("reused.yaml", mailbox("reused", holder="newcomer"))
+    mail.wait_for(lambda: copies(world, "reused", waiting) == 0, what="the new holder's login")
+    run(dev, "queue", "release", "--sender", "poster@example.org")
+    settle(world)
+    assert copies(world, "reused", waiting) == 0
+    assert any(address in str(one) for one in found(dev, "poster", "Return-Path", "<>", node=0))
 
 
 @pytest.mark.long

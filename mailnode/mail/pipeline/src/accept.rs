@@ -176,7 +176,7 @@ impl Pipeline {
             && !wants_success_report(envelope, parameters)
             && !crate::probe::is_submitted(envelope.reverse_path.as_ref(), &mailbox.address)
             && forwarding::of(&directory, mailbox, envelope.reverse_path.as_ref()).is_none()
-            && directory.forwarding(mailbox.id).is_none_or(|forwarding| forwarding.keep_copy)
+            && directory.declared_forwarding(mailbox.id).is_none_or(|forwarding| forwarding.keep_copy)
             && let Some(accepted) = self.deliver_directly(&request, mailbox, &results).await?
         {
             return Ok(accepted);

@@ -537,17 +537,24 @@ impl Queue for DeliveryQueue {
                 return Err(LocalFailure::NoSuchUser);
             }
         };
+        let directory = self.groups.directory();
+        // Mail that was accepted for the previous holder of the address is not for the next one. A catch-all may have it.
+        if directory.vacated_at(&mailbox.address, address).is_some_and(|vacated| entry.arrived < vacated)
+            && directory.owner(address).or_else(|| directory.subaddress_owner(address)).is_some()
+        {
+            return Err(LocalFailure::NoSuchUser);
+        }
         let command = self.lists.delivery(entry, recipient, &mailbox).unwrap_or(command);
         let assessed = Assessed::accepted(reverse_path, &body);
         let decision = self.verdicts.for_mailbox(&self.groups.directory(), &mailbox, &assessed);
         let outbox = Outbox { queue: self, mailbox: &mailbox, entry, body: &body, command };
+        // If all targets have lapsed, the mailbox keeps the message, which is counted.
+        let forwarding = directory.forwarding(mailbox.id).or_else(|| {
+            let keep_copy = directory.declared_forwarding(mailbox.id)?.keep_copy;
+            Some(Arc::new(Forwarding { to: Vec::new(), keep_copy }))
+        });
         // Quarantined mail is forwarded when it is released.
-        match self
-            .groups
-            .directory()
-            .forwarding(mailbox.id)
-            .filter(|_| decision.verdict < Verdict::Quarantine)
-        {
+        match forwarding.filter(|_| decision.verdict < Verdict::Quarantine) {
             Some(forwarding) => self.forward(outbox, &forwarding, address, decision).await,
             None => self.deliver_own_copy(outbox, address, decision, true).await.map(|_| ()),
         }
