@@ -76,6 +76,14 @@ pub(crate) fn put_mailbox(
     let live = old.as_ref().filter(|old| old.purge_at.is_none());
     sharing::put_mailbox(txn, &record, old.as_ref().map(|old| &*old.record), live.is_some())?;
     bind_references(txn, &record, forwarding.as_deref(), old.as_ref())?;
+    // The address from before a rename stays with its account, also for references that were made after the rename.
+    for dropped in
+        live.into_iter().flat_map(|old| &old.record.aliases).filter(|alias| !record.aliases.contains(alias))
+    {
+        if references::former_holders(txn, dropped)?.contains(&id) {
+            references::depart(txn, dropped, id, true, at)?;
+        }
+    }
     claim_addresses(txn, &record, live.map(|old| &*old.record))?;
     txn.remove(keys::text(keys::DELETED, &record.address.key()));
     let applied = Applied::Mailbox { id: record.id, partition: record.partition };

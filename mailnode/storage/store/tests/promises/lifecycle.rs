@@ -166,6 +166,7 @@ fn bindings_outlast_renames_and_a_restart() {
     let mut office = Office::new();
     office.run(Operation::RenameMailbox { from: address(BOB), to: address("robert@a.org") });
     assert!(office.grants(BOB));
+    office.name(&[BOB]);
     office.run(mailbox("robert@a.org", &[]));
     office.put("", |_| {}).unwrap();
     office.run(Operation::RenameDomain { from: "a.org".parse().unwrap(), to: "c.org".parse().unwrap() });
