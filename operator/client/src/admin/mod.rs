@@ -188,6 +188,34 @@ impl AdminClient {
         &self,
         changes: Vec<DirectoryChange>,
     ) -> Result<Vec<DirectoryResult>, AdminError> {
+        let has_holder = |change: &DirectoryChange| matches!(&change.change, Some(admin::directory_change::Change::PutMailbox(put)) if !put.holder.is_empty());
+        if !changes.iter().any(has_holder) || self.supports_holders().await? {
+            return self.send_changes(changes).await;
+        }
+        // An older node would drop the holder, and revive the previous holder's mailbox.
+        let others = changes.iter().filter(|change| !has_holder(change)).cloned().collect();
+        let mut results = self.send_changes(others).await?;
+        for (index, _) in changes.iter().enumerate().filter(|(_, change)| has_holder(change)) {
+            let message =
+                "a mailbox with a holder is created only after every mailnode runs this version".to_owned();
+            let code = admin::directory_result::Code::Unavailable.into();
+            results.insert(index, DirectoryResult { code, message, partition: 0 });
+        }
+        Ok(results)
+    }
+
+    async fn supports_holders(&self) -> Result<bool, AdminError> {
+        /// The format level from which a put reads `holder`.
+        const HOLDER_LEVEL: u32 = 4;
+        let (_, status) = self
+            .any(READ_DEADLINE, |mut node, deadline| async move {
+                node.get_node_status(timed(GetNodeStatusRequest {}, deadline)).await
+            })
+            .await?;
+        Ok(status.level >= HOLDER_LEVEL)
+    }
+
+    async fn send_changes(&self, changes: Vec<DirectoryChange>) -> Result<Vec<DirectoryResult>, AdminError> {
         let wanted = changes.len();
         let request = ApplyDirectoryRequest { changes };
         let (node, answer) = self
