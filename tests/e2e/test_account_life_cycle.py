@@ -59,6 +59,14 @@ def console(tmp_path_factory):
         yield running
 
 
+@pytest.fixture
+def repository(console, tmp_path, monkeypatch):
+    assert console.run("backup", "key", "new", tmp_path / "key").returncode == 0
+    monkeypatch.setenv("QUORUMAIL_BACKUP_KEY_FILE", str(tmp_path / "key"))
+    (tmp_path / "backup").mkdir()
+    return (tmp_path / "backup").as_uri()
+
+
 def exists(console, address):
     return console.run("mailbox", "usage", address).returncode == 0
 
@@ -169,7 +177,7 @@ def test_a_new_person_at_a_deleted_address_inherits_nothing(console):
 
 
 @pytest.mark.long
-def test_the_leaver_s_mail_returns_only_to_the_leaver_s_mailbox(console, tmp_path):
+def test_the_leaver_s_mail_returns_only_to_the_leaver_s_mailbox(console, repository):
     dev, address = console.dev, "twice@example.org"
     original = documents([manifest("Mailbox", "twice", {"address": address})])
 
@@ -179,14 +187,14 @@ def test_the_leaver_s_mail_returns_only_to_the_leaver_s_mailbox(console, tmp_pat
 
     dev.write("twice.yaml", original)
     first, old = password(), send(dev, address)
-    console.json("backup", "now", "--to", tmp_path / "backup")
+    console.json("backup", "now", "--to", repository)
     assert "is in use" in console.run("mailbox", "reuse", address).stderr
     assert "no deleted mailbox" in console.run("mailbox", "reuse", "nobody@example.org").stderr
     dev.write("twice.yaml", "")
     eventually(lambda: not exists(console, address))
     console.json("mailbox", "reuse", address)
     assert password() != first
-    restored = console.run("restore", "--from", tmp_path / "backup", "--mailbox", address)
+    restored = console.run("restore", "--from", repository, "--mailbox", address)
     assert "another spec.holder" in restored.stdout + restored.stderr
     assert not inbox(dev, address, password())
 
@@ -197,7 +205,7 @@ def test_the_leaver_s_mail_returns_only_to_the_leaver_s_mailbox(console, tmp_pat
 
 
 @pytest.mark.long
-def test_a_purged_mailbox_is_a_member_again_once_its_backup_is_restored(console, tmp_path):
+def test_a_purged_mailbox_is_a_member_again_once_its_backup_is_restored(console, repository):
     dev, address = console.dev, "purged@example.org"
 
     def is_member():
@@ -206,11 +214,26 @@ def test_a_purged_mailbox_is_a_member_again_once_its_backup_is_restored(console,
     dev.write("purged.yaml", account("purged", deletionPolicy="Delete"))
     console.apply(members(ALICE, LEAVER, address))
     eventually(lambda: exists(console, address) and is_member())
-    console.json("backup", "now", "--to", tmp_path)
+    console.json("backup", "now", "--to", repository)
     console.login(ADMIN).post(f"/mailboxes/{address}/delete", {"confirmed": address})
     eventually(lambda: not exists(console, address) and address not in str(console.json("mailbox", "deleted")))
     dev.write("purged.yaml", account("purged"))
     eventually(lambda: exists(console, address))
     assert not is_member()
-    console.json("restore", "--from", tmp_path, "--mailbox", address)
+    console.json("restore", "--from", repository, "--mailbox", address, "--in-place")
     assert is_member()
+
+
+@pytest.mark.long
+def test_a_rebuilt_cluster_does_not_grant_again_what_had_ended(tmp_path, repository):
+    with cluster(tmp_path / "lost", 1) as lost:
+        lost.login(ADMIN).post(f"/mailboxes/{LEAVER}/delete", {"confirmed": LEAVER})
+        eventually(lambda: not exists(lost, LEAVER))
+        # The desk has registered its staff once its background work has run.
+        eventually(lambda: "Example Support" in signed_in(lost.dev, BOB).get("/account/tickets").visible)
+        lost.json("backup", "now", "--to", repository)
+    with cluster(tmp_path / "rebuilt", 1) as rebuilt:
+        rebuilt.json("restore", "--from", repository, "--all")
+        assert LEAVER not in str(rebuilt.json("list", "members", LIST))
+        assert jmap.connect(rebuilt.dev, LEAVER).account_of(ALICE) is None
+        assert rebuilt.visitor().log_in(LEAVER).status == 403

@@ -6,12 +6,15 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_message::Address;
 use quorumail_proto::admin::{
-    AddressHolder, DeskAddresses, GetHoldersResponse, ListReusedReferencesRequest,
+    AddressHolder, DeskAddresses, GetHoldersResponse, LapsedReference, ListReusedReferencesRequest,
     ListReusedReferencesResponse, RestoreReferencesRequest, RestoreReferencesResponse, ReusedReference,
     SetStaffResponse,
+    lapsed_reference::Setting,
     references_server::{References, ReferencesServer},
 };
-use quorumail_store::{ACCOUNTS_LEVEL, Directory, MailboxId, Operation, Referrer};
+use quorumail_store::{
+    ACCOUNTS_LEVEL, DeclaredSetting, Directory, MailboxId, Operation, Referrer, Timestamp,
+};
 use tonic::{Request, Response, Status};
 
 use crate::{TIMEOUT, failed, parse_address, unreadable};
@@ -62,22 +65,17 @@ impl References for ReferenceService {
         request: Request<RestoreReferencesRequest>,
     ) -> Result<Response<RestoreReferencesResponse>, Status> {
         self.groups.directory_is_current().await.map_err(unreadable)?;
-        let (directory, RestoreReferencesRequest { founding, ids }) =
+        let (directory, RestoreReferencesRequest { founding, ids, lapsed }) =
             (self.groups.directory(), request.into_inner());
         let is_own = directory.founding().is_some_and(|own| founding == own.0.to_be_bytes());
-        for (address, id) in ids {
-            if is_own
-                && let Some(record) = directory.login(&parse_address(&address)?)
-                && record.id.0 != id
-                && directory.vacated_at(&record.address, &record.address).is_some()
-            {
-                let operation = Operation::RestoreReferences { mailbox: record.id, previous: MailboxId(id) };
-                let command = groups::random_command();
-                self.groups
-                    .execute(DIRECTORY, command, operation, Bytes::new(), TIMEOUT)
-                    .await
-                    .map_err(failed)?;
-            }
+        let operations: Vec<Operation> = if is_own {
+            ids.iter().filter_map(|(address, id)| rebinding(&directory, address, MailboxId(*id))).collect()
+        } else {
+            lapsed.iter().filter_map(|reference| lapsing(&directory, reference)).collect()
+        };
+        for operation in operations {
+            let id = groups::random_command();
+            self.groups.execute(DIRECTORY, id, operation, Bytes::new(), TIMEOUT).await.map_err(failed)?;
         }
         Ok(Response::new(RestoreReferencesResponse {}))
     }
@@ -98,6 +96,28 @@ impl References for ReferenceService {
         });
         Ok(Response::new(ListReusedReferencesResponse { references: references.collect() }))
     }
+}
+
+fn rebinding(directory: &Directory, address: &str, previous: MailboxId) -> Option<Operation> {
+    let record = directory.login(&address.parse().ok()?)?;
+    let has_predecessor =
+        record.id != previous && directory.vacated_at(&record.address, &record.address).is_some();
+    has_predecessor.then_some(Operation::RestoreReferences { mailbox: record.id, previous })
+}
+
+/// `None` if this cluster does not have the mailbox or list.
+fn lapsing(directory: &Directory, reference: &LapsedReference) -> Option<Operation> {
+    let owner = reference.owner.parse::<Address>().ok();
+    let mailbox = owner.as_ref().and_then(|owner| directory.mailbox_named(owner)).map(|record| record.id);
+    let setting = match reference.setting() {
+        Setting::SendAs => DeclaredSetting::SendAs(mailbox?),
+        Setting::Forwarding => DeclaredSetting::Forwarding(mailbox?),
+        Setting::Shares => DeclaredSetting::Shares(mailbox?),
+        Setting::Members => DeclaredSetting::Members(directory.list_named(&owner?)?.id),
+        Setting::Staff => DeclaredSetting::Staff(reference.owner.clone()),
+    };
+    let address = reference.address.parse().ok()?;
+    Some(Operation::LapseReference { setting, address, vacated: Timestamp(reference.vacated_at) })
 }
 
 fn holder(directory: &Directory, desk: &Referrer, from: &Address, text: String) -> AddressHolder {

@@ -79,7 +79,7 @@ pub use moves::{
     Residence, ResidenceState,
 };
 pub use op::{FolderSource, MessageKey, Op, RestorePlace, StagedMessage, UploadedMessage};
-pub use operation::{Operation, Proposal};
+pub use operation::{DeclaredSetting, Operation, Proposal};
 pub use outcome::{Applied, OUTCOME_FORMAT, Outcome, Refusal, RestoredAs, decode_outcome, encode_outcome};
 pub use quarantine::{
     MAX_QUARANTINE_BATCH, MAX_QUARANTINED_BYTES, MAX_QUARANTINED_MESSAGES, QuarantineChange, QuarantineKey,

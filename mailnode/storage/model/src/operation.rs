@@ -73,6 +73,15 @@ pub enum Operation {
         /// Its id in the backup. Nothing changes if that account is live.
         previous: MailboxId,
     },
+    /// Ends a reference that had lapsed in the cluster whose backup is restored. It may be declared only later.
+    LapseReference {
+        /// What names the address.
+        setting: DeclaredSetting,
+        /// The address.
+        address: crate::Address,
+        /// When its previous holder left it.
+        vacated: Timestamp,
+    },
     /// Records which addresses have a role at a support desk, so that each role stays with its account.
     SetStaff {
         /// A name that identifies the desk.
@@ -124,6 +133,22 @@ pub enum Operation {
     },
 }
 
+/// A field of a resource that names accounts by address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeclaredSetting {
+    /// The `sendAs` of a mailbox.
+    SendAs(MailboxId),
+    /// The forwarding of a mailbox.
+    Forwarding(MailboxId),
+    /// The shares of a mailbox.
+    Shares(MailboxId),
+    /// The members of a list.
+    Members(crate::ListId),
+    /// The staff and approvers of the desk with this name.
+    Staff(String),
+}
+
 impl Operation {
     /// The mailbox whose keys it changes in a partition. Such an operation follows the mailbox when it moves.
     pub fn mailbox(&self) -> Option<MailboxId> {
@@ -134,7 +159,10 @@ impl Operation {
                 Some(*mailbox)
             }
             Self::Base(op) => op.mailbox(),
-            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => None,
+            Self::SealTotp { .. }
+            | Self::SetStaff { .. }
+            | Self::LapseReference { .. }
+            | Self::RestoreReferences { .. } => None,
             Self::Guarded { operation, .. } => operation.mailbox(),
             Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
@@ -149,7 +177,10 @@ impl Operation {
             }
             Self::Base(op) => op.uploads(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
-            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => Vec::new(),
+            Self::SealTotp { .. }
+            | Self::SetStaff { .. }
+            | Self::LapseReference { .. }
+            | Self::RestoreReferences { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
             Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
@@ -164,7 +195,10 @@ impl Operation {
             }
             Self::Base(op) => op.is_directory(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
-            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => true,
+            Self::SealTotp { .. }
+            | Self::SetStaff { .. }
+            | Self::LapseReference { .. }
+            | Self::RestoreReferences { .. } => true,
             Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
         }
@@ -173,7 +207,10 @@ impl Operation {
     /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
     pub fn takes_body(&self) -> bool {
         match self {
-            Self::SealTotp { .. } | Self::SetStaff { .. } | Self::RestoreReferences { .. } => false,
+            Self::SealTotp { .. }
+            | Self::SetStaff { .. }
+            | Self::LapseReference { .. }
+            | Self::RestoreReferences { .. } => false,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => false,
             Self::Guarded { operation, .. } => operation.takes_body(),
             Self::EditMessages { edits, .. } => {

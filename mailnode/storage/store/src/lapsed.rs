@@ -68,12 +68,31 @@ impl Directory {
     /// The [reused](Self::is_reused) addresses that mailboxes and lists declare: the setting, the address of its mailbox
     /// or list, and the address that it names. Reads the whole directory.
     pub fn reused_references(&self) -> Vec<(Referrer, Address, Address)> {
+        let mut found = self.lapsed_references();
+        found.retain(|(referrer, from, address)| self.is_reused(referrer, from, address));
+        found
+    }
+
+    /// The staff and approvers whose role has lapsed, each with the name of its desk.
+    pub fn lapsed_staff(&self) -> Vec<(String, Address)> {
+        let mut found = Vec::new();
+        for (desk, staff) in self.reference_index(|index| index.staff.clone()) {
+            let referrer = Referrer::Desk(desk.clone());
+            for address in staff.into_iter().filter(|address| self.has_lapsed(&referrer, address, address)) {
+                found.push((desk.clone(), address));
+            }
+        }
+        found
+    }
+
+    /// As [`Self::reused_references`], with the addresses that no account has now.
+    pub fn lapsed_references(&self) -> Vec<(Referrer, Address, Address)> {
         let mut found = Vec::new();
         if self.reference_index(|index| index.histories.is_empty()) {
             return found;
         }
         let mut check = |referrer: Referrer, from: &Address, address: &Address| {
-            if self.is_reused(&referrer, from, address) {
+            if self.has_lapsed(&referrer, from, address) {
                 found.push((referrer, from.clone(), address.clone()));
             }
         };

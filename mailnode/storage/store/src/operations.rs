@@ -38,6 +38,9 @@ pub(crate) fn execute(
         Operation::RestoreReferences { mailbox, previous } => {
             crate::references::restore(txn, mailbox, previous)
         }
+        Operation::LapseReference { setting, address, vacated } => {
+            crate::references::lapse(txn, setting, &address, vacated)
+        }
         Operation::SetStaff { desk, staff } => crate::references::set_staff(txn, desk, staff),
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {

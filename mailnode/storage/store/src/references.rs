@@ -13,15 +13,18 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ACCOUNTS_LEVEL, Address, Applied, Domain, ListId, MailboxId, Refusal, StoreError, Timestamp,
-    accounts::{name_key, read, write},
+    ACCOUNTS_LEVEL, Address, Applied, DeclaredSetting, Domain, ListId, MailboxId, Refusal, StoreError,
+    Timestamp,
+    accounts::{address_key, name_key, read, write},
     credentials::live,
     directory::DirectoryChange,
     error::Stop,
-    keys, records,
+    keys, records, sharing,
     txn::{Txn, View},
 };
 
+/// Stands for an account of the cluster that a backup came from. No mailbox has this id.
+pub(crate) const FOREIGN: MailboxId = MailboxId(0);
 /// Former holders that an address remembers. Earlier ones cannot be revived.
 const MAX_DEPARTURES: usize = 64;
 /// Staff members and approvers of one desk.
@@ -111,7 +114,8 @@ pub(crate) fn update<'a>(
     let mut removed = histories(txn, old.difference(&new).copied())?;
     for (address, mut history) in histories(txn, new.difference(&old).copied())? {
         // Another spelling of the same address, as after the rename of its domain, is not a new reference.
-        if removed.remove(&address).is_none() {
+        // Nor is one that a restore has ended before its resource was applied.
+        if removed.remove(&address).is_none() && history.bindings.get(referrer) != Some(&Some(FOREIGN)) {
             history.bindings.insert(referrer.clone(), None);
             put_history(txn, history);
         }
@@ -153,6 +157,38 @@ pub(crate) fn restore(txn: &mut Txn<'_>, mailbox: MailboxId, previous: MailboxId
         }
         put_history(txn, history);
     }
+    Ok(Applied::Done)
+}
+
+/// Applies [`Operation::LapseReference`](crate::Operation::LapseReference).
+pub(crate) fn lapse(
+    txn: &mut Txn<'_>,
+    setting: DeclaredSetting,
+    address: &Address,
+    vacated: Timestamp,
+) -> Result<Applied, Stop> {
+    let Some(domain) = read::<Domain>(txn, &name_key(address.domain()))? else { return Ok(Applied::Done) };
+    let address = address.at(&domain);
+    let referrer = match setting {
+        DeclaredSetting::SendAs(mailbox) => Referrer::SendAs(mailbox),
+        DeclaredSetting::Forwarding(mailbox) => Referrer::Forwarding(mailbox),
+        DeclaredSetting::Members(list) => Referrer::List(list),
+        DeclaredSetting::Staff(desk) if desk.len() <= MAX_DESK_BYTES => Referrer::Desk(desk),
+        DeclaredSetting::Shares(owner) => return sharing::lapse(txn, owner, &address.key()),
+        _ => return Err(Refusal::Invalid("the setting is not valid".to_owned()).into()),
+    };
+    let first = read::<MailboxId>(txn, &address_key(&address.key()))?.unwrap_or(FOREIGN);
+    let stored = history(txn, &address)?;
+    let mut history = stored.unwrap_or_else(|| History {
+        address,
+        first,
+        was_alias: false,
+        departures: vec![(FOREIGN, vacated)],
+        bindings: BTreeMap::new(),
+    });
+    // A repeated restore does not end what was granted again in between.
+    history.bindings.entry(referrer).or_insert(Some(FOREIGN));
+    put_history(txn, history);
     Ok(Applied::Done)
 }
 

@@ -144,6 +144,14 @@ pub(crate) fn rebind(txn: &mut Txn<'_>, owner: &MailboxRecord, from: &str, to: &
     Ok(())
 }
 
+/// Ends the shares of `owner` for an address, if it has any.
+pub(crate) fn lapse(txn: &mut Txn<'_>, owner: MailboxId, address: &str) -> Result<Applied, Stop> {
+    if txn.get(&binding_key(owner, address))?.is_some() {
+        bind(txn, owner, address, Some(crate::references::FOREIGN));
+    }
+    Ok(Applied::Done)
+}
+
 /// Removes the grants on a mailbox that is forgotten.
 pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: &MailboxRecord) -> Result<(), Stop> {
     for address in named_grantees(mailbox) {

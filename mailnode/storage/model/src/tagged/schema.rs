@@ -15,14 +15,14 @@ use super::{
 use crate::queue_origin::{OriginField, OriginKind, QueueOrigin};
 use crate::{
     AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BodyId, BrowserSession, Command,
-    CommandError, CommandId, ContentHash, DkimAlgorithm, DkimKey, DomainRecord, FilterPolicy, Flag, FolderId,
-    FolderSource, Forwarding, Founding, ListId, ListMember, ListPost, ListRecord, ListRole, ListSecret,
-    LoginHistory, MailSettings, MailboxId, MailboxRecord, MessageEdit, MessageKey, ModSeq, MoveChange,
-    MoveId, MovePhase, MoveRecord, MoveStep, MovedRecord, Op, Operation, PartitionId, PasswordChange,
-    PasswordOverride, Permissions, PostState, Posting, Precondition, Proposal, QuarantineChange,
-    QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId, QueueRecipient,
-    Quota, RecordCommit, RecordCondition, RecordWrite, ReplyLink, RestorePlace, Retention, Rights,
-    SecretHash, SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl,
+    CommandError, CommandId, ContentHash, DeclaredSetting, DkimAlgorithm, DkimKey, DomainRecord,
+    FilterPolicy, Flag, FolderId, FolderSource, Forwarding, Founding, ListId, ListMember, ListPost,
+    ListRecord, ListRole, ListSecret, LoginHistory, MailSettings, MailboxId, MailboxRecord, MessageEdit,
+    MessageKey, ModSeq, MoveChange, MoveId, MovePhase, MoveRecord, MoveStep, MovedRecord, Op, Operation,
+    PartitionId, PasswordChange, PasswordOverride, Permissions, PostState, Posting, Precondition, Proposal,
+    QuarantineChange, QuarantineKey, QuarantineReason, QuarantinedMessage, QueueClass, QueueEntry, QueueId,
+    QueueRecipient, Quota, RecordCommit, RecordCondition, RecordWrite, ReplyLink, RestorePlace, Retention,
+    Rights, SecretHash, SecurityChange, Share, SharedBody, SpecialUse, StagedMessage, StoreFlags, StoredAcl,
     StoredKeys, StoredMailbox, StoredReport, StoredRetiredList, StoredSessions, StsMode, SubscriberChange,
     Subscription, Timestamp, Totp, Uid, UidRange, UidValidity, UploadId, UploadedMessage,
 };
@@ -210,6 +210,13 @@ oneofs! {
         3 => Flag { 1 => folder, 2 => uids, 3 => add, 4 => remove },
         4 => Remove { 1 => folder, 2 => uids },
     }
+    DeclaredSetting {
+        1 => SendAs(mailbox),
+        2 => Forwarding(mailbox),
+        3 => Shares(mailbox),
+        4 => Members(list),
+        5 => Staff(desk),
+    }
     Operation {
         1 => Base(op),
         2 => WithUpload { 1 => upload, 2 => chunks, 3 => operation },
@@ -218,6 +225,7 @@ oneofs! {
         192 => RemoveMessages { 1 => mailbox, 2 => folder, 3 => uid_validity, 4 => uids },
         195 => SetStaff { 1 => desk, 2 => staff },
         196 => RestoreReferences { 1 => mailbox, 2 => previous },
+        197 => LapseReference { 1 => setting, 2 => address, 3 => vacated },
         210 => WithOrigin { 1 => origin, 2 => op },
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },

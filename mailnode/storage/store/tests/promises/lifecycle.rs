@@ -209,3 +209,23 @@ fn a_purged_mailbox_that_is_restored_has_its_references_again() {
         assert_eq!(office.grants(BOB), previous == purged);
     }
 }
+
+#[test]
+fn a_reference_that_had_lapsed_in_a_backup_stays_so_until_it_is_granted_again() {
+    let mut office = Office::new();
+    let list = office.node.store.directory().lists()[0].id;
+    for is_granted_again in [false, true] {
+        for setting in [
+            DeclaredSetting::SendAs(ALICE),
+            DeclaredSetting::Forwarding(ALICE),
+            DeclaredSetting::Members(list),
+            DeclaredSetting::Staff("desk".to_owned()),
+        ] {
+            office.run(Operation::LapseReference { setting, address: address(BOB), vacated: Timestamp(1) });
+        }
+        office.name(&[BOB]);
+        assert_eq!(office.grants(BOB), is_granted_again);
+        office.name(&["x@elsewhere.org"]);
+        office.name(&[BOB]);
+    }
+}
