@@ -1075,7 +1075,7 @@ spec:
               address:
                 description: |-
                   The address in lower case, which is also the login name. Its domain must be a MailDomain of the same cluster.
-                  Cannot be changed.
+                  To change it, list the old one in `previousAddresses`.
                 maxLength: 318
                 minLength: 3
                 type: string
@@ -1085,9 +1085,6 @@ spec:
                   rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                     && self.indexOf('@') <= 64 && self.size() - self.indexOf('@')
                     <= 254
-                - message: 'address cannot be changed: create a new Mailbox, or add
-                    an alias'
-                  rule: self == oldSelf
               aliases:
                 description: Additional lower-case addresses, in domains of the same
                   cluster, that deliver to this mailbox.
@@ -1167,7 +1164,7 @@ spec:
                 default: Retain
                 description: |-
                   What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
-                  with the same address in that time recovers it. Delete: it is purged immediately.
+                  with the same address and holder in that time recovers it. Delete: it is purged immediately.
                 enum:
                 - Retain
                 - Delete
@@ -1234,8 +1231,8 @@ spec:
                 type: object
               forwarding:
                 description: |-
-                  Forwards incoming mail to other addresses. Bounces (DSNs) and forged mail are not forwarded and stay in this
-                  mailbox.
+                  Forwards incoming mail to other addresses. Bounces (DSNs), spam and possibly forged mail never leave the
+                  cluster: without `keepCopy`, local targets get them, and other targets get a notice that they wait here.
                 nullable: true
                 properties:
                   keepCopy:
@@ -1274,6 +1271,15 @@ spec:
                 x-kubernetes-validations:
                 - message: must be a duration such as 90s, 1h30m or 5d
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+              holder:
+                description: |-
+                  Set this to a new value, such as an employee number, when you give the address of a deleted Mailbox to another
+                  person. The mailbox then starts empty and inherits nothing. Cannot be changed.
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                pattern: ^[ -~]+$
+                type: string
               identity:
                 description: Facts that the support desk checks a caller against before
                   it resets the password.
@@ -1328,7 +1334,8 @@ spec:
                 properties:
                   login:
                     default: true
-                    description: Allow logging in to read mail.
+                    description: Allow logging in to read mail, and to the console.
+                      Submission depends only on `send`.
                     type: boolean
                   receive:
                     default: true
@@ -1356,6 +1363,21 @@ spec:
                       rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
                         && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
                 type: object
+              previousAddresses:
+                description: |-
+                  Earlier addresses of this account, oldest first. If the account still has one of them, it is renamed to
+                  `address` and keeps its mail, settings and rights. They are aliases for as long as they are listed.
+                items:
+                  maxLength: 318
+                  minLength: 3
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-validations:
+                - message: every previous address must be local-part@domain in lower
+                    case and ASCII, as in alice@example.org
+                  rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                    && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
               quota:
                 description: Quota of the mailbox. Defaults to the MailDomain's `defaultQuota`;
                   `{}` means unlimited.
@@ -1429,7 +1451,7 @@ spec:
                 type: object
               sendingLimits:
                 description: Overrides the MailCluster's `smtp.sendingLimits`; `{}`
-                  means unlimited.
+                  means unlimited. A tenant can only lower the limit.
                 nullable: true
                 properties:
                   recipientsPerHour:
@@ -1565,8 +1587,20 @@ spec:
                 it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef == oldSelf.clusterRef)
+            - message: 'address cannot be changed: create a new Mailbox, or add an
+                alias; to rename it, list the old address in previousAddresses'
+              rule: self.address == oldSelf.address || (has(self.previousAddresses)
+                && oldSelf.address in self.previousAddresses) || (has(oldSelf.previousAddresses)
+                && self.address in oldSelf.previousAddresses)
+            - message: 'the current address cannot be a previous one: remove it from
+                previousAddresses'
+              rule: '!has(self.previousAddresses) || !(self.address in self.previousAddresses)'
             - message: 'an address cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.address in self.aliases)'
+            - message: 'holder cannot be changed: delete the Mailbox and create one
+                for the new person'
+              rule: has(self.holder) == has(oldSelf.holder) && (!has(self.holder)
+                || self.holder == oldSelf.holder)
             - message: 'a mailbox cannot forward to itself: remove its address from
                 forwarding.to, and set forwarding.keepCopy to keep its mail'
               rule: '!has(self.forwarding) || !(self.address in self.forwarding.to)'
@@ -1582,6 +1616,8 @@ spec:
                   mailbox or a change of its rights lacks the approval that a SupportDesk requires.
                   NearQuota: more than 90 % of the quota is used. Degraded: present
                   while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
+                  ServedAs: its message is the address in force; present while a rename makes that differ from
+                  the spec.
                 items:
                   properties:
                     lastTransitionTime:
@@ -2954,6 +2990,20 @@ spec:
                         remove implicitTls for a relay without TLS
                       rule: '!has(self.implicitTls) || !self.implicitTls || self.tls
                         != ''None'''
+                  relayBounceSender:
+                    description: |-
+                      Envelope sender of bounces and automatic replies that go through a relay, for relays that refuse the empty
+                      sender (`MAIL FROM:<>`). Use a mailbox that neither forwards nor replies. A change triggers a rolling restart.
+                    maxLength: 254
+                    minLength: 3
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: smtp.relayBounceSender must be an address in lower
+                        case, as in bounces@example.org
+                      rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                        && self.indexOf('@') <= 64 && self.size() - self.indexOf('@')
+                        <= 254
                   relays:
                     description: |-
                       Relays for particular recipient domains. They take precedence over `relay` and over MX records, but not over
@@ -3935,7 +3985,8 @@ spec:
                         <= 254
                 type: object
               domain:
-                description: The domain, in lower case. Cannot be changed.
+                description: The domain, in lower case. To change it, list the old
+                  one in `previousDomains`.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -3943,9 +3994,6 @@ spec:
                 - message: domain must be a host name in lower case, as in example.org,
                     or xn--bcher-kva.example for bücher.example
                   rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
-                - message: 'domain cannot be changed: create a MailDomain for the
-                    other domain'
-                  rule: self == oldSelf
               filters:
                 description: Spam thresholds and sender lists for the domain's mailboxes
                   and mailing lists.
@@ -4017,6 +4065,20 @@ spec:
                     - Enforce
                     type: string
                 type: object
+              previousDomains:
+                description: |-
+                  Earlier names of this domain. If it still has one of them, it is renamed to `domain` with all its mailboxes and
+                  lists, whose resources may use either name. They are alias domains for as long as they are listed or used.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-validations:
+                - message: every previous domain must be a host name in lower case,
+                    as in example.com
+                  rule: self.all(a, a.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
               spf:
                 default:
                   others: SoftFail
@@ -4086,6 +4148,14 @@ spec:
                 it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef == oldSelf.clusterRef)
+            - message: 'domain cannot be changed: create a MailDomain for the other
+                domain; to rename it, list the old domain in previousDomains'
+              rule: self.domain == oldSelf.domain || (has(self.previousDomains) &&
+                oldSelf.domain in self.previousDomains) || (has(oldSelf.previousDomains)
+                && self.domain in oldSelf.previousDomains)
+            - message: 'the current domain cannot be a previous one: remove it from
+                previousDomains'
+              rule: '!has(self.previousDomains) || !(self.domain in self.previousDomains)'
             - message: 'a domain cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.domain in self.aliases)'
           status:
@@ -4102,6 +4172,8 @@ spec:
                   `catchAll` is not a mailbox. Paused: reconciliation is paused by annotation. Contested: present while another
                   namespace also claims the domain or one of its aliases; this MailDomain keeps it. OwnershipVerified: present for
                   tenants; the domain and its aliases are in the MailCluster's `allowedDomains` or verified in DNS.
+                  ServedAs: its message is the domain in force; present for tenants, and while a rename makes that differ from
+                  the spec.
                 items:
                   properties:
                     lastTransitionTime:

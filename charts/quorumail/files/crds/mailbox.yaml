@@ -68,15 +68,13 @@ spec:
               address:
                 description: |-
                   The address in lower case, which is also the login name. Its domain must be a MailDomain of the same cluster.
-                  Cannot be changed.
+                  To change it, list the old one in `previousAddresses`.
                 maxLength: 318
                 minLength: 3
                 type: string
                 x-kubernetes-validations:
                 - message: address must be local-part@domain in lower case and ASCII, as in alice@example.org, with an international domain as xn--bcher-kva.example
                   rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
-                - message: 'address cannot be changed: create a new Mailbox, or add an alias'
-                  rule: self == oldSelf
               aliases:
                 description: Additional lower-case addresses, in domains of the same cluster, that deliver to this mailbox.
                 items:
@@ -148,7 +146,7 @@ spec:
                 default: Retain
                 description: |-
                   What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
-                  with the same address in that time recovers it. Delete: it is purged immediately.
+                  with the same address and holder in that time recovers it. Delete: it is purged immediately.
                 enum:
                 - Retain
                 - Delete
@@ -211,8 +209,8 @@ spec:
                 type: object
               forwarding:
                 description: |-
-                  Forwards incoming mail to other addresses. Bounces (DSNs) and forged mail are not forwarded and stay in this
-                  mailbox.
+                  Forwards incoming mail to other addresses. Bounces (DSNs), spam and possibly forged mail never leave the
+                  cluster: without `keepCopy`, local targets get them, and other targets get a notice that they wait here.
                 nullable: true
                 properties:
                   keepCopy:
@@ -245,6 +243,15 @@ spec:
                 x-kubernetes-validations:
                 - message: must be a duration such as 90s, 1h30m or 5d
                   rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+              holder:
+                description: |-
+                  Set this to a new value, such as an employee number, when you give the address of a deleted Mailbox to another
+                  person. The mailbox then starts empty and inherits nothing. Cannot be changed.
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                pattern: ^[ -~]+$
+                type: string
               identity:
                 description: Facts that the support desk checks a caller against before it resets the password.
                 nullable: true
@@ -296,7 +303,7 @@ spec:
                 properties:
                   login:
                     default: true
-                    description: Allow logging in to read mail.
+                    description: Allow logging in to read mail, and to the console. Submission depends only on `send`.
                     type: boolean
                   receive:
                     default: true
@@ -321,6 +328,19 @@ spec:
                     - message: every address of permissions.sendAs must be local-part@domain in lower case and ASCII, as in sales@example.org, or *@example.org for a whole domain
                       rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
                 type: object
+              previousAddresses:
+                description: |-
+                  Earlier addresses of this account, oldest first. If the account still has one of them, it is renamed to
+                  `address` and keeps its mail, settings and rights. They are aliases for as long as they are listed.
+                items:
+                  maxLength: 318
+                  minLength: 3
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-validations:
+                - message: every previous address must be local-part@domain in lower case and ASCII, as in alice@example.org
+                  rule: self.all(a, a.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && a.indexOf('@') <= 64 && a.size() - a.indexOf('@') <= 254)
               quota:
                 description: Quota of the mailbox. Defaults to the MailDomain's `defaultQuota`; `{}` means unlimited.
                 nullable: true
@@ -385,7 +405,7 @@ spec:
                       rule: self.matches('[1-9]')
                 type: object
               sendingLimits:
-                description: Overrides the MailCluster's `smtp.sendingLimits`; `{}` means unlimited.
+                description: Overrides the MailCluster's `smtp.sendingLimits`; `{}` means unlimited. A tenant can only lower the limit.
                 nullable: true
                 properties:
                   recipientsPerHour:
@@ -505,8 +525,14 @@ spec:
             x-kubernetes-validations:
             - message: 'clusterRef cannot be changed: delete the Mailbox and recreate it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
+            - message: 'address cannot be changed: create a new Mailbox, or add an alias; to rename it, list the old address in previousAddresses'
+              rule: self.address == oldSelf.address || (has(self.previousAddresses) && oldSelf.address in self.previousAddresses) || (has(oldSelf.previousAddresses) && self.address in oldSelf.previousAddresses)
+            - message: 'the current address cannot be a previous one: remove it from previousAddresses'
+              rule: '!has(self.previousAddresses) || !(self.address in self.previousAddresses)'
             - message: 'an address cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.address in self.aliases)'
+            - message: 'holder cannot be changed: delete the Mailbox and create one for the new person'
+              rule: has(self.holder) == has(oldSelf.holder) && (!has(self.holder) || self.holder == oldSelf.holder)
             - message: 'a mailbox cannot forward to itself: remove its address from forwarding.to, and set forwarding.keepCopy to keep its mail'
               rule: '!has(self.forwarding) || !(self.address in self.forwarding.to)'
           status:
@@ -521,6 +547,8 @@ spec:
                   mailbox or a change of its rights lacks the approval that a SupportDesk requires.
                   NearQuota: more than 90 % of the quota is used. Degraded: present
                   while `forwarding` names a local address that does not exist. Paused: reconciliation is paused by annotation.
+                  ServedAs: its message is the address in force; present while a rename makes that differ from
+                  the spec.
                 items:
                   properties:
                     lastTransitionTime:

@@ -1171,6 +1171,17 @@ spec:
                       rule: '!has(self.secretRef) || self.tls != ''None'''
                     - message: smtp.relay.implicitTls needs tls Opportunistic or Required; remove implicitTls for a relay without TLS
                       rule: '!has(self.implicitTls) || !self.implicitTls || self.tls != ''None'''
+                  relayBounceSender:
+                    description: |-
+                      Envelope sender of bounces and automatic replies that go through a relay, for relays that refuse the empty
+                      sender (`MAIL FROM:<>`). Use a mailbox that neither forwards nor replies. A change triggers a rolling restart.
+                    maxLength: 254
+                    minLength: 3
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: smtp.relayBounceSender must be an address in lower case, as in bounces@example.org
+                      rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
                   relays:
                     description: |-
                       Relays for particular recipient domains. They take precedence over `relay` and over MX records, but not over

@@ -249,15 +249,13 @@ spec:
                       rule: self.matches('^[a-z0-9!#$%&\'*+/=?^_`{|}~-]+(\\.[a-z0-9!#$%&\'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$') && self.indexOf('@') <= 64 && self.size() - self.indexOf('@') <= 254
                 type: object
               domain:
-                description: The domain, in lower case. Cannot be changed.
+                description: The domain, in lower case. To change it, list the old one in `previousDomains`.
                 maxLength: 253
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: domain must be a host name in lower case, as in example.org, or xn--bcher-kva.example for bücher.example
                   rule: self.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
-                - message: 'domain cannot be changed: create a MailDomain for the other domain'
-                  rule: self == oldSelf
               filters:
                 description: Spam thresholds and sender lists for the domain's mailboxes and mailing lists.
                 nullable: true
@@ -325,6 +323,19 @@ spec:
                     - Enforce
                     type: string
                 type: object
+              previousDomains:
+                description: |-
+                  Earlier names of this domain. If it still has one of them, it is renamed to `domain` with all its mailboxes and
+                  lists, whose resources may use either name. They are alias domains for as long as they are listed or used.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-validations:
+                - message: every previous domain must be a host name in lower case, as in example.com
+                  rule: self.all(a, a.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
               spf:
                 default:
                   others: SoftFail
@@ -384,6 +395,10 @@ spec:
             x-kubernetes-validations:
             - message: 'clusterRef cannot be changed: delete the MailDomain and recreate it for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
+            - message: 'domain cannot be changed: create a MailDomain for the other domain; to rename it, list the old domain in previousDomains'
+              rule: self.domain == oldSelf.domain || (has(self.previousDomains) && oldSelf.domain in self.previousDomains) || (has(oldSelf.previousDomains) && self.domain in oldSelf.previousDomains)
+            - message: 'the current domain cannot be a previous one: remove it from previousDomains'
+              rule: '!has(self.previousDomains) || !(self.domain in self.previousDomains)'
             - message: 'a domain cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.domain in self.aliases)'
           status:
@@ -400,6 +415,8 @@ spec:
                   `catchAll` is not a mailbox. Paused: reconciliation is paused by annotation. Contested: present while another
                   namespace also claims the domain or one of its aliases; this MailDomain keeps it. OwnershipVerified: present for
                   tenants; the domain and its aliases are in the MailCluster's `allowedDomains` or verified in DNS.
+                  ServedAs: its message is the domain in force; present for tenants, and while a rename makes that differ from
+                  the spec.
                 items:
                   properties:
                     lastTransitionTime:
