@@ -226,12 +226,12 @@ oneofs! {
         195 => SetStaff { 1 => desk, 2 => staff },
         196 => RestoreReferences { 1 => mailbox, 2 => previous },
         197 => LapseReference { 1 => setting, 2 => address, 3 => vacated },
+        205 => RenameMailbox { 1 => from, 2 => to },
+        206 => RenameDomain { 1 => from, 2 => to },
         210 => WithOrigin { 1 => origin, 2 => op },
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },
         229 => SealTotp { 1 => mailbox, 2 => after, 3 => replaces, 4 => placeholder, 5 => sealed },
-        205 => RenameMailbox { 1 => from, 2 => to },
-        206 => RenameDomain { 1 => from, 2 => to },
     }
     Op {
         1 => PutDomain(record),
