@@ -152,12 +152,7 @@ impl Applier {
         let mut total = Outcome::default();
         for _ in 0..MAX_ROUNDS {
             let (in_force, mut pending) = renames::resolve(&self.client, resources).await?;
-            let renamed = renames::carry_out(&self.client, &self.dir, &mut pending).await?;
-            total.changes += renamed;
-            if renamed > 0 {
-                continue;
-            }
-            let outcome = self.apply_round(&in_force, &pending).await?;
+            let (outcome, has_renamed) = self.apply_round(&in_force, &mut pending).await?;
             if pending.awaits_level() {
                 return Err(ApplyError::Unavailable(1, AdminClient::RENAME_UNSUPPORTED.to_owned()));
             }
@@ -168,14 +163,19 @@ impl Applier {
             let reused = self.client.reused_references().await.unwrap_or_else(|_| self.reused.clone());
             let is_reported = reused == self.reused;
             self.reused = reused;
-            if is_reported && (outcome.changes == 0 || !pending.awaits_alias()) {
+            if is_reported && !has_renamed && (outcome.changes == 0 || !pending.awaits_alias()) {
                 break;
             }
         }
         Ok(total)
     }
 
-    async fn apply_round(&mut self, resources: &Resources, renames: &Renames) -> Result<Outcome, ApplyError> {
+    /// Also returns whether a rename has outdated the plan, which is then not applied.
+    async fn apply_round(
+        &mut self,
+        resources: &Resources,
+        renames: &mut Renames,
+    ) -> Result<(Outcome, bool), ApplyError> {
         let told = resources.problems.iter().chain(&resources.ignored).cloned().collect();
         let mut outcome = Outcome { problems: told, ..Outcome::default() };
         crate::holders::discard_passwords(&self.client, &self.dir, resources).await?;
@@ -185,6 +185,11 @@ impl Applier {
         let listing = self.client.list_directory().await?;
         let mut plan = self.plan(resources, &credentials, &keys, &listing);
         self.hold_unapproved(&mut plan, resources, &listing).await?;
+        // After the approvals, which must see the new alias in force under the old address.
+        outcome.changes = renames::carry_out(&self.client, &self.dir, renames).await?;
+        if outcome.changes > 0 {
+            return Ok((outcome, true));
+        }
         renames.report(&mut plan);
         reused::report(&mut plan, &resources.mailboxes, &resources.lists, &self.reused);
         let mut steps = self.steps(plan, resources, &listing, &mut outcome.problems);
@@ -203,7 +208,7 @@ impl Applier {
             self.judge(resources, batch, results, &mut outcome)?;
         }
         self.observations = std::mem::take(self.planned.get_mut());
-        Ok(outcome)
+        Ok((outcome, false))
     }
 
     /// Takes out of the plan what awaits approval.

@@ -194,10 +194,6 @@ impl Worker {
             }
         };
         let mut renames = Renames::resolve(&mut members, &listing, &self.history);
-        if rename(&connection, &mut renames).await? {
-            self.listing = None;
-            return Ok(Progress::Part);
-        }
         let signing =
             keys.iter().map(|(uid, keys)| (uid.clone(), keys.as_ref().ok().map(|keys| dkim::signing(keys))));
         let signing = signing.collect();
@@ -210,6 +206,11 @@ impl Worker {
         let inputs =
             Inputs { cluster: &cluster, members: &members, connection: &connection, listing: &listing };
         hold_unapproved(&mut self.gatekeeper, &self.context.stores, &mut plan, inputs).await;
+        // After the approvals, which must see the new alias in force under the old address.
+        if rename(&connection, &mut renames).await? {
+            self.listing = None;
+            return Ok(Progress::Part);
+        }
         renames.report(&mut plan);
         if !self.context.settings.watch_namespace.is_empty() {
             plan.leave_tenants(&listing);
