@@ -8,7 +8,7 @@ import mail
 import managesieve
 import portal
 from browser import Browser
-from console import ADMIN, AGENT, ALICE, BOB, DESK, PASSWORD, VIEWER, Console, eventually, mailbox, manifest
+from console import ADMIN, AGENT, ALICE, BOB, DESK, PASSWORD, VIEWER, Console, documents, eventually, mailbox, manifest
 from repository import Directory
 from test_approvals import decide, inbox, link, may_send_as, receives, states
 from test_password_reset import NEW, change
@@ -211,6 +211,34 @@ def test_a_recovery_from_git_holds_unapproved_changes(tmp_path):
         eventually(lambda: inbox(new, ADMIN, BOB))
         assert (states(new, ALICE), states(new, BOB)) == ([], ["pending"])
         assert may_send_as(new, ALICE, TEAM) and not may_send_as(new, BOB, ADMIN)
+
+
+@pytest.mark.long
+def test_access_follows_renames_and_deletions_and_a_restore_does_not_undo_securing(console, tmp_path):
+    owner, old, new = (f"{name}@example.org" for name in ("owner", "maiden", "married"))
+    shared = mailbox(owner, shares=[{"address": old, "role": "Reader"}], forwarding={"to": [old]})
+
+    def listed():
+        return ways(console.json("mailbox", "access", owner)["entries"])
+
+    console.dev.write("more.yaml", documents([shared, mailbox(old)]))
+    eventually(lambda: mail.opens(console.dev.node(0)["imaps"], owner, PASSWORD))
+    open_every_way(console, owner)
+    repository = Directory(tmp_path / "backups")
+    repository.backup(console.dev)
+    console.json("mailbox", "secure", owner)
+    repository.run("restore", "--all", dev=console.dev)
+    assert listed() == {(old, "share", None), (old, "forwarding", None)}
+
+    renamed = mailbox(old)
+    renamed["spec"] |= {"address": new, "previousAddresses": [old]}
+    console.dev.write("more.yaml", documents([shared, renamed]))
+    eventually(lambda: listed() == {(new, "share", None), (new, "forwarding", None)})
+    console.dev.write("more.yaml", documents([shared]))
+    eventually(lambda: not receives(console, new))
+    console.dev.write("more.yaml", documents([shared, mailbox(old, holder="another person")]))
+    eventually(lambda: receives(console, old))
+    assert listed() == set()
 
 
 def test_forwarding_needs_approval_while_the_desk_is_out_of_service(console):

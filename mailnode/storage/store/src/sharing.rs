@@ -108,11 +108,23 @@ pub(crate) fn put_mailbox(
         return Err(Refusal::Invalid(format!("a mailbox may have at most {MAX_SHARES} shares")).into());
     }
     let (named, had) = (named_grantees(new), old.map(named_grantees).unwrap_or_default());
+    let mut unbound: BTreeSet<MailboxId> = BTreeSet::new();
     for address in had.difference(&named) {
+        unbound.extend(
+            crate::accounts::read::<Option<MailboxId>>(txn, &binding_key(new.id, address))?.flatten(),
+        );
         unbind(txn, new.id, address);
     }
     for address in named.difference(&had) {
-        let grantee = mailbox_at(txn, address)?;
+        // A resource may still name a renamed grantee's old address. Its share returns to that address when the
+        // grantee gives it up, and must not pass to the next holder.
+        let former = match address.parse::<crate::Address>() {
+            Ok(parsed) if txn.level >= crate::ACCOUNTS_LEVEL => {
+                crate::references::former_holders(txn, &parsed)?
+            }
+            _ => Vec::new(),
+        };
+        let grantee = former.into_iter().rfind(|id| unbound.contains(id)).or(mailbox_at(txn, address)?);
         bind(txn, new.id, address, grantee);
     }
     if !was_live {
