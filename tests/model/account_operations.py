@@ -258,7 +258,7 @@ def purge(team: Team, account: Account) -> None:
 
 
 def reuse(team: Team, random: Random, after_purge: bool) -> None:
-    """A new account at a leaver's address inherits nothing, although other resources still name that address."""
+    """A new account at a leaver's last or previous address inherits nothing, although resources still name it."""
     *colleagues, leaver = team.accounts
     owner = random.choice(colleagues)
     for account in colleagues:
@@ -273,6 +273,9 @@ def reuse(team: Team, random: Random, after_purge: bool) -> None:
     team.model.settle()
 
     newcomer = Account(team.unique("newcomer"), leaver.names[-1:], team.unique("password"))
+    if random.random() < 0.5:
+        leaver.names.append(team.unique("user"))
+        team.apply(f"{leaver.id} is renamed to {leaver.names[-1]}")
     # Without a holder, the Mailbox would recover a deleted account at this address that had none.
     if not after_purge or "holder" in leaver.spec:
         newcomer.spec["holder"] = newcomer.id
