@@ -247,6 +247,12 @@ pub fn config(s3: S3) -> RepositoryConfig {
     RepositoryConfig { location: Location::S3(s3), key: key(), limits }
 }
 
+/// Only the retries are short: on a busy machine, a pack takes more than a second to upload.
+fn short_retries(s3: S3) -> RepositoryConfig {
+    let limits = Limits { retry_for: Duration::from_secs(1), ..Limits::default() };
+    RepositoryConfig { limits, ..config(s3) }
+}
+
 /// Fails soon.
 fn impatient(s3: S3) -> RepositoryConfig {
     let second = Duration::from_secs(1);
@@ -605,7 +611,7 @@ async fn a_server_that_takes_nothing_more_fails_the_backup_and_none_is_listed(pr
 async fn a_bucket_that_fills_fails_the_backup_and_once_it_has_room_the_next_one_is_whole(program: Program) {
     let server = Server::start_as(Kind { room: Some(24), ..program.into() }).await;
     let mut node = Node::with_mail();
-    let repository = Repository::create_or_open(impatient(server.s3())).await.unwrap();
+    let repository = Repository::create_or_open(short_retries(server.s3())).await.unwrap();
     let (first, before) = (node.back_up(&repository, None).await, Snapshot::of(&node.store));
     for number in 0..40 {
         node.append("Large", &noise(number, 1 << 20));
@@ -633,10 +639,7 @@ async fn a_server_that_goes_away_during_a_backup_ends_it_and_the_next_one_succee
     for number in 0..40 {
         node.append("Large", &noise(number, 1 << 20));
     }
-    // Only the retries are short: on a busy machine, a pack takes more than a second to upload.
-    let limits = Limits { retry_for: Duration::from_secs(1), ..Limits::default() };
-    let repository =
-        Repository::create_or_open(RepositoryConfig { limits, ..config(server.s3()) }).await.unwrap();
+    let repository = Repository::create_or_open(short_retries(server.s3())).await.unwrap();
     let (uploading, is_uploading) = tokio::sync::oneshot::channel();
     let uploading = std::sync::Mutex::new(Some(uploading));
     let tell = move |progress: Progress| {
