@@ -374,13 +374,6 @@ pub fn of_resources(resources: &[Resource]) -> Vec<Problem> {
             if condition.type_ == kind::BLOCK_LISTED && condition.status == "True" {
                 found.push(problem(Severity::Warning, "BlockListed", condition.message.clone()));
             }
-            if condition.type_ == kind::REVERSE_DNS_VERIFIED && condition.reason == reason::RECORDS_WRONG {
-                found.push(Problem {
-                    severity: Severity::Warning,
-                    text: condition.message.clone(),
-                    runbook: None,
-                });
-            }
             if condition.type_ == kind::DEGRADED
                 && condition.status == "True"
                 && condition.reason != reason::UNDER_REPLICATED
