@@ -4,6 +4,9 @@
 //! replies. If a new message's ancestor is one of those, a *join* assigns the message to that thread. This is decided
 //! once, on arrival, because a THREADID must not change. Both tables are mailbox data, so they are moved and purged
 //! with the mailbox, and the joins are restored with it.
+//!
+//! A reply that the mailbox does not remember can be joined when it arrives again, and the join then covers its earlier
+//! copies too. Joins are numbered, so that an email index can apply them to the emails that it already has.
 
 use std::ops::ControlFlow;
 
@@ -24,7 +27,7 @@ const BUCKET_REPLIES: usize = 16;
 /// Joins of one mailbox. Further messages are threaded by their header alone.
 const MAX_JOINS: u32 = 100_000;
 /// A message with a longer header is never joined.
-const MAX_HEADER_BYTES: u32 = 64 << 10;
+pub(crate) const MAX_HEADER_BYTES: u32 = 64 << 10;
 const JOIN_PREFIX: &str = "thread/";
 const JOIN_COUNT_KEY: &str = "state/thread/joins";
 
@@ -65,13 +68,29 @@ fn join(txn: &mut Txn<'_>, mailbox: MailboxId, link: ReplyLink, at: Timestamp) -
     let bucket: Bucket = load(txn, mailbox, &bucket_key(link.ancestor))?.unwrap_or_default();
     let found = bucket.into_iter().find(|(reply, thread)| *reply == link.ancestor && thread != reply);
     let Some((_, thread)) = found else { return Ok(link.ancestor) };
-    let joins: u32 = load(txn, mailbox, JOIN_COUNT_KEY)?.unwrap_or_default();
+    let joins = join_count(txn, mailbox)?;
     if joins >= MAX_JOINS {
         return Ok(link.ancestor);
     }
     save(txn, mailbox, JOIN_COUNT_KEY, &(joins + 1), at)?;
     save(txn, mailbox, &join_key(link), &thread, at)?;
+    save(txn, mailbox, &source_key(joins), &link.ancestor, at)?;
     Ok(thread)
+}
+
+/// The number of joins, which are numbered from 0.
+pub(crate) fn join_count(view: &impl View, mailbox: MailboxId) -> Result<u32, StoreError> {
+    Ok(load::<u32>(view, mailbox, JOIN_COUNT_KEY)?.unwrap_or_default().min(MAX_JOINS))
+}
+
+/// The thread that the reply of a join has by its header alone.
+pub(crate) fn join_source(
+    view: &impl View,
+    mailbox: MailboxId,
+    join: u32,
+) -> Result<Option<ObjectId>, StoreError> {
+    let thread: Option<u128> = load(view, mailbox, &source_key(join))?;
+    Ok(thread.map(|thread| ObjectId(thread.to_be_bytes())))
 }
 
 /// The thread that a message was joined to, if any.
@@ -122,6 +141,10 @@ fn number(thread_id: &str) -> Option<u128> {
 
 fn bucket_key(reply: u128) -> String {
     format!("state/thread/{}", reply % BUCKETS)
+}
+
+fn source_key(join: u32) -> String {
+    format!("{JOIN_COUNT_KEY}/{join}")
 }
 
 fn joins_of(ancestor: u128) -> String {

@@ -67,6 +67,8 @@ pub(super) enum Table {
     Newest = 10,
     /// [`EventKey`]: [`ResolvedEvent`].
     Event = 11,
+    /// [`JoinProgress`]. Absent until the mailbox has a join, so indexes from before format level 4 stay valid.
+    Joins = 12,
     /// [`Meta`]. It sorts last, so it is removed last.
     Meta = 254,
 }
@@ -163,6 +165,20 @@ impl Meta {
 
     pub(super) fn belongs_to(&self, history: &HistoryHead) -> bool {
         (self.version, self.secret) == (VERSION, history.secret)
+    }
+}
+
+/// How far the [joins](crate::threads) have been applied to emails that were indexed before them.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct JoinProgress {
+    pub(super) applied: u32,
+    /// The last email that was checked for the next join.
+    pub(super) checked: Option<ObjectId>,
+}
+
+impl JoinProgress {
+    pub(super) fn load(view: &impl View, keys: Keys) -> Result<Self, StoreError> {
+        Ok(load(view, &keys.table(Table::Joins))?.unwrap_or_default())
     }
 }
 

@@ -32,7 +32,7 @@ pub use self::{
     },
 };
 use self::{
-    layout::{Keys, Meta},
+    layout::{JoinProgress, Keys, Meta},
     reader::Reader,
     update::Update,
 };
@@ -206,5 +206,7 @@ pub(crate) fn discard_index(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(),
 fn is_current(view: &SnapshotView<'_>, mailbox: MailboxId, meta: &Meta) -> Result<bool, StoreError> {
     let Some(history) = email_history::served_head(view, mailbox)? else { return Ok(false) };
     let mod_seq = folders::mailbox_head(view, mailbox)?.unwrap_or_default().mod_seq;
-    Ok(meta.belongs_to(&history) && meta.current == Some(mod_seq))
+    Ok(meta.belongs_to(&history)
+        && meta.current == Some(mod_seq)
+        && JoinProgress::load(view, Keys(mailbox))?.applied >= crate::threads::join_count(view, mailbox)?)
 }

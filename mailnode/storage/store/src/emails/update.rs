@@ -4,14 +4,20 @@
 //! expunged message is still known by its body when its ids are needed, and is not read again. Each step is one atomic
 //! batch that records how far it got; the next one may see a later view.
 
-use std::{collections::BTreeMap, ops::ControlFlow, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    time::Instant,
+};
 
 use quorumail_text::{Summary, email_id, thread_id};
 use roaring::RoaringBitmap;
 
 use super::{
     Kind, ObjectId,
-    layout::{self, Email, FolderUids, Keys, Meta, Place, Progress, ResolvedEvent, Table, id_of, load},
+    layout::{
+        self, Email, FolderUids, JoinProgress, Keys, Meta, Place, Progress, ResolvedEvent, Table, id_of, load,
+    },
     links,
 };
 use crate::{
@@ -24,6 +30,7 @@ use crate::{
     message_reader::MessageReader,
     records::{self, Message},
     repair::Reads,
+    threads,
     txn::{SnapshotView, Txn, View},
 };
 
@@ -69,7 +76,13 @@ impl<'a> Update<'a> {
         let history = email_history::served_head(self.view, self.mailbox)?;
         let done = match (Meta::load(&self.txn, self.keys)?, history) {
             (None, None) => return Ok(true),
-            (None, Some(history)) => self.follow(Meta::new(&history), &history, retry)?,
+            (None, Some(history)) => {
+                let joins = threads::join_count(self.view, self.mailbox)?;
+                if joins > 0 {
+                    self.save_joins(joins, None);
+                }
+                self.follow(Meta::new(&history), &history, retry)?
+            }
             (Some(meta), Some(history)) if meta.belongs_to(&history) => self.follow(meta, &history, retry)?,
             (Some(meta), _) => {
                 self.remove_obsolete(meta)?;
@@ -111,6 +124,7 @@ impl<'a> Update<'a> {
         let done = self.add_and_change(&folders, &mut known, retry)?
             && self.resolve_events(&mut meta, history)?
             && self.remove_messages(&folders, &mut known)?
+            && self.apply_joins()?
             && self.trim_events(&mut meta, history)?;
         let mod_seq = folders::mailbox_head(self.view, self.mailbox)?.unwrap_or_default().mod_seq;
         meta.current = done.then_some(mod_seq);
@@ -275,7 +289,7 @@ impl<'a> Update<'a> {
         let id = Kind::Email.parse(&email_id(&octets, received.0));
         let ids = id.zip(Kind::Thread.parse(&thread_id(&octets)));
         let (id, thread) = ids.expect("ids are a letter and 32 hexadecimal digits");
-        let thread = crate::threads::joined(self.view, self.mailbox, &octets)?.unwrap_or(thread);
+        let thread = threads::joined(self.view, self.mailbox, &octets)?.unwrap_or(thread);
         let email = load(&self.txn, &self.keys.object(Table::Email, id))?.unwrap_or_else(|| Email {
             thread,
             received,
@@ -323,6 +337,69 @@ impl<'a> Update<'a> {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(done)
+    }
+
+    /// Applies new joins to indexed emails, so that a thread does not depend on when its email was indexed. Runs after
+    /// the removals, when the view has the body of every place.
+    fn apply_joins(&mut self) -> Result<bool, StoreError> {
+        let JoinProgress { applied, mut checked } = JoinProgress::load(&self.txn, self.keys)?;
+        for join in applied..threads::join_count(self.view, self.mailbox)? {
+            if self.is_exhausted() {
+                return Ok(false);
+            }
+            if let Some(source) = threads::join_source(self.view, self.mailbox, join)? {
+                for id in self.members_after(source, checked)? {
+                    self.rethread(id)?;
+                    self.work += 1;
+                    if self.is_exhausted() {
+                        self.save_joins(join, Some(id));
+                        return Ok(false);
+                    }
+                }
+            }
+            checked = None;
+            self.save_joins(join + 1, None);
+            self.work += 1;
+        }
+        Ok(true)
+    }
+
+    fn save_joins(&mut self, applied: u32, checked: Option<ObjectId>) {
+        self.txn.put(self.keys.table(Table::Joins), records::encode(&JoinProgress { applied, checked }));
+    }
+
+    /// The next emails of a thread by id, enough to exhaust a step.
+    fn members_after(
+        &self,
+        thread: ObjectId,
+        after: Option<ObjectId>,
+    ) -> Result<BTreeSet<ObjectId>, StoreError> {
+        let prefix = self.keys.object(Table::Member, thread);
+        let mut members = BTreeSet::new();
+        self.txn.scan(&prefix, &prefix, &mut |key, _| {
+            let id = id_of(key)?;
+            if Some(id) > after && members.insert(id) && members.len() > STEP_WORK {
+                members.pop_last();
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(members)
+    }
+
+    /// Moves an email to the thread that it was joined to, if any.
+    fn rethread(&mut self, id: ObjectId) -> Result<(), StoreError> {
+        let email = self.email(id)?;
+        let place = email.places.first().ok_or(StoreError::Damaged("an indexed email has no message"))?;
+        let reads = self.store.reads(self.group);
+        // The error has the index rebuilt, which skips the message until it is repaired.
+        let header = body_table::read(self.view, &reads, place.body, Some(threads::MAX_HEADER_BYTES))?
+            .map_err(|_| StoreError::Damaged("an indexed message is unreadable"))?;
+        let joined = threads::joined(self.view, self.mailbox, &header)?;
+        let Some(thread) = joined.filter(|thread| *thread != email.thread) else { return Ok(()) };
+        let mut moved = Email { thread, ..email.clone() };
+        let places = std::mem::take(&mut moved.places);
+        links::change(&mut self.txn, self.keys, id, email, |email| email.places.clear())?;
+        links::change(&mut self.txn, self.keys, id, moved, |email| email.places = places)
     }
 
     /// Removes the resolved events that the history has dropped.

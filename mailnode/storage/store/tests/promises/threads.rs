@@ -6,7 +6,7 @@ use quorumail_store::{emails::*, *};
 
 use crate::{
     edits::{commit, proposal},
-    emails::{append_at, ask, track},
+    emails::{append_at, ask, settle, track},
     world::*,
 };
 
@@ -43,5 +43,35 @@ fn a_reply_joins_the_thread_of_its_parent_and_no_later_event_changes_a_thread() 
 
     for replica in [&node, &rebuilt] {
         assert_eq!([a, c, d, e, early].map(|email| thread(replica, email)), expected);
+    }
+}
+
+#[test]
+fn the_thread_of_a_reply_that_arrives_again_does_not_depend_on_when_it_was_indexed() {
+    for (expunges, catches_up) in [(true, true), (true, false), (false, false)] {
+        let open = || Node::open_on(&MemoryIndex::default(), Arc::default());
+        let (mut node, rebuilt) = (open(), open());
+        track(&mut node);
+        // Without a link, like mail from before format level 4.
+        let body = b"Message-ID: <c>\r\nReferences: <b>\r\n\r\n";
+        let unlinked = proposal(&node, append_at("INBOX", &[], 0).into(), body);
+        commit(&mut node, &unlinked).unwrap();
+        let chain = [("sibling", "<b>"), ("a", ""), ("b", "<a>")];
+        let [sibling, a, _] = chain.map(|(own, references)| deliver(&mut node, own, references));
+        let expected = [a, sibling].map(|email| thread(&node, email));
+
+        if expunges {
+            node.run(store_flags(INBOX_NUMBER, &[Uid(1)], StoreFlags::Add, &["\\Deleted"])).unwrap();
+            node.run(Op::Expunge { mailbox: MAILBOX, folder: INBOX_NUMBER, uids: None }).unwrap();
+        }
+        if catches_up {
+            settle(&node);
+        }
+        let c = deliver(&mut node, "c", "<b>");
+        transfer(&node.store, &rebuilt.store, GROUP);
+
+        for replica in [&node, &rebuilt] {
+            assert_eq!([c, sibling].map(|email| thread(replica, email)), expected, "{expunges} {catches_up}");
+        }
     }
 }
