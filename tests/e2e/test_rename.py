@@ -149,6 +149,28 @@ def test_no_edit_of_the_files_loses_an_account_or_gives_its_mail_to_another(dev,
         assert (inbox(dev, c), inbox(dev, a)) == ([of_a], [])
 
 
+def test_a_refused_rename_still_applies_suspensions_and_passwords(dev):
+    def opens(address, password=PASSWORD):
+        return mail.opens(dev.node(0)["imaps"], address, password)
+
+    p, q, r = (f"{name}@example.org" for name in "pqr")
+    secret = passwords(password="another password") | {"metadata": {"name": "changed"}}
+    changed = {"passwordSecretRef": {"name": "changed", "key": "password"}}
+    apply(dev, "pq.yaml", mailbox(p), mailbox(q))
+    of_p = send(dev, p)
+    swap = [secret, renamed(p, q, **changed), renamed(q, p, suspended=True)]
+    refused(dev, "pq.yaml", swap, f"{p} and {q} both exist")
+    assert inbox(dev, p, "another password") == [of_p]
+    assert not opens(q)
+
+    apply(dev, "pq.yaml", renamed(p, r), mailbox(q))
+    refused(dev, "pq.yaml", [secret, mailbox(p, **changed), mailbox(q)], f"{p} was renamed to {r}")
+    later = send(dev, p)
+    assert inbox(dev, r, "another password") == [of_p, later]
+    dev.write("pq.yaml", documents([secret, mailbox(p, suspended=True, **changed), mailbox(q)]))
+    mail.wait_for(lambda: not opens(r, "another password"), what="the suspension")
+
+
 def test_a_renamed_domain_keeps_its_accounts_passwords_and_keys(dev, tmp_path):
     def state(file):
         return json.loads((dev.directory / "data" / file).read_text())

@@ -29,7 +29,7 @@ pub(crate) async fn resolve<'a>(
     let tenancy = tenants::tenancy(resources);
     let mut members =
         Members { tenancy, domains: copy.domains, mailboxes: copy.mailboxes, lists: copy.lists };
-    let renames = Renames::resolve(&mut members, &listing, &history);
+    let renames = Renames::resolve(&mut members, &listing, &history, resources.problems.is_empty());
     (copy.domains, copy.mailboxes, copy.lists) = (members.domains, members.mailboxes, members.lists);
     Ok((Cow::Owned(copy), renames))
 }

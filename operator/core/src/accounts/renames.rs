@@ -55,12 +55,19 @@ pub struct Renames {
     protected: BTreeSet<String>,
     awaits_alias: bool,
     awaits_level: bool,
+    sees_all: bool,
 }
 
 impl Renames {
-    /// Rewrites `members` to the names in force. `history` is the result of `AdminClient::renames`.
-    pub fn resolve(members: &mut Members, listing: &Listing, history: &[RenamedEntry]) -> Self {
-        let mut renames = Self::default();
+    /// Rewrites `members` to the names in force. `history` is the result of `AdminClient::renames`. `sees_all` is
+    /// false while a Mailbox may be missing from `members` because it cannot be read.
+    pub fn resolve(
+        members: &mut Members,
+        listing: &Listing,
+        history: &[RenamedEntry],
+        sees_all: bool,
+    ) -> Self {
+        let mut renames = Self { sees_all, ..Self::default() };
         if history.is_empty() && !Self::are_declared(&members.domains, &members.mailboxes) {
             return renames;
         }
@@ -199,14 +206,45 @@ impl Renames {
         for claim in &claims {
             claim.entries.iter().for_each(|entry| claimants.entry(entry).or_default().push(claim));
         }
-        for (object, claim) in objects.iter_mut().zip(&claims) {
-            match claim.ambiguity(K::FIELD, &claimants, view) {
+        let ambiguities: Vec<_> =
+            claims.iter().map(|claim| claim.ambiguity(K::FIELD, &claimants, view)).collect();
+        let mut matches: BTreeMap<String, usize> = BTreeMap::new();
+        for (claim, ambiguity) in claims.iter().zip(&ambiguities) {
+            let name = ambiguity.as_ref().map_or(claim.in_force(), |(name, _)| name);
+            *matches.entry(name.clone()).or_default() += 1;
+        }
+        for ((object, claim), ambiguity) in objects.iter_mut().zip(&claims).zip(ambiguities) {
+            match ambiguity {
+                Some((name, why)) if self.sees_all && claim.identifies_account(&name, &matches, view) => {
+                    self.keep_name(Arc::make_mut(object), claim, &name, why, view);
+                }
                 Some((name, why)) => self.block(Arc::make_mut(object), claim, name, why),
                 None if claim.previous.is_empty() => {}
                 None => self.advance(Arc::make_mut(object), claim, view),
             }
         }
         claims
+    }
+
+    /// Refuses only the rename. The rest of the spec, such as a suspension, applies to the account `name`.
+    fn keep_name<K: Named>(
+        &mut self,
+        object: &mut K,
+        claim: &Claim,
+        name: &str,
+        why: String,
+        view: &View<'_>,
+    ) {
+        self.protected.insert(name.to_owned());
+        set_name(object, name);
+        let (_, aliases) = object.names_mut();
+        // An outdated manifest does not list the previous addresses, and must not release them.
+        let recorded = view.current.iter().filter(|(_, current)| current.as_str() == name);
+        aliases.extend(recorded.map(|(previous, _)| previous).chain(&claim.previous).cloned());
+        aliases.retain(|alias| alias != name);
+        aliases.sort();
+        aliases.dedup();
+        self.pending.insert(claim.uid.clone(), (claim.name.clone(), Some(why)));
     }
 
     /// Makes the plan leave a resource and its possible entries alone.
@@ -352,6 +390,14 @@ impl Claim {
 
     fn in_force(&self) -> &String {
         self.entries.first().unwrap_or(&self.name)
+    }
+
+    /// Whether the likeliest entry, `name`, is a mailbox that no other resource means, and all other candidates have
+    /// their own resource. `matches` counts the resources by their likeliest entry.
+    fn identifies_account(&self, name: &str, matches: &BTreeMap<String, usize>, view: &View<'_>) -> bool {
+        view.listing.mailbox_owner(name).as_ref() == Some(&self.owner)
+            && matches.get(name) == Some(&1)
+            && self.entries.iter().skip(1).all(|other| *other == self.name && matches.contains_key(other))
     }
 
     /// The likeliest entry and the reason, if applying the resource could give it another account or undo a rename.

@@ -19,6 +19,10 @@ fn objects<K: DeserializeOwned>(prefix: &str, specs: &[&str]) -> Vec<Arc<K>> {
 
 /// Each entry of `directory` is a name and its aliases; `<` marks an alias as a previous name. `t.org` is a tenant's.
 fn round(domains: &[&str], mailboxes: &[&str], directory: &[&str]) -> (Renames, Plan) {
+    round_with(domains, mailboxes, directory, true)
+}
+
+fn round_with(domains: &[&str], mailboxes: &[&str], directory: &[&str], sees_all: bool) -> (Renames, Plan) {
     let (mut listing, mut history) = (Listing::default(), Vec::new());
     for line in directory {
         let mut aliases: Vec<String> = line.split(' ').map(|name| name.replace('<', "")).collect();
@@ -43,7 +47,7 @@ fn round(domains: &[&str], mailboxes: &[&str], directory: &[&str]) -> (Renames, 
     let (domains, mailboxes) = (objects("d", domains), objects("m", mailboxes));
     let mut members =
         Members { tenancy: Tenancy::without_namespaces(), domains, mailboxes, lists: Vec::new() };
-    let renames = Renames::resolve(&mut members, &listing, &history);
+    let renames = Renames::resolve(&mut members, &listing, &history, sees_all);
     let Members { tenancy, domains, mailboxes, lists } = &members;
     let credentials = mailboxes.iter().map(|one| (uid(&**one), Ok(Credential::None))).collect();
     let keys = domains.iter().map(|one| (uid(&**one), Some(Vec::new()))).collect();
@@ -101,10 +105,8 @@ fn a_refused_rename_leaves_both_accounts_in_service() {
 
 #[test]
 fn no_resource_gets_an_account_that_may_be_another_users() {
-    for (other, entry, why) in [
-        ("address: a@x.org, previousAddresses: [b@x.org]", "b@x.org", "swaps"),
-        ("address: a@x.org", "c@x.org", "also claims"),
-    ] {
+    for (other, entry, why) in [(A_TO_B, "b@x.org", "swaps"), ("address: a@x.org", "c@x.org", "also claims")]
+    {
         let (renames, plan) = round(&[DOMAIN], &[A_TO_B, other], &["x.org", "a@x.org", entry]);
         assert!(
             message(&plan, "m0").contains(why) && message(&plan, "m1").contains(why),
@@ -127,9 +129,37 @@ fn an_outdated_resource_does_not_undo_a_rename() {
         message(&plan, "d0").contains("renamed to y.org")
             && message(&plan, "m0").contains("renamed to b@y.org")
     );
+    assert!(renames.due.is_empty() && plan.desired.leave_domains.contains("y.org"));
+    assert_eq!(planned(&plan), ["b@y.org a@y.org"]);
+}
+
+#[test]
+fn a_refused_swap_applies_each_spec_to_its_previous_account() {
+    let suspended = "address: a@x.org, previousAddresses: [b@x.org], suspended: true";
+    let directory = ["x.org", "a@x.org", "b@x.org"];
+    let (renames, plan) = round(&[DOMAIN], &[A_TO_B, suspended], &directory);
     assert!(
-        renames.due.is_empty() && planned(&plan).is_empty() && plan.desired.leave_domains.contains("y.org")
+        renames.due.is_empty()
+            && message(&plan, "m0").contains("swaps")
+            && message(&plan, "m1").contains("swaps")
     );
+    let (_, unswapped) =
+        round(&[DOMAIN], &["address: a@x.org", "address: b@x.org, suspended: true"], &directory);
+    assert_eq!(plan.desired.mailboxes, unswapped.desired.mailboxes);
+}
+
+#[test]
+fn a_refused_resource_changes_no_account_that_it_does_not_identify() {
+    let (renamed, both) = (["x.org", "c@x.org <a@x.org <b@x.org"], ["x.org", "a@x.org", "b@x.org"]);
+    for (_, plan) in [
+        round(&[DOMAIN], &[A_TO_B], &both),
+        round(&[DOMAIN], &["address: a@x.org", "address: b@x.org"], &renamed),
+        round_with(&[DOMAIN], &["address: a@x.org"], &renamed, false),
+    ] {
+        assert_eq!(planned(&plan), ["x.org"]);
+    }
+    let (_, plan) = round(&[DOMAIN], &["address: a@x.org"], &renamed);
+    assert_eq!(planned(&plan), ["x.org", "c@x.org a@x.org b@x.org"]);
 }
 
 #[test]

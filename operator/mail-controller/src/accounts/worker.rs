@@ -193,7 +193,10 @@ impl Worker {
                 return Err(error);
             }
         };
-        let mut renames = Renames::resolve(&mut members, &listing, &self.history);
+        let unreadable = &self.context.stores.unreadable;
+        let sees_all =
+            unreadable.within::<Mailbox>(|namespace| members.tenancy.allows_namespace(namespace)).is_empty();
+        let mut renames = Renames::resolve(&mut members, &listing, &self.history, sees_all);
         let signing =
             keys.iter().map(|(uid, keys)| (uid.clone(), keys.as_ref().ok().map(|keys| dkim::signing(keys))));
         let signing = signing.collect();
