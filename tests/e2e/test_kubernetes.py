@@ -350,6 +350,51 @@ def test_a_renamed_mailbox_and_domain_keep_their_mail_and_password(service):
     mail.wait_for(lambda: not mail.opens(service.address("service/mail", 993), "married@new.example", password), what="the deletion")
 
 
+def test_an_account_can_be_suspended_secured_deleted_and_reused_after_a_refused_rename(service):
+    def run(*words):
+        return kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, "mailbox", *words, env=service.env, timeout=90)
+
+    def refusal(name, reason):
+        mail.wait_for(lambda: reason in service.condition("mailbox", name).get("message", ""), what=reason)
+
+    def locked(address, password):
+        imaps = service.address("service/mail", 993)
+        mail.wait_for(lambda: not mail.opens(imaps, address, password), what=f"the lockout of {address}")
+
+    east, west, north = (f"{name}@example.org" for name in ["east", "west", "north"])
+    service.apply(mailbox("east", {"address": east}))
+    service.apply(mailbox("west", {"address": west}))
+    service.wait("Ready", "mailbox/east", "mailbox/west", within=60)
+    of_east, of_west = (service.secret(f"{name}-credentials", "password") for name in ["east", "west"])
+    mail.send(smtp(service), mail.message("friend@remote.example", west, "hello"))
+
+    service.apply(mailbox("east", {"address": west, "previousAddresses": [east]}))
+    service.apply(mailbox("west", {"address": east, "previousAddresses": [west]}))
+    refusal("east", "swaps")
+    refusal("west", "swaps")
+    run("suspend", west)
+    locked(west, of_west)
+    open_imap(service, east, of_east).logout()
+    service.apply(mailbox("east", {"address": east}))
+    service.kubectl("-n", NAMESPACE, "delete", "mailbox/west", "--timeout=60s")
+
+    run("rename", east, north)
+    outdated = {"spec": {"address": east, "previousAddresses": None}}
+    service.kubectl("-n", NAMESPACE, "patch", "mailbox", "east", "--type=merge", "-p", json.dumps(outdated))
+    refusal("east", f"was renamed to {north}")
+    open_imap(service, north, of_east).logout()
+    assert "One-time password" in run("secure", north)
+    locked(north, of_east)
+
+    created = json.loads(run("reuse", west, "-o", "json"))
+    password = service.secret(created["credentialsSecret"], "password")
+    assert password != of_west and created["credentialsSecret"] != "west-credentials"
+    with open_imap(service, west, password) as client:
+        assert not mail.tokens(client)
+    service.kubectl("-n", NAMESPACE, "delete", "mailbox/east", f"mailbox/{created['mailbox']}", "--timeout=60s")
+    assert north not in run("usage")
+
+
 def test_a_wrong_resource_is_refused_with_a_plain_message(service):
     for spec, word in [({"address": "no address"}, "address"), ({"address": "x@example.org", "quota": {"storage": "lots"}}, "quota")]:
         with pytest.raises(RuntimeError) as refused:

@@ -59,7 +59,7 @@ pub(super) async fn bring_back(
         eprintln!("add this to your resources to restore the mailbox with all its mail:");
         return output::line(manifest::documents(&[resource(&was, &name, None, None)]).trim_end());
     }
-    create(target, format, deleted, &was, print, "restored with all its mail").await
+    create(target, format, deleted, &was, names(&address), print, "restored with all its mail").await
 }
 
 /// Creates or prints a Mailbox with a new holder at the address of a deleted one.
@@ -80,11 +80,14 @@ pub(super) async fn reuse(
         ))
     })?;
     let settings = MailboxSettings { holder: new_holder(), ..unknown(address) };
+    // Under the leaver's name, the Mailbox would find the leaver's generated Secret until that is garbage-collected.
+    let candidates = names(address).map(|name| format!("{name}-{}", settings.holder));
     if target.dev.is_none() && target.tls_dir.is_none() {
         let deleted = DeletedMailbox { was: None, ..deleted };
-        return create(target, format, &deleted, &settings, print, "created for a new person").await;
+        return create(target, format, &deleted, &settings, candidates, print, "created for a new person")
+            .await;
     }
-    let name = format!("{}-{}", names(address)[0], settings.holder);
+    let [name, _] = candidates;
     let mut object = resource(&settings, &name, None, None);
     let Some(dir) = target.dev.as_ref().filter(|_| !print) else {
         return output::line(manifest::documents(&[object]).trim_end());
@@ -111,11 +114,11 @@ async fn create(
     format: Format,
     deleted: &DeletedMailbox,
     settings: &MailboxSettings,
+    [name, other]: [String; 2],
     print: bool,
     result: &str,
 ) -> Result<(), Failure> {
     let address = deleted.address.to_lowercase();
-    let [name, other] = names(&address);
     let kubernetes = target.kubernetes().await?;
     let owner = Owner::read(&deleted.revision).unwrap_or_default();
     let namespace = owner.namespace(&kubernetes.namespace).to_owned();
