@@ -12,7 +12,8 @@ use quorumail_consensus::GroupId;
 use quorumail_events::Generated;
 use quorumail_message::Address;
 use quorumail_store::{
-    Applied, ListId, ListPost, ListRecord, Op, PostState, QueueEntry, Store, StoreError, Timestamp,
+    ACCOUNTS_LEVEL, Applied, ListId, ListPost, ListRecord, MailboxId, Op, PostState, QueueEntry, Store,
+    StoreError, Timestamp,
 };
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -23,6 +24,8 @@ use crate::{Decision, ListFailure, Lists, TIMEOUT, metrics::PostOutcome, notices
 pub const HELD_DAYS: i64 = 5;
 /// Members that one step serves: a command of some tens of KiB.
 const STEP: usize = 200;
+/// Begins a cursor in the order of [`order_by_account`]. No address begins with it.
+const ACCOUNT_ORDER: char = ' ';
 /// Posts that are looked at in one partition at a time.
 const POSTS: usize = 100;
 /// Partitions that are worked on at a time.
@@ -109,9 +112,16 @@ async fn expand(
     stop: &CancellationToken,
 ) -> Result<(), ListFailure> {
     let remembered = lists.subscribers(record).await?;
-    let members = lists.recipients(record, &remembered);
+    let mut members = lists.recipients(record, &remembered);
     let PostState::Expanding(mut cursor) = post.state.clone() else { return Ok(()) };
     let (begun, resumed) = (Instant::now(), cursor.as_ref().is_some_and(|cursor| !cursor.is_empty()));
+    if uses_account_order(cursor.as_deref(), lists.groups.consensus.level() >= ACCOUNTS_LEVEL) {
+        let directory = lists.groups.directory();
+        order_by_account(&mut members, |address| {
+            let owner = directory.owner(address)?;
+            (!directory.is_hidden_from(address, &record.address)).then_some(owner.id)
+        });
+    }
     let group = Groups::group(record.partition);
     let propose = |op| lists.groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT);
     if cursor.is_none() && lists.groups.directory().has_archive(record.id) {
@@ -149,6 +159,22 @@ async fn expand(
             return Ok(());
         }
     }
+}
+
+/// An expansion keeps the order in which it began. Nodes below [`ACCOUNTS_LEVEL`] can resume only by address.
+fn uses_account_order(cursor: Option<&str>, is_supported: bool) -> bool {
+    cursor.and_then(|cursor| cursor.chars().next()).map_or(is_supported, |first| first == ACCOUNT_ORDER)
+}
+
+/// Replaces the members' keys with ones that a rename cannot move across the cursor, and sorts by them.
+fn order_by_account(members: &mut [(String, Address)], account: impl Fn(&Address) -> Option<MailboxId>) {
+    for (key, address) in members.iter_mut() {
+        *key = match account(address) {
+            Some(id) => format!("{ACCOUNT_ORDER}mailbox {:020}", id.0),
+            None => format!("{ACCOUNT_ORDER}address {key}"),
+        };
+    }
+    members.sort_by(|a, b| a.0.cmp(&b.0));
 }
 
 /// The members that a step serves, and where it ends; none: with it all are served.
@@ -222,6 +248,37 @@ async fn forget(lists: &Lists, group: GroupId, list: ListId) -> Result<(), Comma
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_renamed_between_steps_are_served_once() {
+        let account = |address: &Address| address.local()[1..].parse().ok().map(MailboxId);
+        let members = |initial: char| {
+            let local = (0..STEP + 50)
+                .map(|id| format!("{}{id}@example.org", if id % 2 == 0 { initial } else { 'm' }));
+            let all = local.chain(["guest@outside.test".to_owned()]);
+            let mut all: Vec<(String, Address)> =
+                all.map(|key| (key.clone(), key.parse().unwrap())).collect();
+            all.sort_by(|a, b| a.0.cmp(&b.0));
+            order_by_account(&mut all, account);
+            all
+        };
+        for (before, after) in [(members('a'), members('z')), (members('z'), members('a'))] {
+            let first = next_step(&before, Some(""));
+            assert!(uses_account_order(first.next.as_deref(), false));
+            let second = next_step(&after, first.next.as_deref());
+            let served = first.members.iter().chain(second.members).map(|(_, address)| account(address));
+            let expected = std::iter::once(None).chain((0..).map(MailboxId).map(Some).take(STEP + 50));
+            assert_eq!(served.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn an_expansion_from_before_the_upgrade_resumes_by_address() {
+        assert!(!uses_account_order(Some("bob@example.org"), true));
+        for start in [None, Some("")] {
+            assert!(uses_account_order(start, true) && !uses_account_order(start, false));
+        }
+    }
 
     #[test]
     fn steps_serve_each_member_once_wherever_they_begin_again() {
