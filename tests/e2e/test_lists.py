@@ -104,10 +104,10 @@ def post(dev, name, sender="alice", subject="hello", node=0, **kwargs):
     return msg
 
 
-def found(dev, user, header, value, node=1):
+def found(dev, user, header, value, node=1, folder="INBOX"):
     """Messages of a person whose header has this text."""
     client = mail.login(dev.node(node)["imaps"], f"{user}@example.org", PASSWORD)
-    client.select("INBOX", readonly=True)
+    client.select(folder, readonly=True)
     _, uids = client.uid("SEARCH", "HEADER", header, f'"{value}"')
     messages = []
     for uid in uids[0].split():

@@ -37,6 +37,8 @@ def world(tmp_path_factory):
         mailbox("near", forwarding={"to": [BOB], "keepCopy": False}, filters=deny),
         mailbox("far", forwarding={"to": [FRIEND], "keepCopy": False}, filters=deny),
         *(mailbox(name, sendingLimits=limit) for name in ["script", "page", "poster"]),
+        mailbox("chain", forwarding={"to": ["strict@example.org"], "keepCopy": False}, filters=deny),
+        mailbox("strict", filters=deny),
         mailing_list("club", ["poster@example.org", BOB]),
     ]
     files = {"all.yaml": "\n---\n".join(resources)} | {f"{name}.yaml": mailbox(name) for name in ["leaver", "reused"]}
@@ -126,6 +128,23 @@ def test_the_digest_and_released_mail_reach_the_targets(world):
     [plain], [attached] = (relayed(world, one["X-Token"]) for one in (large, forged))
     assert plain.startswith(b"Delivered-To: far@example.org\r\n") and b"Return-Path" not in plain
     assert b"message/rfc822" in attached
+
+
+def quarantined(world, name):
+    listing = run(world.dev, "quarantine", "list", "--mailbox", f"{name}@example.org", "-o", "json")
+    return [one["id"] for one in json.loads(listing)]
+
+
+def test_a_released_message_is_not_quarantined_again(world):
+    message = mail.message(DENIED, BOB, "offer")
+    message["X-Quorumail-Assessment"] = "quarantine=released"
+    send(world, "chain", "alice", sender=DENIED, message=message)
+    settle(world)
+    [entry] = quarantined(world, "chain")
+    run(world.dev, "quarantine", "release", entry)
+    settle(world)
+    assert quarantined(world, "strict") == []
+    assert len(found(world.dev, "strict", "X-Token", message["X-Token"], node=0, folder="Junk")) == 1
 
 
 def schedule(dev, address, seconds):

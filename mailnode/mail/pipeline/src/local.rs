@@ -201,7 +201,9 @@ async fn store(
         let folder = junk_folder(groups, delivery.mailbox, timeout).await?;
         match append(groups, delivery, &folder, placement, timeout).await {
             // It would end in a DSN to a forged sender. The partition remembers the refusal under the command's id.
-            Err(CommandFailure::Refused(Refusal::OverQuota)) if has_quarantine => {
+            Err(CommandFailure::Refused(Refusal::OverQuota))
+                if has_quarantine && !quarantine::is_released(&delivery.message) =>
+            {
                 command.0 = command.0.wrapping_add(1)
             }
             appended => return Ok(StoredCopy { verdict: Verdict::Junk, folder, uid: appended? }),

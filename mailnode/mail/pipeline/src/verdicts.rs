@@ -161,7 +161,13 @@ fn decide(
         let lists = SenderLists { allow: &own.allow, deny: &own.deny };
         lists.find(message.senders(), message.assessment.author_authenticated)
     });
-    Policy { thresholds, ..cluster }.decide(&message.assessment, own.or(listed), borrows_name)
+    let mut decision =
+        Policy { thresholds, ..cluster }.decide(&message.assessment, own.or(listed), borrows_name);
+    // Not the INBOX: one user's release must not defeat another's deny list.
+    if decision.verdict > Verdict::Junk && quorumail_quarantine::is_released(message.message) {
+        decision.verdict = Verdict::Junk;
+    }
+    decision
 }
 
 /// Whether a sender outside the mailbox's namespace displays the name of a user inside it.

@@ -6,7 +6,7 @@ use quorumail_authentication::suspect;
 use quorumail_compose::{Message, Part};
 use quorumail_events::Generated;
 use quorumail_message::{Address, MailParameters, headers};
-use quorumail_screening::assessment::without_assessment;
+use quorumail_screening::assessment::{FIELD, without_assessment};
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, CommandId, Forwarding, MailboxRecord, Operation, OriginKind, QuarantineChange,
     QueueEntry, QueueId, QueueOrigin, QueueRecipient, Resolution,
@@ -24,6 +24,17 @@ const DELIVERY_FIELDS: [&str; 7] = [
     "X-Spam-Level",
     "X-Spam-Status",
 ];
+
+/// The assessment of a forwarded release. Senders cannot forge it: acceptance removes their assessment fields.
+fn released_field() -> String {
+    format!("{FIELD}: quarantine=released\r\n")
+}
+
+/// Whether an accepted message was forwarded on its release, and so must not be quarantined again.
+pub fn is_released(message: &[u8]) -> bool {
+    let assessment = headers::fields(message).find(|field| field.is(FIELD));
+    assessment.is_some_and(|field| field.raw == released_field().as_bytes())
+}
 
 impl Quarantine {
     /// The administrator's and the user's forwarding together, with the targets that receive mail; `None` without any.
@@ -89,6 +100,7 @@ impl Quarantine {
         if suspect::is_marked(&message) && to.iter().any(is_remote) {
             message = self.signed(self.attached(mailbox, id, &message)).await;
         }
+        let message = headers::prepend(&released_field(), &message);
         let (change, kind) = if keep_copy {
             (release, OriginKind::ForwardedCopy)
         } else {

@@ -27,6 +27,7 @@ use quorumail_config::Config;
 use quorumail_message::Domain;
 use quorumail_store::{QuarantinedMessage, Refusal, Timestamp};
 
+pub use forward::is_released;
 pub use hold::{Hold, hold, hold_copy, is_available};
 pub use manage::{MessageId, Releaser};
 pub use quorumail_store::QuarantineReason;
