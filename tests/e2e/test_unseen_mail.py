@@ -38,6 +38,7 @@ def world(tmp_path_factory):
         mailbox("far", forwarding={"to": [FRIEND], "keepCopy": False}, filters=deny),
         *(mailbox(name, sendingLimits=limit) for name in ["script", "page", "poster"]),
         mailbox("chain", forwarding={"to": ["strict@example.org"], "keepCopy": False}, filters=deny),
+        mailbox("moved", filters=deny, sendingLimits=limit),
         mailbox("strict", filters=deny),
         mailing_list("club", ["poster@example.org", BOB]),
     ]
@@ -145,6 +146,31 @@ def test_a_released_message_is_not_quarantined_again(world):
     settle(world)
     assert quarantined(world, "strict") == []
     assert len(found(world.dev, "strict", "X-Token", message["X-Token"], node=0, folder="Junk")) == 1
+
+
+def test_the_digest_and_released_mail_follow_a_sieve_redirect(world):
+    dev, target = world.dev, "alice@example.org"
+    messages = [send(world, "moved", "bob", sender=DENIED) for _ in range(5)]
+    settle(world)
+    use(world, "moved", f'redirect "{target}";')
+    run(dev, "quarantine", "digest")
+    settle(world)
+    assert [len(found(dev, name, "Subject", "your quarantine", node=0)) for name in ["alice", "moved"]] == [1, 0]
+    scripts = [
+        f'require "envelope"; if envelope "from" "{DENIED}" {{ redirect "{target}"; }}',
+        f'redirect "{target}"; keep;',
+        f'if header "subject" "other" {{ redirect "{target}"; }} else {{ discard; }}',
+        'redirect "nobody@example.org";',
+        f'redirect "{target}";',
+    ]
+    for script, entry in zip(scripts, quarantined(world, "moved"), strict=True):
+        use(world, "moved", script)
+        run(dev, "quarantine", "release", entry)
+    held(dev, 1)
+    run(dev, "queue", "release", "--sender", "moved@example.org")
+    settle(world)
+    assert [copies(world, "alice", one) for one in messages] == [1, 1, 0, 0, 1]
+    assert [copies(world, "moved", one) for one in messages] == [0, 1, 1, 1, 0]
 
 
 def schedule(dev, address, seconds):

@@ -63,7 +63,9 @@ use quorumail_net::{
     tls::{self, InternalTls, PublicTls},
     topology,
 };
-use quorumail_pipeline::{Checks, Limits, Pipeline, Verdicts, queue::DeliveryQueue, training::Trainer};
+use quorumail_pipeline::{
+    Checks, Limits, Pipeline, SieveRedirects, Verdicts, queue::DeliveryQueue, training::Trainer,
+};
 use quorumail_quarantine::Quarantine;
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
@@ -308,7 +310,9 @@ impl Node {
         pages.links.open(Arc::clone(&lists));
         let quarantine = Quarantine::new(Arc::clone(&groups), &config, metrics.quarantine.clone());
         let training = Trainer::for_releases(&filters, metrics.verdicts.clone(), rest.clone());
-        let quarantine = Arc::new(quarantine.with_training(training));
+        let redirects =
+            SieveRedirects::new(Arc::clone(&groups), config.smtp.sending_limits.recipients_per_hour);
+        let quarantine = Arc::new(quarantine.with_training(training).with_redirects(redirects));
         pages.releases.open(Arc::clone(&quarantine));
         let portal =
             PortalParts { pages, passwords: Arc::clone(&passwords), quarantine: Arc::clone(&quarantine) };

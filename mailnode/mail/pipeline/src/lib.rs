@@ -55,6 +55,7 @@ pub use crate::{
     envelope::{Accepted, Envelope, Origin},
     limits::{Inbound, Limits},
     rejection::Rejection,
+    sieve::SieveRedirects,
     submission::Submission,
     verdicts::Verdicts,
 };

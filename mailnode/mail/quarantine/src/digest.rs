@@ -105,10 +105,8 @@ impl Quarantine {
         let id = groups::random_queue_id();
         let message = digest.to_message(&self.hostname, id, groups::now());
         let change = QuarantineChange::Digest { after: state.notified, through, quota: mailbox.quota };
-        let targets = self
-            .forwarding(mailbox)
-            .filter(|forwarding| !forwarding.keep_copy)
-            .map(|forwarding| forwarding.to);
+        let route = self.digest_route(mailbox, &message).await?;
+        let targets = (!route.keep_copy).then_some(route.to);
         let applied = match &targets {
             Some(to) => {
                 self.forward(
@@ -116,7 +114,7 @@ impl Quarantine {
                     None,
                     change,
                     (id, OriginKind::Automatic),
-                    to,
+                    (to.as_slice(), None),
                     self.signed(message).await,
                 )
                 .await

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, Groups, WHOLE_READ_COPIES};
 use quorumail_authentication::suspect;
 use quorumail_compose::{Message, Part};
-use quorumail_events::Generated;
+use quorumail_events::{Action, Generated, Handled};
 use quorumail_message::{Address, MailParameters, headers};
 use quorumail_screening::assessment::{FIELD, without_assessment};
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, CommandId, Forwarding, MailboxRecord, Operation, OriginKind, QuarantineChange,
-    QueueEntry, QueueId, QueueOrigin, QueueRecipient, Resolution,
+    QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Resolution,
 };
 
 use crate::{Quarantine, QuarantineError, TIMEOUT, queries::location};
@@ -37,8 +37,8 @@ pub fn is_released(message: &[u8]) -> bool {
 }
 
 impl Quarantine {
-    /// The administrator's and the user's forwarding together, with the targets that receive mail; `None` without any.
-    pub(crate) fn forwarding(&self, mailbox: &MailboxRecord) -> Option<Forwarding> {
+    /// The administrator's and the user's forwarding together, with the targets that receive mail.
+    pub(crate) fn forwarding(&self, mailbox: &MailboxRecord) -> Forwarding {
         let directory = self.groups.directory();
         let mut all = directory
             .forwarding(mailbox.id)
@@ -54,12 +54,19 @@ impl Quarantine {
             all.to.extend(own.to);
             all.keep_copy = own.keep_copy;
         }
-        all.to.retain(|address| match directory.resolve_from(address, Some(&mailbox.address)) {
+        let is_supported = self.groups.consensus.level() >= ACCOUNTS_LEVEL;
+        all.to.retain(|address| is_supported && self.is_target(mailbox, address));
+        all.keep_copy |= all.to.is_empty();
+        all
+    }
+
+    /// Whether the address receives mail and is not the mailbox's own.
+    pub(crate) fn is_target(&self, mailbox: &MailboxRecord, address: &Address) -> bool {
+        match self.groups.directory().resolve_from(address, Some(&mailbox.address)) {
             Resolution::Mailbox(target) => target.permissions.receive && target.id != mailbox.id,
             Resolution::List(..) | Resolution::NotLocal => true,
             Resolution::NoSuchUser => false,
-        });
-        (!all.to.is_empty() && self.groups.consensus.level() >= ACCOUNTS_LEVEL).then_some(all)
+        }
     }
 
     /// Releases a message to where the mailbox's mail goes. Also returns whether the INBOX gets it.
@@ -71,15 +78,17 @@ impl Quarantine {
         command: Option<CommandId>,
     ) -> Result<(Applied, bool), QuarantineError> {
         let release = QuarantineChange::Release { number, force, quota: mailbox.quota };
-        let Some(Forwarding { to, keep_copy }) = self.forwarding(mailbox) else {
+        let mut all = self.forwarding(mailbox);
+        let scripts = self.scripts(mailbox).await?;
+        if all.to.is_empty() && scripts.is_none() {
             return Ok((self.change(location(mailbox), command, release, Bytes::new()).await?, true));
-        };
+        }
         let held = match self.message(mailbox, number, 0).await {
             // A repeated command gets its remembered outcome.
             Err(QuarantineError::NotFound) if command.is_some() => {
                 return Ok((
                     self.change(location(mailbox), command, release, Bytes::new()).await?,
-                    keep_copy,
+                    all.keep_copy,
                 ));
             }
             found => found?.0,
@@ -91,8 +100,20 @@ impl Quarantine {
         let _memory = memory.map_err(|_| {
             QuarantineError::Unavailable("this node has no memory left for the message".to_owned())
         })?;
-        let mut message =
-            without_assessment(&without_delivery_fields(&self.message(mailbox, number, held.size).await?.1));
+        let mut message = without_assessment(&self.message(mailbox, number, held.size).await?.1);
+        let mut hold = None;
+        if let Some(scripts) = scripts {
+            let redirects = scripts.evaluate(mailbox, &message).await?;
+            let added = self.add_redirects(mailbox, &mut all, redirects);
+            if added > 0 {
+                hold = scripts.count(mailbox, added, command.unwrap_or_else(groups::random_command)).await?;
+            }
+        }
+        let Forwarding { to, keep_copy } = all;
+        if to.is_empty() {
+            return Ok((self.change(location(mailbox), command, release, Bytes::new()).await?, true));
+        }
+        message = without_delivery_fields(&message);
         let id = groups::random_queue_id();
         let is_remote = |address: &Address| {
             self.groups.directory().resolve_from(address, Some(&mailbox.address)) == Resolution::NotLocal
@@ -100,16 +121,22 @@ impl Quarantine {
         if suspect::is_marked(&message) && to.iter().any(is_remote) {
             message = self.signed(self.attached(mailbox, id, &message)).await;
         }
-        let message = headers::prepend(&released_field(), &message);
+        message = headers::prepend(&released_field(), &message);
         let (change, kind) = if keep_copy {
             (release, OriginKind::ForwardedCopy)
         } else {
             (QuarantineChange::Delete { numbers: vec![number] }, OriginKind::Forwarded)
         };
-        let applied = self.forward(mailbox, command, change, (id, kind), &to, message).await?;
+        let applied = self
+            .forward(mailbox, command, change, (id, kind), (to.as_slice(), hold.as_deref()), message)
+            .await?;
         let (parent, to) =
             (held.queue_id.map(|id| id.to_string()), to.iter().map(Address::to_string).collect());
         Generated { id: id.to_string(), parent, cause: "forward", to }.record();
+        if let Some(reason) = hold {
+            Handled { id: id.to_string(), action: Action::Held, place: "queue", to: Vec::new(), reason }
+                .record();
+        }
         Ok((applied, keep_copy))
     }
 
@@ -129,24 +156,28 @@ impl Quarantine {
             .await
     }
 
-    /// Applies a change and queues the message for the targets, in one command.
+    /// Applies a change and queues the message for the targets, in one command; as held if there is a reason to `hold` it.
     pub(crate) async fn forward(
         &self,
         mailbox: &MailboxRecord,
         command: Option<CommandId>,
         change: QuarantineChange,
         (id, kind): (QueueId, OriginKind),
-        to: &[Address],
+        (to, hold): (&[Address], Option<&str>),
         message: Bytes,
     ) -> Result<Applied, QuarantineError> {
         let (directory, now) = (self.groups.directory(), groups::now());
         let message = headers::prepend(&headers::delivered_to(&mailbox.address), &message);
         let recipient = |address: &Address| QueueRecipient {
             address: address.clone(),
-            class: directory.queue_class(address, Some(&mailbox.address)),
+            class: if hold.is_some() {
+                QueueClass::Held
+            } else {
+                directory.queue_class(address, Some(&mailbox.address))
+            },
             attempts: 0,
             next_attempt: now,
-            last_error: String::new(),
+            last_error: hold.unwrap_or_default().to_owned(),
         };
         let entry = QueueEntry {
             id,

@@ -13,6 +13,7 @@ mod manage;
 pub mod metrics;
 mod own;
 mod queries;
+mod redirects;
 mod text;
 mod training;
 pub mod worker;
@@ -31,6 +32,7 @@ pub use forward::is_released;
 pub use hold::{Hold, hold, hold_copy, is_available};
 pub use manage::{MessageId, Releaser};
 pub use quorumail_store::QuarantineReason;
+pub use redirects::Redirects;
 pub use text::one_line;
 
 use crate::metrics::QuarantineMetrics;
@@ -84,6 +86,7 @@ pub struct Quarantine {
     /// Scheme, host and port of release links.
     origin: String,
     metrics: QuarantineMetrics,
+    redirects: Option<Box<dyn Redirects>>,
     training: Option<tokio::sync::mpsc::Sender<bytes::Bytes>>,
 }
 
@@ -98,6 +101,7 @@ impl Quarantine {
             signer: Arc::default(),
             origin: config.web_origin(),
             metrics,
+            redirects: None,
             training: None,
         }
     }

@@ -5,12 +5,14 @@
 mod evaluate;
 mod out_of_office;
 mod plan;
+mod released;
 mod report;
 pub(crate) mod tracking;
 
 use quorumail_access::groups::Groups;
 use quorumail_store::{CommandId, MailboxRecord, RecordQuery, mailbox_data};
 
+pub use self::released::SieveRedirects;
 pub(crate) use self::{
     evaluate::redirects,
     plan::{Plan, Reply},
