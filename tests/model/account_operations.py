@@ -66,7 +66,7 @@ def set_share(team: Team, owner: Account, user: Account, role: str, send_as: boo
 def set_acl(team: Team, owner: Account, user: Account, random: Random, folder: str, granted: bool) -> None:
     entry = f"{folder} {team.address(user)}"
     # No share here has the right `a`, so the entry is stored even where a share already allows reading.
-    command = f"SETACL {entry} lra" if granted else f"DELETEACL {entry}"
+    command = f"SETACL {entry} +lra" if granted else f"DELETEACL {entry}"
 
     def request() -> None:
         with team.step("ACL", f"{owner.id}: {command}"), protocols.imap(team.login(owner, random)) as imap:
