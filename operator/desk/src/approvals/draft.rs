@@ -183,7 +183,9 @@ async fn propose(
         if let Some(cluster) = domain.and_then(|domain| domain.spec.cluster_ref.as_ref()) {
             spec["clusterRef"] = json!(cluster);
         }
-        let metadata = json!({"name": free_name(resources, &namespace, &address), "namespace": namespace});
+        // Under the leaver's name, a new holder's Mailbox could adopt the leaver's generated Secret.
+        let stem = spec["holder"].as_str().map_or(address.clone(), |holder| format!("{address} {holder}"));
+        let metadata = json!({"name": free_name(resources, &namespace, &stem), "namespace": namespace});
         json!({"apiVersion": "quorumail.io/v1alpha1", "kind": change.resource_kind(), "metadata": metadata, "spec": spec})
     });
     let tenant = tenant(resources, &namespace);
