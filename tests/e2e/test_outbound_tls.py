@@ -107,9 +107,9 @@ class Policies(http.server.BaseHTTPRequestHandler):
 
 def mx_hosts(directory):
     postfix = Postfix(directory / "postfix", free_port(), ("127.0.0.1", 1))
-    with open(postfix.etc / "main.cf", "a") as main:
-        main.write("virtual_mailbox_domains = static:all\nvirtual_mailbox_maps = static:friend/\n"
-                   "smtpd_peername_lookup = no\n")
+    # Not appended: every daemon warns about a repeated setting, and postlogd blocks if its own socket is full by then.
+    settings = ["virtual_mailbox_domains=static:all", "virtual_mailbox_maps=static:friend/", "smtpd_peername_lookup=no"]
+    subprocess.run(["postconf", "-c", postfix.etc, "-e", *settings], check=True, timeout=60)
     with open(postfix.etc / "master.cf", "a") as master:
         for host, number in HOSTS.items():
             files = directory / host.removesuffix("-tls12")
