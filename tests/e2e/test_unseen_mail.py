@@ -150,8 +150,10 @@ def test_a_released_message_is_not_quarantined_again(world):
 
 def test_the_digest_and_released_mail_follow_a_sieve_redirect(world):
     dev, target = world.dev, "alice@example.org"
-    messages = [send(world, "moved", "bob", sender=DENIED) for _ in range(5)]
-    settle(world)
+    messages = []
+    for _ in range(5):
+        messages.append(send(world, "moved", "bob", sender=DENIED))
+        settle(world)  # Queued messages are delivered in any order.
     use(world, "moved", f'redirect "{target}";')
     run(dev, "quarantine", "digest")
     settle(world)
