@@ -23,9 +23,9 @@ use crate::{
 /// Longest part of a pack that is fetched with one request, in bytes, unless a single body is longer.
 pub const SPAN_BYTES: u64 = 2 << 20;
 /// So many bytes between two bodies that nobody wants are fetched with them: that costs less than another request.
-const GAP_BYTES: u64 = 64 << 10;
+pub(crate) const GAP_BYTES: u64 = 64 << 10;
 /// Requests under way for one reader.
-const SPANS_AT_ONCE: usize = 3;
+pub(crate) const SPANS_AT_ONCE: usize = 3;
 /// A body that cannot be read is damaged, and the others are read on; but when it took so long to find that out, the
 /// repository has stopped answering, and so would the next ones.
 const STOPPED_AFTER: Duration = Duration::from_secs(20);

@@ -221,8 +221,8 @@ impl RepositoryError {
         }
     }
 
-    /// Whether it lies in one object, so that the rest can still be read.
-    pub(crate) fn is_damage(&self) -> bool {
+    /// Whether the error concerns one object, so that the others can still be read.
+    pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Missing { .. } | Self::NewerFormat { .. })
     }
 

@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::RepositoryError;
 
-/// The version of the format that this version writes; it reads all up to it.
+/// The format of repositories, packs, manifests and archive runs. This version reads all up to it.
 pub const FORMAT: u8 = 1;
+/// The format of the objects that older versions do not know, such as pins and fences.
+pub(crate) const BASE_FORMAT: u8 = 2;
 /// [`STATE_FORMAT`] of the records in backups of format 1, 2 and so on. What stands here is never changed.
 const STATE_FORMATS: [u32; FORMAT as usize] = [5];
 const _: () = assert!(
@@ -245,6 +247,31 @@ pub(crate) fn decode<T: DeserializeOwned>(object: &str, bytes: &[u8]) -> Result<
         Ok((value, [])) => Ok(value),
         _ => Err(RepositoryError::damaged(object, "its record cannot be decoded")),
     }
+}
+
+/// Encodes text as part of an object name: each byte other than a letter, a digit or `-` becomes `_` and two hex digits.
+pub(crate) fn escape(text: &str) -> String {
+    let mut name = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || byte == b'-' {
+            name.push(byte.into());
+        } else {
+            name += &format!("_{byte:02x}");
+        }
+    }
+    name
+}
+
+/// The inverse of [`escape`].
+pub(crate) fn unescape(name: &str) -> Option<String> {
+    let mut parts = name.split('_');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (hex, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(hex, 16).ok()?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(bytes).ok()
 }
 
 fn zoned(at: Timestamp) -> jiff::Zoned {

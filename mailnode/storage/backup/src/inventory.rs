@@ -174,7 +174,7 @@ impl Repository {
     }
 
     async fn look_at_backups(&self, inventory: &mut Inventory) -> Result<(), RepositoryError> {
-        let found = self.0.objects.list("backups/").await?;
+        let found = self.manifest_objects().await?;
         inventory.backups.retain(|name, _| found.binary_search_by(|listed| listed.name.cmp(name)).is_ok());
         let new = found.into_iter().filter(|listed| !inventory.backups.contains_key(&listed.name)).collect();
         let cluster_uid = inventory.cluster_uid.clone();

@@ -223,6 +223,13 @@ impl Lease {
         self.held.renew().await
     }
 
+    /// Releases the lease after work whose outcome does not depend on the release.
+    pub(crate) async fn release_or_warn(self) {
+        if let Err(error) = self.release().await {
+            tracing::warn!(%error, "a repository lock was left behind; it expires in 15 minutes");
+        }
+    }
+
     pub(crate) fn object(&self) -> &str {
         &self.held.object
     }

@@ -56,7 +56,7 @@ impl Leftovers {
     /// `all`: also packs that finished backups may refer to.
     pub(crate) async fn list(repository: &Repository, all: bool) -> Result<Self, RepositoryError> {
         let objects = &repository.0.objects;
-        let newest = objects.list("backups/").await?.into_iter().map(|backup| backup.modified).max();
+        let newest = repository.manifest_objects().await?.into_iter().map(|backup| backup.modified).max();
         let damaged = repository.damaged_packs().await?;
         let is_left = |modified: Timestamp| newest.is_none_or(|newest| modified > newest);
         let mut packs = Vec::new();

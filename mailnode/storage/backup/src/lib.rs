@@ -8,6 +8,7 @@
 mod ahead;
 pub mod archive;
 mod background;
+mod base;
 mod blocks;
 mod bucket;
 mod chunks;
@@ -16,6 +17,7 @@ mod copies;
 mod credentials;
 mod directory;
 mod error;
+mod fence;
 mod format;
 mod growth;
 mod inventory;
@@ -30,6 +32,7 @@ mod objects;
 mod pack;
 mod pack_table;
 mod parent;
+mod pins;
 mod prune;
 mod repository;
 pub mod retention;
@@ -42,10 +45,12 @@ mod twice;
 mod verify;
 
 pub use ahead::{LoadedBodies, ReadAhead, SPAN_BYTES, Unread};
+pub use base::{BaseBody, BaseReader};
 pub use config::{BackupKey, GivesWay, Limits, Location, MIN_PASSPHRASE, RepositoryConfig, S3};
 pub use copies::MailboxCopies;
 pub use credentials::{TemporaryCredentials, WebIdentity};
 pub use error::RepositoryError;
+pub use fence::Fence;
 pub use format::{BackupId, BlobRef, FORMAT, PackId};
 pub use inventory::Inventory;
 pub use lease::{LEASE, Lease, settle};
@@ -54,6 +59,7 @@ pub use manifest::{
     BackupInfo, Cluster, Counts, GroupManifest, Manifest, ManifestDraft, PackUse, Resources, Trigger,
 };
 pub use moves::LoadedMailboxes;
+pub use pins::{Pin, UNPIN_DELAY};
 pub use prune::{PRUNE_GRACE, Pruned};
 pub use repository::{Listing, MAX_RESOURCES, Repository, Unreadable};
 pub use take::{Progress, Source, take_group};

@@ -2,7 +2,7 @@
 //!
 //! Manifests go first, packs after them: killed in between, only things remain that nothing refers to, and the next prune
 //! removes them. A pack that no manifest names may belong to a backup that is under way: it is left until it is old, and
-//! nobody makes a backup while a prune runs.
+//! nobody makes a backup while a prune runs. Pinned backups always stay.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -15,7 +15,7 @@ use jiff::tz::TimeZone;
 use quorumail_store::Timestamp;
 
 use crate::{
-    BackupId, BackupInfo, Lease, Manifest, PackId, Repository, RepositoryError, Unreadable,
+    BackupId, BackupInfo, Lease, Manifest, PackId, Pin, Repository, RepositoryError, Unreadable,
     archive::{self, RunInfo, Window},
     inventory::windows_from,
     lease::LeaseKind,
@@ -85,7 +85,7 @@ impl Repository {
             let lease = self.take_lease(LeaseKind::Exclusive, "a prune").await?;
             let pruning = Pruning { repository: self, lease: &lease, grace, dry_run };
             let pruned = pruning.by_retention(wanted, retention, zone).await;
-            give_back(lease).await;
+            lease.release_or_warn().await;
             pruned
         })
         .await
@@ -95,7 +95,8 @@ impl Repository {
     /// `with_instants`: also where a continuous archive leads on from them to instants that could not be restored without.
     ///
     /// # Errors
-    /// As [`Repository::prune`]; [`RepositoryError::NoBackup`] when one is not there, and
+    /// As [`Repository::prune`]; [`RepositoryError::NoBackup`] when one is not there,
+    /// [`RepositoryError::BadConfiguration`] when one is pinned, and
     /// [`RepositoryError::NeededByArchive`]: nothing was removed then.
     pub async fn delete(
         &self,
@@ -108,16 +109,10 @@ impl Repository {
             let lease = self.take_lease(LeaseKind::Exclusive, "a removal of backups").await?;
             let pruning = Pruning { repository: self, lease: &lease, grace, dry_run };
             let pruned = pruning.by_name(names, with_instants).await;
-            give_back(lease).await;
+            lease.release_or_warn().await;
             pruned
         })
         .await
-    }
-}
-
-async fn give_back(lease: Lease) {
-    if let Err(error) = lease.release().await {
-        tracing::warn!(%error, "a prune lock was left behind; it expires in 15 minutes");
     }
 }
 
@@ -153,6 +148,7 @@ struct There {
     /// Of the packs that they refer to.
     numbers: PackNumbers,
     unreadable: Vec<Unreadable>,
+    pins: Vec<Pin>,
 }
 
 /// What the continuous archive of a cluster leads on from.
@@ -217,7 +213,7 @@ struct Pruning<'a> {
 impl Pruning<'_> {
     async fn there(&self) -> Result<There, RepositoryError> {
         let mut numbers = PackNumbers::default();
-        let (backups, mut unreadable) =
+        let (mut backups, mut unreadable) =
             self.repository.manifests(|manifest| Known::new(manifest, &mut numbers)).await?;
         let known: HashSet<String> = backups
             .iter()
@@ -225,13 +221,28 @@ impl Pruning<'_> {
             .chain(unreadable.iter().map(|bad| bad.id.clone()))
             .collect();
         // What was not found a moment ago and is listed again is a backup all the same.
-        for Listed { name, .. } in self.repository.0.objects.list("backups/").await? {
+        for Listed { name, .. } in self.repository.manifest_objects().await? {
             let id = name["backups/".len()..].to_owned();
             if !known.contains(&id) {
                 unreadable.push(Unreadable { id, reason: "it is listed but could not be read".to_owned() });
             }
         }
-        Ok(There { backups, numbers, unreadable })
+        let pins = self.repository.pins().await?;
+        for pin in &pins {
+            if backups.iter().any(|backup| backup.manifest.id == pin.backup) {
+                continue;
+            }
+            let id = pin.backup.to_string();
+            unreadable.retain(|bad| bad.id != id);
+            match self.repository.base_manifest(&pin.backup).await {
+                Ok(manifest) => backups.push(Known::new(manifest, &mut numbers)),
+                Err(error) if error.is_damage() => {
+                    unreadable.push(Unreadable { id, reason: error.to_string() })
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(There { backups, numbers, unreadable, pins })
     }
 
     async fn by_retention(
@@ -240,7 +251,7 @@ impl Pruning<'_> {
         retention: &Retention,
         zone: &TimeZone,
     ) -> Result<Pruned, RepositoryError> {
-        let There { backups, numbers, unreadable } = self.there().await?;
+        let There { backups, numbers, unreadable, pins } = self.there().await?;
         let bases = match &retention.archive {
             Some(kept) => Bases::new(&backups, kept),
             None => Bases::default(),
@@ -261,6 +272,9 @@ impl Pruning<'_> {
             if bases.backups.contains(&id) {
                 reasons.push(Reason::Archive);
             }
+            if reasons.is_empty() && pins.iter().any(|pin| pin.backup == id) {
+                reasons.push(Reason::Unlimited);
+            }
             if reasons.is_empty() {
                 going.push(id.object());
                 pruned.removed.push(id);
@@ -276,7 +290,13 @@ impl Pruning<'_> {
     }
 
     async fn by_name(&self, names: &[String], with_instants: bool) -> Result<Pruned, RepositoryError> {
-        let There { backups, numbers, mut unreadable } = self.there().await?;
+        let There { backups, numbers, mut unreadable, pins } = self.there().await?;
+        if let Some(pin) = pins.iter().find(|pin| names.contains(&pin.backup.to_string())) {
+            return Err(RepositoryError::BadConfiguration(format!(
+                "the backup {} is pinned by {}, which reads mail from it; see `quorumail backup pin list`",
+                pin.backup, pin.holder
+            )));
+        }
         for name in names {
             let is_there = backups.iter().any(|backup| backup.manifest.id.to_string() == *name)
                 || unreadable.iter().any(|bad| bad.id == *name);

@@ -289,7 +289,7 @@ impl Repository {
         &self,
         keep: impl FnMut(Manifest) -> T,
     ) -> Result<(Vec<T>, Vec<Unreadable>), RepositoryError> {
-        self.read_manifests(self.0.objects.list("backups/").await?, keep).await
+        self.read_manifests(self.manifest_objects().await?, keep).await
     }
 
     /// The same of those that were found below `backups/`.
@@ -343,7 +343,7 @@ impl Repository {
 
     /// The newest backup of a cluster: the parent of its next one. What cannot be read is passed over.
     pub async fn newest(&self, cluster_uid: &str) -> Result<Option<Manifest>, RepositoryError> {
-        let mut found = self.0.objects.list("backups/").await?;
+        let mut found = self.manifest_objects().await?;
         while let Some(listed) = found.pop() {
             let Ok(id) = listed.name["backups/".len()..].parse::<BackupId>() else { continue };
             match self.manifest(&id).await {

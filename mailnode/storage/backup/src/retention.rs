@@ -61,7 +61,7 @@ impl ArchiveKept {
 /// Why a backup stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
-    /// No rule is given, or none that concerns it.
+    /// No rule applies to it, or it is pinned.
     Unlimited,
     /// Among the newest.
     Last,

@@ -11,7 +11,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
 use crate::{
     RepositoryError,
-    format::{FORMAT, Hash, PackId},
+    format::{BASE_FORMAT, FORMAT, Hash, PackId},
 };
 
 /// Bytes that a seal adds.
@@ -42,9 +42,16 @@ pub(crate) enum Kind {
     Manifest = 7,
     Archive = 8,
     SealingKey = 9,
+    Pin = 10,
+    Fence = 11,
 }
 
 impl Kind {
+    /// The format of an object of this kind.
+    fn format(self) -> u8 {
+        if self as u8 >= Self::Pin as u8 { BASE_FORMAT } else { FORMAT }
+    }
+
     /// Whether its pack has a copy right behind it. Little of a backup is state, and many messages are lost with a part of it.
     pub(crate) fn has_copy(self) -> bool {
         matches!(self, Self::Chunk | Self::Run | Self::Root)
@@ -96,7 +103,7 @@ impl Keys {
         let nonce: [u8; 12] = rand::random();
         let mut out = Vec::with_capacity(OBJECT_HEADER + ENVELOPE_LEN + plain.len() / 2);
         out.extend_from_slice(&OBJECT_MAGIC);
-        out.extend_from_slice(&[FORMAT, 0, 0, 0]);
+        out.extend_from_slice(&[kind.format(), 0, 0, 0]);
         out.extend_from_slice(&nonce);
         let header = out.clone();
         wrap(kind, self.hash(plain), plain, None, &mut out);
@@ -117,7 +124,7 @@ impl Keys {
         if header[..4] != OBJECT_MAGIC {
             return Err(damaged("it is not a backup repository object"));
         }
-        check_format(name, header[4])?;
+        check_format_up_to(name, header[4], kind.format())?;
         let nonce = header[8..].try_into().map_err(|_| damaged("it is truncated"))?;
         let mut rest = rest.to_vec();
         let opened = self
@@ -158,13 +165,17 @@ impl Sealer {
 }
 
 pub(crate) fn check_format(object: &str, found: u8) -> Result<(), RepositoryError> {
+    check_format_up_to(object, found, FORMAT)
+}
+
+fn check_format_up_to(object: &str, found: u8, known: u8) -> Result<(), RepositoryError> {
     match found {
-        1..=FORMAT => Ok(()),
         0 => Err(RepositoryError::damaged(object, "it has invalid format 0")),
+        found if found <= known => Ok(()),
         found => Err(RepositoryError::NewerFormat {
             object: object.to_owned(),
             found: found.into(),
-            known: FORMAT.into(),
+            known: known.into(),
         }),
     }
 }
