@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/reports.proto",
             "proto/sharing.proto",
             "proto/sso.proto",
+            "proto/standby.proto",
             "proto/trace.proto",
         ],
         ["proto"],

@@ -12,6 +12,7 @@ mod rates;
 mod relays;
 mod reports;
 pub mod sso;
+pub mod standby;
 mod trace;
 pub mod verdicts;
 mod welcome;
