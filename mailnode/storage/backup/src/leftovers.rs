@@ -57,11 +57,11 @@ impl Leftovers {
     pub(crate) async fn list(repository: &Repository, all: bool) -> Result<Self, RepositoryError> {
         let objects = &repository.0.objects;
         let newest = repository.manifest_objects().await?.into_iter().map(|backup| backup.modified).max();
-        let damaged = repository.damaged_packs().await?;
+        let unusable = repository.unusable_packs().await?;
         let is_left = |modified: Timestamp| newest.is_none_or(|newest| modified > newest);
         let mut packs = Vec::new();
         let add = |Listed { name, bytes, modified }: Listed| {
-            let pack = PackId::from_object(&name).filter(|pack| !damaged.contains(pack));
+            let pack = PackId::from_object(&name).filter(|pack| !unusable.contains(pack));
             if let Some(pack) = pack.filter(|_| all || is_left(modified)) {
                 packs.push(Found { pack, bytes, modified });
             }

@@ -14,7 +14,7 @@ use crate::{
 
 const MAGIC: [u8; 4] = *b"QMPK";
 const END_MAGIC: [u8; 4] = *b"QMPE";
-const HEADER_LEN: usize = 24;
+pub(crate) const HEADER_LEN: usize = 24;
 const FOOTER_LEN: usize = 12;
 /// What is read first of a pack for its table of contents, some 45 bytes for each blob.
 const END_BYTES: u64 = 64 << 10;
@@ -208,6 +208,19 @@ pub(crate) async fn bodies(
     Ok(bodies
         .map(|entry| BlobRef { hash: entry.hash, pack: id, offset: entry.offset, len: entry.len })
         .collect())
+}
+
+/// The offset at which the last blob ends, in a pack of this length.
+pub(crate) async fn end_of_blobs(
+    repository: &Repository,
+    id: PackId,
+    bytes: u64,
+) -> Result<usize, RepositoryError> {
+    if bytes < (HEADER_LEN + FOOTER_LEN) as u64 {
+        return Err(RepositoryError::damaged(id.object(), "it is truncated"));
+    }
+    let end = repository.0.objects.get_range(&id.object(), bytes - FOOTER_LEN as u64..bytes).await?;
+    Ok(footer(id, &end, bytes)?.0)
 }
 
 /// The table of contents, and where it starts.

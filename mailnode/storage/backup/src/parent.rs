@@ -131,7 +131,7 @@ async fn usable_packs(
 ) -> Result<HashMap<PackId, u64>, RepositoryError> {
     let wanted: HashSet<PackId> = parent.packs.iter().map(|used| used.pack).collect();
     let there = repository.pack_sizes(|pack| wanted.contains(&pack)).await?;
-    let damaged: HashSet<PackId> = repository.damaged_packs().await?;
+    let unusable = repository.unusable_packs().await?;
     let is_shared = |used: &PackUse, live_bytes: u64| {
         live_bytes.saturating_mul(100) >= used.bytes.saturating_mul(SHARED_PERCENT)
     };
@@ -143,7 +143,7 @@ async fn usable_packs(
     let usable = parent.packs.iter().filter(|used| {
         let live_bytes = of_all.get(&used.pack).copied().unwrap_or(used.live_bytes);
         there.get(&used.pack) == Some(&used.bytes)
-            && !damaged.contains(&used.pack)
+            && !unusable.contains(&used.pack)
             && is_shared(used, live_bytes)
     });
     Ok(usable.map(|used| (used.pack, used.bytes)).collect())

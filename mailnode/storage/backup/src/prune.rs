@@ -107,12 +107,23 @@ impl Repository {
     ) -> Result<Pruned, RepositoryError> {
         self.within_deadline(async {
             let lease = self.take_lease(LeaseKind::Exclusive, "a removal of backups").await?;
-            let pruning = Pruning { repository: self, lease: &lease, grace, dry_run };
-            let pruned = pruning.by_name(names, with_instants).await;
+            let pruned = self.delete_under(&lease, names, with_instants, grace, dry_run).await;
             lease.release_or_warn().await;
             pruned
         })
         .await
+    }
+
+    /// [`Repository::delete`] under the caller's exclusive lease.
+    pub(crate) async fn delete_under(
+        &self,
+        lease: &Lease,
+        names: &[String],
+        with_instants: bool,
+        grace: Duration,
+        dry_run: bool,
+    ) -> Result<Pruned, RepositoryError> {
+        Pruning { repository: self, lease, grace, dry_run }.by_name(names, with_instants).await
     }
 }
 

@@ -369,7 +369,9 @@ impl Repository {
         let keys = &self.0.keys;
         let hash = keys.hash(json);
         let known = parent.and_then(|parent| Some((parent, parent.resources.as_ref()?)));
-        if let Some((parent, known)) = known.filter(|(_, known)| known.blob.hash == hash) {
+        if let Some((parent, known)) = known.filter(|(_, known)| known.blob.hash == hash)
+            && !self.unusable_packs().await?.contains(&known.blob.pack)
+        {
             // Read back: of what is damaged there is to be another copy.
             match self.resources(parent).await {
                 Ok(_) => return Ok((*known, 0)),

@@ -44,6 +44,7 @@ pub(crate) enum Kind {
     SealingKey = 9,
     Pin = 10,
     Fence = 11,
+    Repack = 12,
 }
 
 impl Kind {
