@@ -28,7 +28,14 @@ const AUDITED: &[&str] = &[
     "restore",
 ];
 /// Commands that need only a repository. They are recorded if the command line names a cluster.
-const OFFLINE: &[&str] = &["backup.delete", "backup.key.add", "backup.key.remove", "backup.prune"];
+const OFFLINE: &[&str] = &[
+    "backup.delete",
+    "backup.erase",
+    "backup.key.add",
+    "backup.key.remove",
+    "backup.pin.remove",
+    "backup.prune",
+];
 /// Options that name the object of a command without positional arguments.
 const OBJECTS: [&str; 4] = ["--mailbox", "--sender", "--domain", "--from"];
 

@@ -25,8 +25,10 @@ use crate::{
     Failure,
     archive::{self, ArchiveCommand},
     connect::Target,
+    erase::{self, EraseArgs},
     manifest,
     output::{self, Format},
+    pins::{self, PinCommand},
     progress::{Bar, follow},
     repository::{FromArgs, ToArgs, new_key, random_key, read_key},
 };
@@ -49,6 +51,11 @@ pub(super) enum BackupCommand {
     Prune(PruneArgs),
     /// Delete the named backups, and data that only they reference.
     Delete(DeleteArgs),
+    /// Erase purged mail from a repository: delete everything from before the last `backup now --repack`.
+    Erase(EraseArgs),
+    /// Manage the pins that protect the backups from which clusters and standbys read mail.
+    #[command(subcommand)]
+    Pin(PinCommand),
     /// Manage continuous archiving, for point-in-time recovery between backups.
     #[command(subcommand)]
     Archive(ArchiveCommand),
@@ -70,6 +77,9 @@ pub(super) struct NowArgs {
     /// Number of groups to back up concurrently; each mailnode handles at most two.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=64))]
     at_once: u16,
+    /// Rewrite the packs that still hold purged mail, in preparation for `backup erase`. Takes two backups.
+    #[arg(long)]
+    repack: bool,
 }
 
 #[derive(Debug, Args)]
@@ -218,6 +228,8 @@ pub(super) async fn run(target: &Target, format: Format, command: &BackupCommand
         BackupCommand::Verify(args) => verify(format, args).await,
         BackupCommand::Prune(args) => prune(format, args).await,
         BackupCommand::Delete(args) => delete(format, args).await,
+        BackupCommand::Erase(args) => erase::run(format, args).await,
+        BackupCommand::Pin(command) => pins::run(format, command).await,
         BackupCommand::Archive(command) => archive::run(target, format, command).await,
         BackupCommand::Key(command) => key(format, command).await,
     }
@@ -273,6 +285,12 @@ async fn now(target: &Target, format: Format, args: &NowArgs) -> Result<(), Fail
         };
         bar.set(now.bytes, now.total_bytes, message);
     };
+    if args.repack {
+        let first = take(&admin, &config, &options, &show).await;
+        bar.clear();
+        erase::repack(format, &config, &first?.id.parse()?).await?;
+        bar.restart();
+    }
     let taken = take(&admin, &config, &options, &show).await;
     bar.clear();
     let made = Made::new(taken?, bar.elapsed());
@@ -709,7 +727,7 @@ async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
     PruneOutcome::new(pruned, args.dry_run).print(format)
 }
 
-fn looked_through(repository: &Repository) -> (u64, u64, String) {
+pub(super) fn looked_through(repository: &Repository) -> (u64, u64, String) {
     let (packs, total) = repository.looked_through();
     let message = if (packs, total) == (0, 0) { "reading backups" } else { "finding unreferenced data" };
     (packs, total, message.to_owned())

@@ -57,6 +57,11 @@ impl Bar {
         self.bar.finish_and_clear();
     }
 
+    /// Reuses a cleared bar for the next step.
+    pub(super) fn restart(&self) {
+        self.bar.reset();
+    }
+
     /// Since it was made.
     pub(super) fn elapsed(&self) -> Duration {
         self.begun.elapsed()
