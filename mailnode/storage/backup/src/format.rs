@@ -230,6 +230,11 @@ impl BodyRun {
 }
 
 impl GroupRoot {
+    /// The chunks of the replicated state. Those of derived data follow them.
+    pub(crate) fn state_chunks(&self) -> &[ChunkEntry] {
+        &self.chunks[..self.chunks.partition_point(|chunk| chunk.first_key.first() != Some(&u8::MAX))]
+    }
+
     /// Where a blob of its own lies.
     pub(crate) fn blob(&self, hash: Hash, at: Place) -> Option<BlobRef> {
         let pack = self.packs.get(at.pack as usize)?.id;

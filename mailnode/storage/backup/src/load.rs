@@ -286,7 +286,7 @@ impl Loading<'_> {
             let (object, read) = self.read(root, Kind::Chunk, entry.hash, entry.at).await;
             ChunkRead { object, messages: entry.messages, read }
         };
-        stream::iter(&root.chunks).map(read).buffered(READS_AT_ONCE)
+        stream::iter(root.state_chunks()).map(read).buffered(READS_AT_ONCE)
     }
 
     fn read_runs<'r>(&'r self, root: &'r GroupRoot) -> impl Stream<Item = RunRead> + 'r {

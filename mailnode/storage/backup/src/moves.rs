@@ -47,7 +47,7 @@ impl Repository {
         if let Some(blob) = &group.root {
             let object = blob.pack.object();
             let root: GroupRoot = decode(&object, &self.read_blob(Kind::Root, blob).await?)?;
-            for entry in chunks_with_tag(&root.chunks, MovePair::tag(group.group)) {
+            for entry in chunks_with_tag(root.state_chunks(), MovePair::tag(group.group)) {
                 let blob = root.blob(entry.hash, entry.at).ok_or_else(|| {
                     RepositoryError::damaged(&object, "a root refers to a pack that is not in its table")
                 })?;
