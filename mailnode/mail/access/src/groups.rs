@@ -309,7 +309,10 @@ impl Groups {
         let answer = answer.map_err(unavailable)?;
         let outcome =
             decode_outcome(&answer).map_err(|error| CommandFailure::Unavailable(error.to_string()))?;
-        Ok(outcome?)
+        match outcome {
+            Err(refusal) if refusal.is_sealed() => Err(CommandFailure::Unavailable(refusal.to_string())),
+            outcome => Ok(outcome?),
+        }
     }
 
     /// Like [`Groups::query`], but only in this group, which may answer [`Reply::Moved`].

@@ -42,6 +42,7 @@ mod s3;
 mod seal;
 mod sealing_keys;
 mod take;
+pub mod takeover;
 mod transport;
 mod twice;
 mod verify;

@@ -36,6 +36,7 @@ mod security;
 mod shared_body;
 mod sharing;
 pub mod tagged;
+mod takeover;
 mod threads;
 pub mod uids;
 
@@ -103,5 +104,6 @@ pub use security::{
 };
 pub use shared_body::{ContentHash, SharedBody};
 pub use sharing::{AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, Share, StoredAcl};
+pub use takeover::{DEMOTED_REASON, FENCED_REASON, TakeOverStep};
 pub use threads::ReplyLink;
 pub use uids::FolderUids;

@@ -89,6 +89,22 @@ pub enum Operation {
         /// Its staff members and approvers.
         staff: Vec<crate::Address>,
     },
+    /// Prepares the state of another cluster for service. Any group takes it.
+    TakeOver {
+        /// The identity of the new cluster.
+        successor: crate::Founding,
+        /// What to do.
+        step: crate::TakeOverStep,
+    },
+    /// Seals any group, so that it refuses changes, or removes the seal.
+    Demote {
+        /// Nothing changes unless it is higher than that of the group's last demotion.
+        version: u64,
+        /// False cancels the demotion.
+        is_sealed: bool,
+        /// The UID of the cluster that has taken over, which makes the seal permanent.
+        successor: Option<String>,
+    },
     /// Applies `op`, and sets the origin of its queue entry.
     WithOrigin {
         /// The account behind the entry.
@@ -164,6 +180,7 @@ impl Operation {
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => None,
             Self::Guarded { operation, .. } => operation.mailbox(),
+            Self::TakeOver { .. } | Self::Demote { .. } => None,
             Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
         }
@@ -182,6 +199,7 @@ impl Operation {
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
+            Self::TakeOver { .. } | Self::Demote { .. } => Vec::new(),
             Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
         }
@@ -201,6 +219,7 @@ impl Operation {
             | Self::RestoreReferences { .. } => true,
             Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
+            Self::TakeOver { .. } | Self::Demote { .. } => false,
         }
     }
 
@@ -217,6 +236,7 @@ impl Operation {
                 edits.iter().any(|edit| matches!(edit, MessageEdit::Append { .. }))
             }
             Self::RemoveMessages { .. } => false,
+            Self::TakeOver { .. } | Self::Demote { .. } => false,
             Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
             Self::CountRedirects { .. } => false,
             Self::ForwardFromQuarantine { .. } => true,

@@ -144,8 +144,11 @@ impl Holes {
                         .checked_add(read_varint(&mut rest)?)
                         .filter(|end| *end <= BLOCK)
                         .ok_or(DAMAGED)?;
-                    for place in first..end {
-                        holes.insert(Uid(place));
+                    // A takeover leaves 16 whole blocks of holes in every folder.
+                    if end - first > 64 {
+                        holes.join(&Self::of_range(Uid(first), Uid(end - 1)));
+                    } else {
+                        (first..end).for_each(|place| holes.insert(Uid(place)));
                     }
                 }
             }

@@ -47,6 +47,9 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         discard(txn, &uploads)?;
         return Ok(outcome);
     }
+    if crate::demotion::refuses(txn, &command.operation)? {
+        return Ok(encode_outcome(&Err(Refusal::sealed())));
+    }
     let place = log
         .body(command.body.len())
         .ok_or(StoreError::Damaged("a command is located beyond 4 GiB in its record"))?;

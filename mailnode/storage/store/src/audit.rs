@@ -42,6 +42,10 @@ struct Counted {
     packed: i64,
 }
 
+fn is_before_takeover(mod_seq: u64, folder: &FolderState) -> bool {
+    mod_seq + crate::takeover::SKIPPED_MOD_SEQS <= folder.vanished_floor.0
+}
+
 impl Store {
     /// Counts everything in a group; the error names the first sum that is wrong.
     ///
@@ -103,6 +107,9 @@ impl Store {
                     folders.entry(folder).or_default().packed -=
                         Block::decode(value)?.entries().count() as i64;
                 }
+                // A takeover raises the floor and leaves the earlier expunges behind.
+                keys::VANISHED
+                    if states.get(&folder).is_some_and(|state| is_before_takeover(number(17), state)) => {}
                 keys::VANISHED => folders.entry(folder).or_default().vanished += 1,
                 keys::HOLES => folders.entry(folder).or_default().holes += Holes::decode(value)?.len(),
                 keys::RESERVED => folders.entry(folder).or_default().reserved += Holes::decode(value)?.len(),

@@ -93,6 +93,7 @@ pub(crate) enum DirectoryChange {
     Names(crate::renames::NameChange),
     /// Until when accounts may come that the cluster had before it was lost.
     Expected(Option<Timestamp>),
+    Demotion(Option<crate::Demotion>),
 }
 
 #[derive(Debug, Default)]
@@ -133,6 +134,7 @@ struct Maps {
     previous_names: crate::renames::NameIndex,
     founding: Option<Founding>,
     expected: Option<Timestamp>,
+    demotion: Option<crate::Demotion>,
 }
 
 impl Directory {
@@ -477,6 +479,11 @@ impl Directory {
         self.0.read().expected
     }
 
+    /// The cluster's latest demotion, which may have been cancelled.
+    pub fn demotion(&self) -> Option<crate::Demotion> {
+        self.0.read().demotion.clone()
+    }
+
     /// Whether somebody who is unknown may be known later: there is no domain yet, or accounts of a cluster that was lost are on
     /// their way.
     pub fn lacks_accounts(&self, now: Timestamp) -> bool {
@@ -637,6 +644,7 @@ impl Maps {
             DirectoryChange::Names(change) => self.previous_names.apply(change),
             DirectoryChange::Founding(founding) => self.founding = Some(founding),
             DirectoryChange::Expected(until) => self.expected = until,
+            DirectoryChange::Demotion(demotion) => self.demotion = demotion,
         }
     }
 

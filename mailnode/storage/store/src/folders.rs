@@ -210,7 +210,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
 
     /// Seconds of the command's time, but higher than any before in this mailbox, so that a folder made again under
     /// an old name is told from the old one (RFC 9051 2.3.1.1).
-    fn next_uid_validity(&mut self) -> Result<UidValidity, Stop> {
+    pub(crate) fn next_uid_validity(&mut self) -> Result<UidValidity, Stop> {
         let clock = u32::try_from(self.at.0.div_euclid(1000)).unwrap_or(1);
         let above = self.head.last_uid_validity.checked_add(1);
         let above =

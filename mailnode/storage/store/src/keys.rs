@@ -179,6 +179,11 @@ pub(crate) const PREVIOUS_ADDRESSES: u8 = 205;
 /// Domain, in the directory: the names that it was renamed from.
 pub(crate) const PREVIOUS_DOMAINS: u8 = 206;
 
+/// In any group: its latest takeover from another cluster (`takeover.rs`).
+pub(crate) const SUCCESSION: u8 = 234;
+/// In any group: whether it is sealed (`demotion.rs`).
+pub(crate) const DEMOTION: u8 = 235;
+
 /// A slot of the table that finds shared chunks by their hash (`shared_bodies.rs`).
 pub(crate) const SHARED_BODY: u8 = 120;
 
@@ -226,6 +231,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
+            | SUCCESSION..=DEMOTION
             | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY

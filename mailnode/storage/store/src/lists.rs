@@ -211,6 +211,23 @@ fn drop_post(txn: &mut Txn<'_>, Posted { body, post }: Posted) -> Result<(), Sto
     body_table::release(txn, body)
 }
 
+/// Stops the expansion of a post until a moderator approves it. The time for that decision starts at `at`.
+pub(crate) fn hold(
+    txn: &mut Txn<'_>,
+    Posted { body, post }: Posted,
+    reason: &str,
+    at: Timestamp,
+) -> Result<(), Stop> {
+    let mut head = head(txn, post.list)?;
+    head.expanding = head.expanding.checked_sub(1).expect("posts are counted as they come and go");
+    head.held += 1;
+    put_head(txn, post.list, &head);
+    txn.remove(keys::list_post(keys::LIST_POST, post.list, post.id));
+    let post = ListPost { state: PostState::Held(reason.to_owned()), arrived: at, ..post };
+    put(txn, &Posted { body, post });
+    Ok(())
+}
+
 /// What a moderator said of a held post.
 pub(crate) fn decide(
     txn: &mut Txn<'_>,

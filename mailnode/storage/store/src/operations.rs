@@ -15,7 +15,9 @@ pub(crate) fn execute(
     operation: Operation,
     arrived: Arrived,
 ) -> Result<Applied, Stop> {
-    apply::require_group(group, operation.is_directory())?;
+    if !matches!(operation, Operation::TakeOver { .. } | Operation::Demote { .. }) {
+        apply::require_group(group, operation.is_directory())?;
+    }
     match operation {
         Operation::Base(op) => apply::execute(txn, group, at, encoded, op, arrived),
         Operation::SealTotp { mailbox, after, replaces, placeholder, sealed } => {
@@ -40,6 +42,12 @@ pub(crate) fn execute(
         }
         Operation::LapseReference { setting, address, vacated } => {
             crate::references::lapse(txn, setting, &address, vacated)
+        }
+        Operation::TakeOver { successor, step } => {
+            crate::takeover::step(txn, group, (at, arrived.id.0), successor, step)
+        }
+        Operation::Demote { version, is_sealed, successor } => {
+            crate::demotion::apply(txn, group, crate::Demotion { version, is_sealed, successor, at })
         }
         Operation::SetStaff { desk, staff } => crate::references::set_staff(txn, desk, staff),
         Operation::WithUpload { upload, chunks, operation } => {

@@ -176,7 +176,7 @@ impl Mailbox<'_, '_> {
     }
 
     /// Gives no new message a UID below this one.
-    fn leave_out(&mut self, folder: &mut Folder, below: Uid) -> Result<(), Stop> {
+    pub(crate) fn leave_out(&mut self, folder: &mut Folder, below: Uid) -> Result<(), Stop> {
         for (block, first, last) in uids::blocks(folder.state.uid_next, below) {
             let key = keys::holes(self.id, folder.id, block);
             let mut holes = Holes::of_range(first, last);

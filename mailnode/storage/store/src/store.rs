@@ -345,6 +345,9 @@ impl Store {
         if let Some(query) = crate::OriginQuery::decode(&query) {
             return self.answer_origins(group, &query);
         }
+        if query == crate::TakeoverState::QUERY {
+            return self.answer_takeover(group);
+        }
         if let Some(query) = crate::MoveQuery::decode(&query) {
             return self.query_move(group, &query).encode();
         }

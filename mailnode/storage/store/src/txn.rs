@@ -76,6 +76,8 @@ pub(crate) struct Txn<'a> {
     space: u32,
     /// The format level at which the current command was committed.
     pub(crate) level: u32,
+    /// Caches [`is_sealed`](crate::demotion::is_sealed).
+    pub(crate) is_sealed: Option<bool>,
     writes: BTreeMap<Vec<u8>, Option<Value>>,
     pub(crate) effects: Effects,
     undo: Vec<(Vec<u8>, Option<Option<Value>>)>,
@@ -88,6 +90,7 @@ impl<'a> Txn<'a> {
             index,
             space,
             level: *KNOWN_LEVELS.start(),
+            is_sealed: None,
             writes: BTreeMap::new(),
             effects: Effects::default(),
             undo: Vec::new(),

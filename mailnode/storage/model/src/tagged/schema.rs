@@ -13,6 +13,7 @@ use super::{
     wire::{Fields, WireType, write_field},
 };
 use crate::queue_origin::{OriginField, OriginKind, QueueOrigin};
+use crate::takeover::TakeOverStep;
 use crate::{
     AccountSecurity, AclChange, AclEntry, AppPassword, AutoReply, BodyId, BrowserSession, Command,
     CommandError, CommandId, ContentHash, DeclaredSetting, DkimAlgorithm, DkimKey, DomainRecord,
@@ -232,6 +233,8 @@ oneofs! {
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },
         229 => SealTotp { 1 => mailbox, 2 => after, 3 => replaces, 4 => placeholder, 5 => sealed },
+        234 => TakeOver { 1 => successor, 2 => step },
+        235 => Demote { 1 => version, 2 => is_sealed, 3 => successor },
     }
     Op {
         1 => PutDomain(record),
@@ -321,6 +324,11 @@ oneofs! {
         236 => CancelQueued { 1 => id, 2 => due, 3 => commit },
         240 => ChangeMove { 1 => mailbox, 2 => change },
         241 => StepMove { 1 => mailbox, 2 => id, 3 => step },
+    }
+    TakeOverStep {
+        1 => SettleMove { 1 => mailbox, 2 => id, 3 => holder },
+        2 => Partition { 1 => new_uid_validity },
+        3 => Directory { 1 => is_lossless },
     }
     MoveChange {
         1 => Request { 1 => to, 2 => partitions },

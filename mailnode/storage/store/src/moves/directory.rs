@@ -138,6 +138,37 @@ fn request(
     Ok(Applied::MoveRequested(id))
 }
 
+/// Applies [`TakeOverStep::SettleMove`](crate::TakeOverStep::SettleMove) in the directory.
+pub(crate) fn settle(
+    txn: &mut Txn<'_>,
+    (mailbox, id): (MailboxId, MoveId),
+    holder: PartitionId,
+    at: Timestamp,
+) -> Result<Applied, Stop> {
+    let assigned = accounts::mailbox_entry(txn, mailbox)?.record.partition;
+    if assigned != holder {
+        accounts::relocate(txn, mailbox, holder)?;
+    }
+    let known = read::<MoveRecord>(txn, keys::MOVE, mailbox)?;
+    if known.as_ref().is_some_and(|known| !known.phase.is_finished()) {
+        count_unfinished(txn, -1)?;
+    }
+    let home = known.as_ref().map_or(assigned, |known| known.home);
+    let (from, to, requested) = match known {
+        Some(known) if known.id == id && [known.from, known.to].contains(&holder) => {
+            (known.from, known.to, known.requested)
+        }
+        _ => (assigned, holder, at),
+    };
+    let (phase, reason) = if holder == from {
+        (MovePhase::Undone, "interrupted by a failover".to_owned())
+    } else {
+        (MovePhase::Done, String::new())
+    };
+    put(txn, MoveRecord { mailbox, id, from, to, phase, attempt: 0, requested, changed: at, reason, home });
+    Ok(Applied::Done)
+}
+
 /// Cancels the move of a mailbox that has just been deleted, unless it is past its switch. The partition of a deleted
 /// mailbox therefore never changes, and a purge cannot miss its mail.
 pub(crate) fn cancel_deleted(txn: &mut Txn<'_>, mailbox: MailboxId, at: Timestamp) -> Result<(), Stop> {

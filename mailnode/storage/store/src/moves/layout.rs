@@ -64,7 +64,7 @@ pub(super) fn prefixes(mailbox: MailboxId) -> Vec<Vec<u8>> {
 }
 
 /// Visits the keys above `after` that have one of the prefixes, ascending. Returns whether it reached the end.
-pub(super) fn walk(
+pub(crate) fn walk(
     view: &impl View,
     mut prefixes: Vec<Vec<u8>>,
     after: &[u8],
@@ -185,6 +185,7 @@ mod tests {
                         | LIST_HEAD..=LIST_OPENED
                         | GREYLIST
                         | REPORT
+                        | SUCCESSION..=DEMOTION
                         | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS
                         | SHARED_BODY

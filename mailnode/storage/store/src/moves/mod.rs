@@ -19,8 +19,8 @@ pub(crate) use self::layout::reference;
 pub use self::query::{MovePage, MoveQuery, MoveReply};
 pub(crate) use self::{
     admission::{Admission, drop_outcomes},
-    layout::keyed_mailbox,
-    steps::step,
+    layout::{keyed_mailbox, walk},
+    steps::{clean_settled, settle, step},
 };
 use crate::{
     MailboxId, Reply, Residence, Store, StoreError,

@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use super::{MAX_LOGGED_CHANGES, admission, residence, save, transfer};
 use crate::{
-    Applied, Change, MailboxId, MoveId, MoveStep, Refusal, Residence,
+    Applied, Change, MailboxId, MoveId, MoveStep, PartitionId, Refusal, Residence,
     ResidenceState::{Arriving, Away, Leaving, Resident},
     StoreError,
     body_table::Arrived,
     emails,
     error::Stop,
-    folders,
+    folders, keys,
     txn::Txn,
 };
 
@@ -105,6 +105,36 @@ pub(crate) fn step(
     };
     save(txn, mailbox, &Residence { id, state });
     Ok(Applied::Done)
+}
+
+/// Applies [`TakeOverStep::SettleMove`](crate::TakeOverStep::SettleMove) in a partition, at log index `index`.
+pub(crate) fn settle(
+    txn: &mut Txn<'_>,
+    group: u32,
+    (mailbox, id): (MailboxId, MoveId),
+    holder: PartitionId,
+    index: u64,
+) -> Result<Applied, Stop> {
+    if group == holder.0 {
+        admission::keep_outcomes(txn, mailbox, index);
+        if !super::serves(txn, mailbox)? {
+            emails::discard_index(txn, mailbox)?;
+        }
+    }
+    // The cleanup starts over, because it may now cover more keys.
+    txn.remove(keys::mailbox(keys::MOVE_CLEANUP, mailbox));
+    let state = if group == holder.0 { Resident } else { Away { to: holder } };
+    save(txn, mailbox, &Residence { id, state });
+    Ok(Applied::Done)
+}
+
+/// Like [`MoveStep::Clean`], for whichever move has ended here last.
+pub(crate) fn clean_settled(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<Applied, Stop> {
+    match residence(txn, mailbox)?.map(|known| known.state) {
+        Some(Resident) => transfer::clean(txn, mailbox, false),
+        Some(Away { .. }) => transfer::clean(txn, mailbox, true),
+        _ => Ok(Applied::Done),
+    }
 }
 
 /// Wakes the mailbox's watchers, so that they follow it.

@@ -42,6 +42,7 @@ mod security;
 mod shared_bodies;
 mod snapshots;
 mod tagged_formats;
+mod takeover;
 mod threads;
 mod unknown_fields;
 mod uploads;

@@ -2,6 +2,8 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod takeover;
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -35,6 +37,8 @@ impl Bodies for Log {
 struct Node {
     store: Store,
     log: Arc<Log>,
+    /// The applied commands and their groups.
+    applied: Mutex<Vec<(u32, LogCommand)>>,
     /// The group that has no quorum.
     down: Mutex<Option<u32>>,
     is_full: Mutex<bool>,
@@ -79,12 +83,15 @@ impl Cluster for Node {
 }
 
 impl Node {
+    fn empty(log: Arc<Log>) -> Self {
+        let store = Store::open_on(&MemoryIndex::default(), Arc::clone(&log) as Arc<dyn Bodies>).unwrap();
+        let (applied, down, is_full, events) = Default::default();
+        Self { store, log, applied, down, is_full, events }
+    }
+
     /// Mailboxes 1 to `mailboxes` in the source, each with messages of these sizes.
     fn new(mailboxes: u64, sizes: &[usize]) -> Self {
-        let log = Arc::<Log>::default();
-        let store = Store::open_on(&MemoryIndex::default(), Arc::clone(&log) as Arc<dyn Bodies>).unwrap();
-        let node =
-            Self { store, log, down: Mutex::default(), is_full: Mutex::default(), events: Mutex::default() };
+        let node = Self::empty(Arc::default());
         let domain = DomainRecord {
             domain: "x.org".parse().unwrap(),
             aliases: Vec::new(),
@@ -115,12 +122,21 @@ impl Node {
     }
 
     fn apply(&self, group: u32, op: Op, body: Bytes) -> Outcome {
+        self.apply_at(TAGGED_LEVEL, group, op.into(), body)
+    }
+
+    fn apply_at(&self, level: u32, group: u32, operation: Operation, body: Bytes) -> Outcome {
         let offset = self.log.0.lock().len() as u64;
-        let command = Command { id: CommandId(offset.into()), at: Timestamp(1000), op, body };
-        let command = command.encode_at(TAGGED_LEVEL);
+        let command = Proposal::new(CommandId(offset.into()), Timestamp(1000), operation, body);
+        let command = command.encode_at(level).unwrap();
         self.log.0.lock().push(command.clone());
         let record = Position { segment: 1, offset, len: command.len() as u32 };
-        let batch = vec![(TAGGED_LEVEL, LogCommand { index: offset + 1, command, record, offset: 0 })];
+        self.commit(group, LogCommand { index: offset + 1, command, record, offset: 0 })
+    }
+
+    fn commit(&self, group: u32, command: LogCommand) -> Outcome {
+        self.applied.lock().push((group, command.clone()));
+        let batch = vec![(TAGGED_LEVEL, command)];
         decode_outcome(&self.store.apply_at_levels(group, batch, b"position").unwrap()[0]).unwrap()
     }
 
