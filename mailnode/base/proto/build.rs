@@ -32,6 +32,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/sharing.proto",
             "proto/sso.proto",
             "proto/standby.proto",
+            "proto/takeover.proto",
             "proto/trace.proto",
         ],
         ["proto"],

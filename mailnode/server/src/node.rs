@@ -43,6 +43,7 @@ use quorumail_admin::{
     reports::ReportService,
     sharing::SharingService,
     sso::SignOnService,
+    takeover::TakeoverService,
     trace::TraceService,
 };
 use quorumail_authentication::Checker;
@@ -53,8 +54,8 @@ use quorumail_filter::Filters;
 use quorumail_journal::{Journal, Options};
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
-    archiver::Archiver, compactor::Compaction, janitor, mail_load::MailLoad, quota, repairer::Repairer,
-    retention, scrubber::Scrubbing, welcome,
+    archiver::Archiver, compactor::Compaction, demotion, janitor, mail_load::MailLoad, quota,
+    repairer::Repairer, retention, scrubber::Scrubbing, welcome,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -117,6 +118,7 @@ pub struct Node {
     groups: Arc<Groups>,
     ready: watch::Sender<Readiness>,
     mail_is_served: Arc<AtomicBool>,
+    archiver: Archiver,
     /// Ends what serves clients.
     clients: CancellationToken,
     client_tasks: JoinSet<()>,
@@ -328,7 +330,7 @@ impl Node {
             hostname: config.hostname.clone(),
             signer: Arc::clone(&signer),
             cluster: config.cluster.clone(),
-            archiver,
+            archiver: archiver.clone(),
             backups,
             public_tls: Arc::clone(&public_tls),
             repairer,
@@ -347,12 +349,13 @@ impl Node {
         let admins =
             channels::incoming(admin, Arc::clone(&internal_tls), &[Role::Node, Role::Operator], rest.clone());
         let access = AccessService::server(&service, Arc::clone(&passwords));
+        let takeover = TakeoverService::server(&service);
         let moves = MoveService::server(&service);
         let service =
             channels::server().add_service(service.into_server()).add_service(traces).add_service(moves);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
-        let service = service.add_service(access);
+        let service = service.add_service(access).add_service(takeover);
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
@@ -397,8 +400,13 @@ impl Node {
             portal,
         };
         let clients = CancellationToken::new();
-        let client_tasks = parts.start(mail, Arc::clone(&mail_is_served), &clients);
-        Ok(Self { groups, ready, mail_is_served, clients, client_tasks, rest, trace, _data: data })
+        let client_tasks = if demotion::reason(&groups, &archiver).is_some() {
+            clients.cancel();
+            JoinSet::new()
+        } else {
+            parts.start(mail, Arc::clone(&mail_is_served), &clients)
+        };
+        Ok(Self { groups, ready, mail_is_served, archiver, clients, client_tasks, rest, trace, _data: data })
     }
 
     /// The cluster's Raft groups, as this node sees them.
@@ -407,21 +415,50 @@ impl Node {
     }
 
     /// Runs until `stop` is cancelled, then ends in order; or until something that cannot be mended fails.
-    pub async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
+    pub async fn run(mut self, stop: CancellationToken) -> anyhow::Result<()> {
+        let consensus = self.groups.consensus.clone();
         let fatal = tokio::select! {
             () = stop.cancelled() => None,
-            reason = self.groups.consensus.fatal() => Some(reason),
-            () = self.watch_readiness() => unreachable!("readiness is watched until the node ends"),
+            reason = consensus.fatal() => Some(reason),
+            () = self.serve() => None,
         };
         match fatal {
             None => {
                 self.end().await;
+                anyhow::ensure!(
+                    stop.is_cancelled(),
+                    "the demotion was cancelled; restart the node to resume service"
+                );
                 Ok(())
             }
             Some(reason) => {
                 drop(self.ready.send_replace(Err(reason.clone())));
                 Err(anyhow::anyhow!(reason))
             }
+        }
+    }
+
+    /// Serves clients until the cluster is demoted, and returns if that is cancelled.
+    async fn serve(&mut self) {
+        if !self.clients.is_cancelled() {
+            let reason = tokio::select! {
+                reason = demotion::demoted(&self.groups, &self.archiver) => reason,
+                () = self.watch_readiness() => unreachable!("readiness is watched while the node serves"),
+            };
+            tracing::warn!(reason, "no longer serving mail");
+            drop(self.ready.send_replace(Err(reason)));
+            self.stop_clients().await;
+            self.client_tasks.abort_all();
+        }
+        let report = |reason| drop(self.ready.send_replace(Err(reason)));
+        demotion::seal(&self.groups, &self.archiver, &report).await;
+    }
+
+    async fn stop_clients(&mut self) {
+        self.clients.cancel();
+        let finish = async { while self.client_tasks.join_next().await.is_some() {} };
+        if tokio::time::timeout(FINISH, finish).await.is_err() {
+            tracing::warn!("sessions or deliveries did not finish in time");
         }
     }
 
@@ -457,11 +494,7 @@ impl Node {
         if left > 0 {
             tracing::warn!(left, "some groups have no other node that could take over leadership");
         }
-        self.clients.cancel();
-        let finish = async { while self.client_tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(FINISH, finish).await.is_err() {
-            tracing::warn!("sessions or deliveries did not finish in time");
-        }
+        self.stop_clients().await;
         if tokio::time::timeout(CLOSE, self.groups.consensus.shutdown()).await.is_err() {
             tracing::warn!("consensus did not stop in time; all acknowledged writes are in the log");
         }

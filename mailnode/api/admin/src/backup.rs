@@ -189,12 +189,28 @@ impl Job {
         }
     }
 
+    /// A backup of a fenced cluster would pass for the newest state.
+    async fn check_fence(&self, repository: &Repository) -> Result<(), RepositoryError> {
+        let Some(fence) = repository.fence(&self.cluster).await? else { return Ok(()) };
+        let reason = format!(
+            "cluster {} has taken over; this one can only be backed up to another repository",
+            fence.successor
+        );
+        if let Err(error) =
+            quorumail_maintenance::demotion::request(&self.groups, true, Some(fence.successor)).await
+        {
+            tracing::warn!(%error, "failed to demote the fenced cluster");
+        }
+        Err(RepositoryError::BadConfiguration(reason))
+    }
+
     async fn take(
         &self,
         progress: watch::Sender<Progress>,
         cancel: CancellationToken,
     ) -> Result<GroupManifest, RepositoryError> {
         let repository = Repository::open(self.config.clone()).await?;
+        self.check_fence(&repository).await?;
         if self.group == quorumail_access::groups::DIRECTORY {
             repository.keep_sealing_keys(&self.groups.keyring.keys()).await?;
         }

@@ -28,6 +28,7 @@ pub mod reports;
 pub mod sharing;
 pub mod sso;
 mod status;
+pub mod takeover;
 pub mod trace;
 
 use std::{pin::Pin, sync::Arc, time::Duration};

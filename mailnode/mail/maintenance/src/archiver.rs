@@ -13,7 +13,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -27,7 +27,7 @@ use quorumail_backup::{
 };
 use quorumail_consensus::{CommittedError, Consensus, GroupId};
 use quorumail_store::{Proposal, Timestamp};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Bounds of the time within which what is committed should be shipped.
@@ -42,6 +42,10 @@ const LOOK: Duration = Duration::from_secs(60);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a failure, before the next try: it doubles up to the largest.
 const PAUSES: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30);
+/// The longest time between two rounds that read the cluster's fence, unless rounds are rarer.
+const FENCE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long [`Archiver::hurry`] lasts.
+const HURRY_DURATION: Duration = Duration::from_secs(120);
 
 /// What is to be archived where.
 #[derive(Debug, Clone)]
@@ -129,6 +133,10 @@ struct Inner {
     until: Mutex<Option<Instant>>,
     report: Mutex<Report>,
     totals: Totals,
+    /// The UID of the cluster that has fenced this one.
+    successor: OnceLock<String>,
+    hurried_at: Mutex<Option<Instant>>,
+    wake: Notify,
 }
 
 /// What is remembered of a group between rounds.
@@ -181,6 +189,9 @@ impl Archiver {
             until: Mutex::new(None),
             report: Mutex::default(),
             totals: Totals::default(),
+            successor: OnceLock::new(),
+            hurried_at: Mutex::new(None),
+            wake: Notify::new(),
         }))
     }
 
@@ -219,6 +230,27 @@ impl Archiver {
         &self.0.totals
     }
 
+    /// The UID of the cluster that has fenced this one, once the fence has been read. Archiving continues: the
+    /// successor ignores later runs, and a salvage reads them.
+    pub(crate) fn successor(&self) -> Option<String> {
+        self.0.successor.get().cloned()
+    }
+
+    /// Reads the fence now if there is an archive, and returns the UID of the successor.
+    pub async fn read_fence(&self) -> Result<Option<String>, RepositoryError> {
+        let target = self.0.wanted.borrow().clone();
+        if let Some(target) = target {
+            self.0.read_fence(&Repository::open(target.repository).await?, &target.cluster).await?;
+        }
+        Ok(self.successor())
+    }
+
+    /// Ships with the shortest lag for a while, because a planned switch waits for the archive.
+    pub(crate) fn hurry(&self) {
+        *self.0.hurried_at.lock() = Some(Instant::now());
+        self.0.wake.notify_one();
+    }
+
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let mut wanted = self.0.wanted.subscribe();
@@ -246,7 +278,6 @@ impl Archiver {
 
     /// Round after round, until nobody wants it any more.
     async fn ship(&self, target: Target) {
-        let between = (target.max_lag / 4).clamp(Duration::from_millis(500), LOOK);
         let mut pause = *PAUSES.start();
         let mut rounds = Rounds {
             inner: &self.0,
@@ -255,6 +286,7 @@ impl Archiver {
             courses: BTreeMap::new(),
             told: None,
             claims: None,
+            fence_read_at: None,
         };
         let mut shipped_keys = Vec::new();
         while !self.0.is_over() {
@@ -272,12 +304,15 @@ impl Archiver {
                         }
                         shipped_keys = ids;
                     }
+                    let is_hurried = self.0.hurried_at.lock().is_some_and(|at| at.elapsed() < HURRY_DURATION);
+                    rounds.max_lag = if is_hurried { *LAG.start() } else { target.max_lag };
                     if let Err(error) = rounds.next(&repository).await {
                         break error;
                     }
                     pause = *PAUSES.start();
                     self.0.report.lock().error = None;
-                    tokio::time::sleep(between).await;
+                    let between = (rounds.max_lag / 4).clamp(Duration::from_millis(500), LOOK);
+                    let _ = tokio::time::timeout(between, self.0.wake.notified()).await;
                 },
             };
             self.0.totals.failures.fetch_add(1, Relaxed);
@@ -290,6 +325,15 @@ impl Archiver {
 }
 
 impl Inner {
+    async fn read_fence(&self, repository: &Repository, cluster: &str) -> Result<(), RepositoryError> {
+        if self.successor.get().is_none()
+            && let Some(fence) = repository.fence(cluster).await?
+        {
+            self.successor.get_or_init(|| fence.successor);
+        }
+        Ok(())
+    }
+
     fn is_over(&self) -> bool {
         self.until.lock().is_some_and(|until| until <= Instant::now())
     }
@@ -328,10 +372,12 @@ struct Rounds<'a> {
     /// What it was told of each group; none before it was asked what that was. What was true of a group stays true while
     /// it is busy, and when another node leads it: the window must not shrink.
     claims: Option<BTreeMap<u32, Shipped>>,
+    fence_read_at: Option<Instant>,
 }
 
 impl Rounds<'_> {
     async fn next(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
+        self.check_fence(repository).await?;
         let looked = Instant::now();
         let held: BTreeMap<u32, u64> = self
             .inner
@@ -357,6 +403,20 @@ impl Rounds<'_> {
             gone_on?;
         }
         self.write_progress(repository).await
+    }
+
+    /// A fence that is damaged or forbidden to these credentials must not stop the archive.
+    async fn check_fence(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
+        if self.fence_read_at.is_some_and(|at| at.elapsed() < self.max_lag.min(FENCE_INTERVAL)) {
+            return Ok(());
+        }
+        self.fence_read_at = Some(Instant::now());
+        match self.inner.read_fence(repository, self.cluster).await {
+            Err(error @ RepositoryError::Unreachable { .. }) => return Err(error),
+            Err(error) => tracing::warn!(%error, "failed to check whether a standby has taken over"),
+            Ok(()) => {}
+        }
+        Ok(())
     }
 
     /// Keeps the log that another leader has not shipped yet.

@@ -7,6 +7,7 @@
 
 pub mod archiver;
 pub mod compactor;
+pub mod demotion;
 pub mod indexer;
 pub mod janitor;
 pub mod mail_load;
@@ -17,4 +18,5 @@ pub mod quota;
 pub mod repairer;
 pub mod retention;
 pub mod scrubber;
+pub mod takeover;
 pub mod welcome;

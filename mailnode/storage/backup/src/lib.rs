@@ -24,6 +24,7 @@ mod growth;
 mod inventory;
 mod keys;
 mod known;
+mod last_state;
 mod lease;
 mod leftovers;
 mod load;

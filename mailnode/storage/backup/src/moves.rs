@@ -194,7 +194,7 @@ impl Repository {
 }
 
 /// What the loaded partitions and their directory record about moves.
-async fn copies_of(
+pub(crate) async fn copies_of(
     backup: &LoadedBackup,
     directory: &Directory,
     partitions: Vec<u32>,

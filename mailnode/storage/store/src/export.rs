@@ -109,6 +109,16 @@ impl Export<'_> {
         })
     }
 
+    /// When a message was added to its folder (RFC 8514); `None` if there is no such message.
+    pub fn save_date(
+        &self,
+        mailbox: MailboxId,
+        folder: FolderId,
+        uid: Uid,
+    ) -> Result<Option<Timestamp>, StoreError> {
+        Ok(crate::save_date::answer(&self.view, mailbox, folder, &[uid])?.pop().flatten())
+    }
+
     /// Queue entries with their bodies, by id.
     pub fn queue<'e>(
         &'e self,

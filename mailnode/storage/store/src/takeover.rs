@@ -48,6 +48,8 @@ pub struct Succession {
     pub is_lossless: bool,
     /// Whether the group has finished its part.
     pub is_done: bool,
+    /// In the directory: the highest mailbox or list id that was inherited.
+    pub last_mailbox: u64,
     /// The last key that was visited.
     cursor: Vec<u8>,
 }
@@ -112,8 +114,14 @@ pub(crate) fn step(
 ) -> Result<Applied, Stop> {
     let begun = succession(txn)?.filter(|known| known.successor == successor);
     let (is_begun, is_lossless) = (begun.is_some(), demotion::is_sealed(txn)?);
-    let mut state =
-        begun.unwrap_or(Succession { successor, at, is_lossless, is_done: false, cursor: Vec::new() });
+    let mut state = begun.unwrap_or(Succession {
+        successor,
+        at,
+        is_lossless,
+        is_done: false,
+        last_mailbox: 0,
+        cursor: Vec::new(),
+    });
     match step {
         _ if state.is_done => return Ok(Applied::Done),
         TakeOverStep::SettleMove { .. } if is_begun => return Ok(Applied::Done),
@@ -130,6 +138,7 @@ pub(crate) fn step(
         TakeOverStep::Directory { is_lossless } => {
             apply::require_group(group, true)?;
             let mut counters: Counters = accounts::read(txn, &[keys::COUNTERS])?.unwrap_or_default();
+            state.last_mailbox = counters.last_mailbox;
             counters.last_mailbox += u64::from(SKIPPED_IDS);
             accounts::write(txn, vec![keys::COUNTERS], &counters);
             accounts::write(txn, vec![keys::FOUNDING], &successor);

@@ -1,0 +1,93 @@
+//! Demotes the cluster, and lists the accounts that it has inherited (takeover.proto).
+
+use std::{sync::Arc, time::Duration};
+
+use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
+use quorumail_maintenance::{archiver::Archiver, demotion};
+use quorumail_proto::admin::{
+    AccountIds, DemoteRequest, DemoteResponse, DemotionStatus, GetDemotionRequest, ListAccountIdsRequest,
+    takeover_server::{Takeover, TakeoverServer},
+};
+use quorumail_store::ACCOUNTS_LEVEL;
+use tonic::{Request, Response, Status};
+
+use crate::{AdminService, failed};
+
+/// For reading the fence before a demotion is cancelled.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The service of `takeover.proto`.
+pub struct TakeoverService {
+    groups: Arc<Groups>,
+    archiver: Archiver,
+}
+
+impl TakeoverService {
+    /// The tonic service.
+    pub fn server(admin: &AdminService) -> TakeoverServer<Self> {
+        TakeoverServer::new(Self { groups: Arc::clone(&admin.groups), archiver: admin.archiver.clone() })
+    }
+
+    /// Records a fence that was written since the archiver last looked.
+    async fn check_fence(&self) -> Result<(), Status> {
+        let reason = match tokio::time::timeout(FENCE_TIMEOUT, self.archiver.read_fence()).await {
+            Ok(Ok(None)) => return Ok(()),
+            Ok(Ok(successor)) => {
+                return demotion::request(&self.groups, true, successor).await.map_err(failed);
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the repository does not respond".to_owned(),
+        };
+        Err(Status::failed_precondition(format!(
+            "the standby may have been promoted ({reason}); if you are sure that it was not, stop the archive and try again"
+        )))
+    }
+}
+
+#[tonic::async_trait]
+impl Takeover for TakeoverService {
+    async fn demote(&self, request: Request<DemoteRequest>) -> Result<Response<DemoteResponse>, Status> {
+        if self.groups.consensus.level() < ACCOUNTS_LEVEL {
+            let reason = format!("a demotion needs format level {ACCOUNTS_LEVEL}; finish the upgrade");
+            return Err(Status::failed_precondition(reason));
+        }
+        let cancel = request.into_inner().cancel;
+        if cancel {
+            self.check_fence().await?;
+        }
+        match demotion::request(&self.groups, !cancel, None).await {
+            Ok(()) => Ok(Response::new(DemoteResponse {})),
+            Err(CommandFailure::Refused(refusal)) => Err(Status::failed_precondition(refusal.to_string())),
+            Err(failure) => Err(failed(failure)),
+        }
+    }
+
+    async fn get_demotion(&self, _: Request<GetDemotionRequest>) -> Result<Response<DemotionStatus>, Status> {
+        let (record, is_copied) = demotion::progress(&self.groups).await.map_err(failed)?;
+        let demoted = record.as_ref().is_some_and(|record| record.is_sealed);
+        let successor = record.and_then(|record| record.successor).unwrap_or_default();
+        Ok(Response::new(DemotionStatus {
+            demoted,
+            sealed: demoted && is_copied,
+            successor,
+            now: groups::now().0,
+        }))
+    }
+
+    async fn list_account_ids(
+        &self,
+        _: Request<ListAccountIdsRequest>,
+    ) -> Result<Response<AccountIds>, Status> {
+        let read =
+            self.groups.read_local(DIRECTORY, crate::TIMEOUT, |store| store.succession(DIRECTORY.0)).await;
+        let read = read.map_err(|error| Status::unavailable(error.to_string()))?;
+        let read =
+            read.ok_or_else(|| Status::unavailable("this node has no replica of the directory yet"))?;
+        let succession = read.map_err(|error| Status::unavailable(error.to_string()))?;
+        let directory = self.groups.directory();
+        let mailboxes = directory.mailboxes().into_iter().map(|record| (record.id.0, record.address.key()));
+        let lists = directory.lists().into_iter().map(|record| (record.id.0, record.address.key()));
+        let last_inherited = succession.map_or(0, |succession| succession.last_mailbox);
+        Ok(Response::new(AccountIds { addresses: mailboxes.chain(lists).collect(), last_inherited }))
+    }
+}
