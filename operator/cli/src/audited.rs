@@ -26,6 +26,7 @@ const AUDITED: &[&str] = &[
     "quarantine.delete", "quarantine.digest", "quarantine.release", "quarantine.show",
     "queue.bounce", "queue.delete", "queue.hold", "queue.release", "queue.retry", "queue.show",
     "restore",
+    "standby.demote", "standby.salvage",
 ];
 /// Commands that need only a repository. They are recorded if the command line names a cluster.
 const OFFLINE: &[&str] = &[
@@ -43,7 +44,7 @@ const OBJECTS: [&str; 4] = ["--mailbox", "--sender", "--domain", "--from"];
 pub(super) struct Audited {
     entry: Entry,
     is_offline: bool,
-    /// A restore of everything brings the trail back, and needs an empty cluster.
+    /// A restore of everything brings the trail back, and needs an empty cluster. A demoted cluster stores nothing.
     is_recorded_last: bool,
 }
 
@@ -80,7 +81,8 @@ impl Audited {
         Some(Self {
             entry: Entry::new(actor(), action, object).detail(words.join(" ")),
             is_offline: is_export || OFFLINE.contains(&name.as_str()),
-            is_recorded_last: name == "restore" && has("--all") && !is_export,
+            is_recorded_last: (name == "restore" && has("--all") && !is_export)
+                || (name == "standby.demote" && has("--cancel")),
         })
     }
 

@@ -12,6 +12,7 @@ mod backup;
 mod check;
 pub mod connect;
 mod deleted;
+mod demote;
 mod desk;
 mod diagnose;
 mod domain;
@@ -39,7 +40,9 @@ mod rename;
 mod report;
 mod repository;
 mod restore;
+mod salvage;
 mod shares;
+mod standby;
 mod status;
 mod ticket;
 mod trace;
@@ -145,6 +148,9 @@ enum Command {
     Backup(backup::BackupCommand),
     /// Restore mail from a backup.
     Restore(Box<restore::RestoreArgs>),
+    /// Switch from a primary cluster to its standby.
+    #[command(subcommand)]
+    Standby(standby::StandbyCommand),
     /// Manage mailnodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
@@ -283,6 +289,7 @@ impl Cli {
             Command::Audit(args) => audit::run(target, format, &args).await,
             Command::Backup(command) => backup::run(target, format, &command).await,
             Command::Restore(args) => restore::run(target, format, &args).await,
+            Command::Standby(command) => standby::run(target, format, &command).await,
             Command::Node(command) => node::run(target, format, &command).await,
             Command::Partition(command) => partition::run(target, format, &command).await,
             Command::Ticket(command) => ticket::run(target, format, command).await,

@@ -89,6 +89,11 @@ impl ToArgs {
 }
 
 impl FromArgs {
+    /// Another repository, with the same key and credentials.
+    pub(super) fn config_at(&self, place: &Place) -> Result<RepositoryConfig, Failure> {
+        self.access.config(place)
+    }
+
     pub(super) fn config(&self) -> Result<RepositoryConfig, Failure> {
         self.access.config(&self.place)
     }

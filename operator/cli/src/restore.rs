@@ -197,7 +197,7 @@ fn instant(text: &str) -> Result<Timestamp, String> {
     Ok(Timestamp(found.as_millisecond()))
 }
 
-fn text(restored: &Restored) -> String {
+pub(super) fn text(restored: &Restored) -> String {
     let as_of = restored.until.map(|at| format!(", as of {at}")).unwrap_or_default();
     let mut text = format!(
         "from backup {}{as_of}: {} messages ({}) in {} folders of {} mailboxes",

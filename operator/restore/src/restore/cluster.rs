@@ -98,39 +98,15 @@ pub(super) async fn restore_mailbox(
     }
     let part = &part;
     let mailbox = Mailbox { admin, store, part, request, was_lost, ahead, tally };
-    let (mut missing, mut unmet) = match part.is_another() {
+    let (missing, mut unmet) = match part.is_another() {
         true => (missing::everything(store, part, request).await?, Sought::default()),
         false => match mailbox.pass(&Pass::AsItWas).await? {
             Some(journey) => (journey.missing, journey.unmet),
             None => return Ok(()),
         },
     };
-    if !missing.is_empty() {
-        match missing::take_out_present(admin, store, part, request, &mut missing).await? {
-            Ok((present, left)) => {
-                tally.add(|restored| {
-                    restored.already_there += present.there;
-                    restored.elsewhere += present.elsewhere;
-                });
-                if !part.is_another() {
-                    tally.expect(left.messages, left.bytes);
-                }
-            }
-            Err(reason) => {
-                tally.problem(format!("{}: {reason}", part.to));
-                return Ok(());
-            }
-        }
-    }
-    if !missing.is_empty() {
-        if part.is_another() {
-            tally.add(|restored| restored.folders += missing.folders());
-        }
-        // Of a whole cluster, what was brought back and deleted since stays deleted: each run is the same one.
-        let run = if request.scope == Scope::Cluster { [0; 16] } else { rand::random() };
-        let Some(anew) = mailbox.pass(&Pass::Anew(Arc::new(missing), run)).await? else { return Ok(()) };
-        unmet.extend(anew.unmet);
-    }
+    let Some(more) = mailbox.add_missing(missing).await? else { return Ok(()) };
+    unmet.extend(more);
     tell_unmet(admin, store, part, request, unmet, tally).await?;
     data.restore(part, tally).await?;
     tally.mailbox_done();
@@ -139,17 +115,49 @@ pub(super) async fn restore_mailbox(
 
 /// A mailbox on its way.
 #[derive(Clone, Copy)]
-struct Mailbox<'a, 'p> {
-    admin: &'a AdminClient,
-    store: &'a Store,
-    part: &'a Part,
-    request: &'a RestoreRequest,
-    was_lost: bool,
-    ahead: &'a Ahead,
-    tally: &'a Tally<'p>,
+pub(super) struct Mailbox<'a, 'p> {
+    pub(super) admin: &'a AdminClient,
+    pub(super) store: &'a Store,
+    pub(super) part: &'a Part,
+    pub(super) request: &'a RestoreRequest,
+    pub(super) was_lost: bool,
+    pub(super) ahead: &'a Ahead,
+    pub(super) tally: &'a Tally<'p>,
 }
 
 impl Mailbox<'_, '_> {
+    /// Adds those of the messages that the mailbox lacks, under new UIDs. Returns what verification did not find; `None`
+    /// after a problem with the whole mailbox.
+    pub(super) async fn add_missing(self, mut missing: Missing) -> Result<Option<Sought>, RestoreError> {
+        let Self { admin, store, part, request, tally, .. } = self;
+        if !missing.is_empty() {
+            match missing::take_out_present(admin, store, part, request, &mut missing).await? {
+                Ok((present, left)) => {
+                    tally.add(|restored| {
+                        restored.already_there += present.there;
+                        restored.elsewhere += present.elsewhere;
+                    });
+                    if !part.is_another() {
+                        tally.expect(left.messages, left.bytes);
+                    }
+                }
+                Err(reason) => {
+                    tally.problem(format!("{}: {reason}", part.to));
+                    return Ok(None);
+                }
+            }
+        }
+        if !missing.is_empty() {
+            if part.is_another() {
+                tally.add(|restored| restored.folders += missing.folders());
+            }
+            // Of a whole cluster, what was brought back and deleted since stays deleted: each run is the same one.
+            let run = if request.scope == Scope::Cluster { [0; 16] } else { rand::random() };
+            return Ok(self.pass(&Pass::Anew(Arc::new(missing), run)).await?.map(|anew| anew.unmet));
+        }
+        Ok(Some(Sought::default()))
+    }
+
     /// None when the mailbox takes nothing, which is told.
     async fn pass(self, pass: &Pass) -> Result<Option<Journey>, RestoreError> {
         let mut journey = Journey::default();

@@ -12,7 +12,7 @@ use quorumail_proto::admin::{
 };
 use quorumail_store::{ListId, ListPost, ListRecord, PostState, Store, Subscriber};
 
-use super::{RestoreError, RestoreRequest, Tally, queue, retry::with_retries};
+use super::{RestoreError, RestoreRequest, Tally, cut::Cut, queue, retry::with_retries};
 
 /// Addresses in one call.
 const ADDRESSES: usize = 1000;
@@ -31,10 +31,22 @@ pub(super) async fn restore(
     for list in lists.iter().filter(|_| !request.locked) {
         restore_members(client, store, list, tally).await?;
     }
+    restore_all_posts(client, store, lists, &Cut::default(), request.verify, tally).await
+}
+
+/// Restores the posts to these lists that arrived after the cut.
+pub(super) async fn restore_all_posts(
+    client: &AdminClient,
+    store: &Store,
+    lists: &[Arc<ListRecord>],
+    cut: &Cut,
+    verify: bool,
+    tally: &Tally<'_>,
+) -> Result<(), RestoreError> {
     let by_id: HashMap<ListId, &ListRecord> = lists.iter().map(|list| (list.id, &**list)).collect();
     let homes: BTreeSet<u32> = lists.iter().map(|list| list.partition.0).collect();
     for group in homes {
-        restore_posts(client, store, group, &by_id, request.verify, tally).await?;
+        restore_posts(client, store, group, &by_id, cut, verify, tally).await?;
     }
     Ok(())
 }
@@ -73,11 +85,13 @@ async fn restore_posts(
     store: &Store,
     group: u32,
     lists: &HashMap<ListId, &ListRecord>,
+    cut: &Cut,
     verify: bool,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
-    let mut posts =
-        queue::read(store, group, |export, found| export.posts(&mut |(post, body)| Ok(found(post, body))));
+    let mut posts = queue::read(store, group, cut, |export, found| {
+        export.posts(&mut |(post, body)| Ok(found(post, body)))
+    });
     while let Some(read) = posts.recv().await {
         let (post, body): (ListPost, _) = read?;
         // Of a list that was deleted, or is not meant.

@@ -13,6 +13,7 @@ mod accounts;
 mod acl;
 mod choose;
 mod cluster;
+mod cut;
 mod damage;
 mod data;
 mod desk;
@@ -31,6 +32,7 @@ mod references;
 mod renames;
 mod reports;
 mod retry;
+mod salvage;
 mod scope;
 mod verify;
 mod walk;
@@ -52,10 +54,11 @@ use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_message::Domain;
 use quorumail_store::{DkimKey, MailboxRecord, Store, StoreError, Timestamp};
 
-use self::{choose::Choice, scope::Parts, walk::Ahead};
+use self::{choose::Choice, cut::Cut, scope::Parts, walk::Ahead};
 
 pub use self::{
     choose::of_one_founding,
+    salvage::{Salvaged, salvage},
     scope::{Scope, was_probe},
     walk::joined,
 };
@@ -523,11 +526,12 @@ pub async fn restore(
     acl::restore(admin, (&accounts, opened.store()), &parts.mailboxes, &names, request, &tally).await?;
     lists::restore(admin, opened.store(), &parts.lists, request, &tally).await?;
     if request.scope == Scope::Cluster {
-        quarantine::restore(admin, opened.store(), &parts.mailboxes, &tally).await?;
+        quarantine::restore(admin, opened.store(), &parts.mailboxes, &Cut::default(), &tally).await?;
         reports::restore(admin, opened.store(), &groups, &tally).await?;
     }
     if with_queue {
-        queue::restore(admin, &accounts, opened.store(), &groups, request.verify, &tally).await?;
+        queue::restore(admin, &accounts, opened.store(), &groups, &Cut::default(), request.verify, &tally)
+            .await?;
     }
     Ok(tally.finish(&opened, begun, request.verify))
 }

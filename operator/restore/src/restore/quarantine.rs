@@ -6,20 +6,21 @@ use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin;
 use quorumail_store::{MailboxId, QuarantineReason, QuarantinedMessage, Store};
 
-use super::{RestoreError, Tally, queue, retry::with_retries, scope::Part};
+use super::{RestoreError, Tally, cut::Cut, queue, retry::with_retries, scope::Part};
 
 /// Restores the quarantines of these mailboxes.
 pub(super) async fn restore(
     client: &AdminClient,
     store: &Store,
     mailboxes: &[Part],
+    cut: &Cut,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
     let addresses: HashMap<(u32, MailboxId), &str> =
         mailboxes.iter().map(|part| ((part.partition.0, part.mailbox), part.to.as_str())).collect();
     let groups: BTreeSet<u32> = mailboxes.iter().map(|part| part.partition.0).collect();
     for group in groups {
-        let mut messages = queue::read(store, group, |export, found| {
+        let mut messages = queue::read(store, group, cut, |export, found| {
             export.quarantined(&mut |(message, body)| Ok(found(message, body)))
         });
         while let Some(read) = messages.recv().await {

@@ -8,7 +8,7 @@ use quorumail_proto::admin;
 use quorumail_store::{Directory, Export, ExportedBody, QueueEntry, QueueOrigin, Store, StoreError};
 use tokio::sync::mpsc;
 
-use super::{RestoreError, Tally, retry::with_retries};
+use super::{RestoreError, Tally, cut::Cut, retry::with_retries};
 
 /// Entries with their bodies that are read and not yet written.
 const AHEAD: usize = 2;
@@ -24,11 +24,12 @@ pub(super) async fn restore(
     accounts: &Directory,
     store: &Store,
     groups: &[u32],
+    cut: &Cut,
     verify: bool,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
     for group in groups {
-        let mut entries = read(store, *group, |export, found| {
+        let mut entries = read(store, *group, cut, |export, found| {
             export.queue(&mut |(entry, body)| {
                 let origin = export.queue_origin(entry.id)?;
                 Ok(found((entry, origin), body))
@@ -83,16 +84,20 @@ async fn is_there(client: &AdminClient, wanted: &admin::QueueEntry, body: &[u8])
     Ok(found.iter().any(|found| is_same(found) && recipients(found) == recipients(wanted)))
 }
 
-/// What a walk over a group finds, with the bodies, a few ahead.
+/// What a walk over a group finds after the cut, with the bodies, a few ahead.
 pub(super) fn read<T: Send + 'static>(
     store: &Store,
     group: u32,
+    cut: &Cut,
     walk: impl FnOnce(&Export<'_>, &mut Sink<'_, T>) -> Result<(), StoreError> + Send + 'static,
 ) -> mpsc::Receiver<Read<T>> {
     let (send, found) = mpsc::channel::<Read<T>>(AHEAD);
-    let store = store.clone();
+    let (store, cut) = (store.clone(), cut.clone());
     tokio::task::spawn_blocking(move || {
         let mut sink = |thing: T, body: ExportedBody<'_>| {
+            if !cut.precedes(group, body.id()) {
+                return ControlFlow::Continue(());
+            }
             let body = body.read().map_err(|error| error.to_string());
             match send.blocking_send(Ok((thing, body))) {
                 Ok(()) => ControlFlow::Continue(()),

@@ -1,0 +1,42 @@
+//! The calls that demote a primary, and that match its accounts to those of its successor.
+
+use std::time::Duration;
+
+use quorumail_proto::admin::{
+    AccountIds, DemoteRequest, DemotionStatus, GetDemotionRequest, ListAccountIdsRequest,
+    takeover_client::TakeoverClient,
+};
+
+use super::{AdminClient, AdminError, MAX_ANSWER, timed};
+
+/// Longer than a node waits for the repository and the directory.
+const TAKEOVER_DEADLINE: Duration = Duration::from_secs(25);
+
+impl AdminClient {
+    /// Requests that the cluster stop serving, or cancels that. [`Self::demotion`] reports the progress.
+    pub async fn demote(&self, cancel: bool) -> Result<(), AdminError> {
+        let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
+            let mut node = TakeoverClient::new(node.channel.clone());
+            async move { node.demote(timed(DemoteRequest { cancel }, deadline)).await }
+        });
+        answer.await.map(drop)
+    }
+
+    /// Whether the cluster is demoted or fenced.
+    pub async fn demotion(&self) -> Result<DemotionStatus, AdminError> {
+        let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
+            let mut node = TakeoverClient::new(node.channel.clone());
+            async move { node.get_demotion(timed(GetDemotionRequest {}, deadline)).await }
+        });
+        Ok(answer.await?.1)
+    }
+
+    /// The addresses of the live mailboxes and lists, by id.
+    pub async fn account_ids(&self) -> Result<AccountIds, AdminError> {
+        let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
+            let mut node = TakeoverClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);
+            async move { node.list_account_ids(timed(ListAccountIdsRequest {}, deadline)).await }
+        });
+        Ok(answer.await?.1)
+    }
+}
