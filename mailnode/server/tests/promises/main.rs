@@ -7,6 +7,7 @@ mod bad_index;
 mod bad_input;
 mod cluster;
 mod corruption;
+mod demotion;
 mod disk;
 mod fetch;
 mod forgery;
