@@ -30,6 +30,7 @@ mod quarantine;
 mod query;
 mod queue_origin;
 mod records;
+mod remote;
 mod reports;
 mod retention;
 mod security;

@@ -89,6 +89,18 @@ pub enum Operation {
         /// Its staff members and approvers.
         staff: Vec<crate::Address>,
     },
+    /// Advances the base of any group: the pinned backup whose bodies its replicas may lack. An earlier backup than the
+    /// current base changes nothing.
+    SetBase {
+        /// The id of the repository.
+        repository: String,
+        /// The id of the backup.
+        backup: String,
+        /// The group's log index in the backup.
+        index: u64,
+        /// The time of the backup.
+        at: Timestamp,
+    },
     /// Prepares the state of another cluster for service. Any group takes it.
     TakeOver {
         /// The identity of the new cluster.
@@ -180,7 +192,7 @@ impl Operation {
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => None,
             Self::Guarded { operation, .. } => operation.mailbox(),
-            Self::TakeOver { .. } | Self::Demote { .. } => None,
+            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => None,
             Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
         }
@@ -199,7 +211,7 @@ impl Operation {
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
-            Self::TakeOver { .. } | Self::Demote { .. } => Vec::new(),
+            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => Vec::new(),
             Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
             Self::WithUpload { upload, .. } => vec![*upload],
         }
@@ -219,7 +231,7 @@ impl Operation {
             | Self::RestoreReferences { .. } => true,
             Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
             Self::WithUpload { .. } => false,
-            Self::TakeOver { .. } | Self::Demote { .. } => false,
+            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => false,
         }
     }
 
@@ -236,7 +248,7 @@ impl Operation {
                 edits.iter().any(|edit| matches!(edit, MessageEdit::Append { .. }))
             }
             Self::RemoveMessages { .. } => false,
-            Self::TakeOver { .. } | Self::Demote { .. } => false,
+            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => false,
             Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
             Self::CountRedirects { .. } => false,
             Self::ForwardFromQuarantine { .. } => true,

@@ -196,6 +196,10 @@ impl Store {
         if told != sum {
             return Err(format!("deleted mail of {told:?} is recorded, but {sum:?} was counted"));
         }
+        let in_base = crate::base::get(&view).map_err(failed)?.map_or(0, |base| base.index);
+        if let Some((id, _)) = table.iter().find(|(id, entry)| entry.is_remote() && id.0 > in_base) {
+            return Err(format!("body {id} is neither local nor in the base"));
+        }
         let counts: BTreeMap<BodyId, u64> =
             table.iter().map(|(id, entry)| (*id, entry.state.references)).collect();
         if counts != references {

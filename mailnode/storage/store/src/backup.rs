@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::{
-    BodyId, BodyRef, Store, StoreError,
+    Base, BodyId, BodyRef, Store, StoreError,
     body_table::{BodyEntry, BodyState},
     index::{Batch, Iter},
     keys,
@@ -40,14 +40,21 @@ pub struct StatePair {
     pub kind: PairKind,
 }
 
-/// A body that lies in a record of its own.
+/// A body that has no parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredBody {
     /// Which one.
     pub id: BodyId,
     /// Length in bytes.
     pub len: u32,
-    place: BodyRef,
+    place: Option<BodyRef>,
+}
+
+impl StoredBody {
+    /// Whether it must be read from the [base](BackupReader::base).
+    pub fn is_remote(&self) -> bool {
+        self.place.is_none()
+    }
 }
 
 /// Reads a group's state as it was when asked for. Blocks on disk.
@@ -60,6 +67,7 @@ pub struct BackupReader {
     /// None when the group holds nothing.
     pairs: Option<Iter>,
     bodies: Option<Iter>,
+    base: Option<Base>,
 }
 
 /// Puts a group's state into a store. Dropped before [`StateLoader::finish`], it leaves the group as it was.
@@ -82,6 +90,7 @@ impl Store {
             position: Vec::new(),
             pairs: None,
             bodies: None,
+            base: None,
         };
         if let Some(view) = self.view(group)? {
             reader.position = view.get(&[keys::POSITION])?.map(|value| value.to_vec()).unwrap_or_default();
@@ -89,6 +98,7 @@ impl Store {
                 let start = keys::in_space(view.space, prefix);
                 view.snapshot.range(start.clone()..keys::after(&start))
             };
+            reader.base = crate::base::get(&view)?;
             reader.pairs = Some(range(&[]));
             reader.bodies = Some(range(&[keys::BODY]));
         }
@@ -112,6 +122,11 @@ impl BackupReader {
     /// What was given as `position` when the state was applied; empty when the group holds nothing.
     pub fn position(&self) -> &[u8] {
         &self.position
+    }
+
+    /// The group's base in this state.
+    pub fn base(&self) -> Option<&Base> {
+        self.base.as_ref()
     }
 
     /// The next pair of the state, in ascending order of keys.
@@ -138,13 +153,13 @@ impl BackupReader {
         Ok(None)
     }
 
-    /// The next body that lies in a record of its own, in ascending order of ids.
+    /// The next body that has no parts, local or remote, in ascending order of ids.
     pub fn next_body(&mut self) -> Result<Option<StoredBody>, StoreError> {
         let Some(bodies) = &mut self.bodies else { return Ok(None) };
         for pair in bodies {
             let (key, value) = pair?;
             let BodyEntry { state, place } = BodyEntry::decode(&value)?;
-            if let Some(place) = place {
+            if state.parts.is_empty() {
                 return Ok(Some(StoredBody { id: body_of(&key[4..])?, len: state.len, place }));
             }
         }
@@ -153,7 +168,8 @@ impl BackupReader {
 
     /// The bytes of a body that this reader answered; gets it back from another replica when this one has lost it.
     pub fn read(&self, body: &StoredBody) -> Result<Bytes, StoreError> {
-        let read = self.store.reads(self.group).read(body.id, body.place, None);
+        let place = body.place.ok_or_else(|| StoreError::remote_miss("it has no local place"))?;
+        let read = self.store.reads(self.group).read(body.id, place, None);
         let bytes = read.map_err(StoreError::Bodies)?;
         if bytes.len() != body.len as usize {
             let reason = format!("a body has {} bytes instead of {}", bytes.len(), body.len);
@@ -204,6 +220,14 @@ impl StateLoader {
         }
         let (state, _) = BodyState::split(value)?;
         self.stage(key, BodyEntry { state, place: Some(place) }.encode())
+    }
+
+    /// Puts a pair of kind [`PairKind::Body`] as a remote body. To read it, [adopt](Store::adopt_base) a base.
+    pub fn put_remote(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        if !matches!(Self::kind(key, value)?, PairKind::Body(..)) {
+            return Err(StoreError::Damaged("an entry that is not a body cannot be remote"));
+        }
+        self.stage(key, value.to_vec())
     }
 
     fn stage(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), StoreError> {

@@ -84,8 +84,8 @@ fn reply(kind: u8, content: &[u8]) -> Vec<u8> {
 }
 
 impl Store {
-    /// The encoded reply. Blocks on disk.
-    pub(crate) fn query_body(&self, group: u32, query: &BodyQuery) -> Bytes {
+    /// The encoded reply, or a remote miss. Blocks on disk.
+    pub(crate) fn query_body(&self, group: u32, query: &BodyQuery) -> Result<Bytes, StoreError> {
         let _reading = self.0.readers.enter();
         let answer = || {
             let Some(view) = self.view(group)? else { return Ok(None) };
@@ -106,11 +106,12 @@ impl Store {
             }
         };
         match answer() {
-            Ok(Some(encoded)) => encoded.into(),
-            Ok(None) => reply(GONE, &[]).into(),
+            Ok(Some(encoded)) => Ok(encoded.into()),
+            Ok(None) => Ok(reply(GONE, &[]).into()),
+            Err(error) if error.is_remote_miss() => Err(error),
             Err(error) => {
                 tracing::error!(group, %error, "failed to read a body");
-                reply(UNREADABLE, error.to_string().as_bytes()).into()
+                Ok(reply(UNREADABLE, error.to_string().as_bytes()).into())
             }
         }
     }
@@ -126,20 +127,13 @@ impl Store {
         let end = range.end.min(entry.state.len);
         let mut encoded = reply(RANGE, &[]);
         encoded.reserve_exact(end.saturating_sub(range.start) as usize);
-        let parts = if entry.place.is_some() { vec![body] } else { entry.state.parts };
-        let mut offset = 0;
-        for part in parts {
-            if offset >= end {
-                break;
-            }
-            let place = body_table::named(view, part)?.place;
-            let place = place.ok_or(StoreError::Damaged("a part of a body has parts itself"))?;
-            let wanted = range.start.saturating_sub(offset)..(end - offset).min(place.len);
-            if !wanted.is_empty() {
-                let bytes = self.reads(group).read_range(part, place, wanted).map_err(StoreError::Bodies)?;
-                encoded.extend_from_slice(&bytes);
-            }
-            offset += place.len;
+        let (reads, pieces) = (self.reads(group), body_table::pieces(view, body, entry, range.start..end)?);
+        for piece in &pieces {
+            let read = match piece.place {
+                Some(place) => reads.read_range(piece.id, place, piece.range.clone()),
+                None => reads.read_remote(view, piece, &pieces)?,
+            };
+            encoded.extend_from_slice(&read.map_err(StoreError::Bodies)?);
         }
         Ok(Some(encoded))
     }

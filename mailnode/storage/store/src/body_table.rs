@@ -4,6 +4,8 @@
 //! tells where it lies, so that compaction moves a body by changing one value. The number of references, the length and
 //! the parts are replicated; where the bytes lie is this replica's own affair.
 
+use std::ops::Range;
+
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +33,7 @@ pub(crate) struct BodyState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BodyEntry {
     pub(crate) state: BodyState,
-    /// The record that holds it; none when it consists of parts.
+    /// The record that holds it; none when it consists of parts or is remote.
     pub(crate) place: Option<BodyRef>,
 }
 
@@ -81,6 +83,11 @@ impl BodyState {
 }
 
 impl BodyEntry {
+    /// Whether this replica leaves its bytes to the group's base.
+    pub(crate) fn is_remote(&self) -> bool {
+        self.place.is_none() && self.state.parts.is_empty()
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let Some(BodyRef { record, offset, .. }) = self.place else { return self.state.encode() };
         let place = (record.segment, record.offset, record.len, offset);
@@ -89,7 +96,7 @@ impl BodyEntry {
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, StoreError> {
         let (state, rest) = BodyState::split(value)?;
-        if !state.parts.is_empty() {
+        if !state.parts.is_empty() || rest.is_empty() {
             return Ok(Self { state, place: None });
         }
         let (segment, record_offset, record_len, offset) = postcard::from_bytes(rest)
@@ -134,27 +141,70 @@ pub(crate) fn forget(txn: &mut Txn<'_>, arrived: Arrived) -> Result<(), Stop> {
     }
 }
 
-/// The bytes of a body, or its first `prefix` bytes. The inner error tells people what could not be read.
+/// A range of a body that has no parts.
+pub(crate) struct Piece {
+    pub(crate) id: BodyId,
+    /// Of the whole body, in bytes.
+    pub(crate) len: u32,
+    /// `None` if it is remote.
+    pub(crate) place: Option<BodyRef>,
+    pub(crate) range: Range<u32>,
+}
+
+/// The pieces that make up a range of a body, as far as it reaches. None of them is empty.
+pub(crate) fn pieces<V: View>(
+    view: &V,
+    id: BodyId,
+    entry: BodyEntry,
+    range: Range<u32>,
+) -> Result<Vec<Piece>, StoreError> {
+    let parts = if entry.state.parts.is_empty() { vec![id] } else { entry.state.parts };
+    let (mut found, mut offset) = (Vec::new(), 0);
+    for id in parts {
+        if offset >= range.end {
+            break;
+        }
+        let BodyEntry { state, place } = named(view, id)?;
+        if !state.parts.is_empty() {
+            return Err(StoreError::Damaged("a part of a body has parts itself"));
+        }
+        let range = range.start.saturating_sub(offset)..(range.end - offset).min(state.len);
+        if !range.is_empty() {
+            found.push(Piece { id, len: state.len, place, range });
+        }
+        offset += state.len;
+    }
+    Ok(found)
+}
+
+/// Whether this replica lacks any byte of a referenced body.
+pub(crate) fn has_remote_part<V: View>(view: &V, id: BodyId) -> Result<bool, StoreError> {
+    let entry = named(view, id)?;
+    Ok(entry.place.is_none()
+        && pieces(view, id, entry, 0..u32::MAX)?.iter().any(|piece| piece.place.is_none()))
+}
+
+/// The bytes of a body, or its first `prefix` bytes. The inner error means corruption; a
+/// [remote miss](StoreError::remote_miss) is an outer one.
 pub(crate) fn read<V: View>(
     view: &V,
     bodies: &Reads<'_>,
     id: BodyId,
     prefix: Option<u32>,
 ) -> Result<Result<Bytes, String>, StoreError> {
-    let BodyEntry { state, place } = named(view, id)?;
-    if let Some(place) = place {
+    let entry = named(view, id)?;
+    if let Some(place) = entry.place {
         return Ok(bodies.read(id, place, prefix));
     }
-    let wanted = prefix.map_or(state.len, |prefix| prefix.min(state.len)) as usize;
-    let mut whole = BytesMut::with_capacity(wanted);
-    for part in state.parts {
-        if whole.len() >= wanted {
-            break;
-        }
-        let place =
-            named(view, part)?.place.ok_or(StoreError::Damaged("a part of a body has parts itself"))?;
-        let left = u32::try_from(wanted - whole.len()).unwrap_or(u32::MAX);
-        match bodies.read(part, place, Some(left.min(place.len))) {
+    let wanted = prefix.unwrap_or(u32::MAX).min(entry.state.len);
+    let pieces = pieces(view, id, entry, 0..wanted)?;
+    let mut whole = BytesMut::with_capacity(wanted as usize);
+    for piece in &pieces {
+        let read = match piece.place {
+            Some(place) => bodies.read(piece.id, place, Some(piece.range.end)),
+            None => bodies.read_remote(view, piece, &pieces)?,
+        };
+        match read {
             Ok(bytes) => whole.extend_from_slice(&bytes),
             Err(reason) => return Ok(Err(reason)),
         }

@@ -236,9 +236,12 @@ impl ExportedBody<'_> {
         if let Some(place) = place {
             return Ok(vec![place]);
         }
+        if state.parts.is_empty() {
+            return Err(StoreError::remote_miss("it has no local place"));
+        }
         let of_part = |part| {
             let place = body_table::named(view, part).map_err(lost)?.place;
-            place.ok_or_else(|| StoreError::Bodies("a part of a body has parts itself".to_owned()))
+            place.ok_or_else(|| StoreError::Bodies("a part of a body has no local place".to_owned()))
         };
         state.parts.into_iter().map(of_part).collect()
     }

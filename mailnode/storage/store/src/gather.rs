@@ -49,7 +49,17 @@ impl<'a> Gather<'a> {
                 let found = match message {
                     Some(message) if self.is_full(&message) => return Ok(ControlFlow::Break(())),
                     Some(message) => {
-                        Some(self.take(view, mailbox, uid, self.found.len() - before, &message)?)
+                        match self.take(view, mailbox, uid, self.found.len() - before, &message) {
+                            // The caller asks for the rest.
+                            Err(error) if error.is_remote_miss() && self.any => {
+                                return Ok(ControlFlow::Break(()));
+                            }
+                            Err(error) if error.is_remote_miss() => {
+                                self.read_ahead(view, (mailbox, folder), &uids[self.found.len()..])?;
+                                return Err(error);
+                            }
+                            taken => Some(taken?),
+                        }
                     }
                     None => None,
                 };
@@ -61,6 +71,21 @@ impl<'a> Gather<'a> {
             }
         }
         Ok((self.found, self.digests.fresh))
+    }
+
+    fn read_ahead<V: View>(
+        &self,
+        view: &V,
+        (mailbox, folder): (MailboxId, FolderId),
+        uids: &[Uid],
+    ) -> Result<(), StoreError> {
+        let prefix = match self.octets {
+            Octets::Prefix(most) if !self.digests.any() => most,
+            _ => u32::MAX,
+        };
+        let mut reader = MessageReader::new(view, mailbox, folder);
+        let next = uids.iter().filter_map(|uid| Some(reader.get(*uid).ok()??.body.id));
+        self.bodies.read_ahead(view, next, prefix, crate::remote::AHEAD_BYTES)
     }
 
     fn wanted(&self, message: &Message) -> u32 {

@@ -109,7 +109,7 @@ pub(crate) const BROUGHT_BACK: u8 = 51;
 /// Queue entry: its parameters, if it has any (`queue_parameters.rs`).
 pub(crate) const QUEUE_PARAMETERS: u8 = 95;
 
-/// Body: number of references and length, then where this replica keeps it.
+/// Body: number of references and length, then where this replica keeps it, unless it is remote.
 pub(crate) const BODY: u8 = 60;
 /// Chunk of an upload that waits to be claimed.
 pub(crate) const CHUNK: u8 = 61;
@@ -179,6 +179,8 @@ pub(crate) const PREVIOUS_ADDRESSES: u8 = 205;
 /// Domain, in the directory: the names that it was renamed from.
 pub(crate) const PREVIOUS_DOMAINS: u8 = 206;
 
+/// In any group: the backup that holds its remote bodies (`base.rs`).
+pub(crate) const BASE: u8 = 230;
 /// In any group: its latest takeover from another cluster (`takeover.rs`).
 pub(crate) const SUCCESSION: u8 = 234;
 /// In any group: whether it is sealed (`demotion.rs`).
@@ -231,6 +233,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | LIST_HEAD..=LIST_OPENED
             | QUARANTINE..=QUARANTINED_IDENTITY
             | REPORT
+            | BASE
             | SUCCESSION..=DEMOTION
             | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY

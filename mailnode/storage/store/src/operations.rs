@@ -15,7 +15,8 @@ pub(crate) fn execute(
     operation: Operation,
     arrived: Arrived,
 ) -> Result<Applied, Stop> {
-    if !matches!(operation, Operation::TakeOver { .. } | Operation::Demote { .. }) {
+    if !matches!(operation, Operation::SetBase { .. } | Operation::TakeOver { .. } | Operation::Demote { .. })
+    {
         apply::require_group(group, operation.is_directory())?;
     }
     match operation {
@@ -42,6 +43,9 @@ pub(crate) fn execute(
         }
         Operation::LapseReference { setting, address, vacated } => {
             crate::references::lapse(txn, setting, &address, vacated)
+        }
+        Operation::SetBase { repository, backup, index, at } => {
+            crate::base::set(txn, arrived.id.0, crate::Base::new(&repository, &backup, index, at))
         }
         Operation::TakeOver { successor, step } => {
             crate::takeover::step(txn, group, (at, arrived.id.0), successor, step)

@@ -37,6 +37,9 @@ pub(crate) struct Reads<'a> {
     pub(crate) group: u32,
     pub(crate) bodies: &'a dyn Bodies,
     pub(crate) repair: Option<&'a dyn Repair>,
+    pub(crate) store: &'a Store,
+    /// Whether a body that the base has lost counts as corrupt, so that an index is built without it.
+    pub(crate) skips_lost: bool,
 }
 
 impl Reads<'_> {
@@ -83,7 +86,7 @@ impl Store {
     /// Reads bodies of a group as they are now, and has them repaired.
     pub(crate) fn reads(&self, group: u32) -> Reads<'_> {
         let repair = self.0.repair.get().map(AsRef::as_ref);
-        Reads { group, bodies: self.0.bodies.as_ref(), repair }
+        Reads { group, bodies: self.0.bodies.as_ref(), repair, store: self, skips_lost: false }
     }
 
     /// A body that lies in a record of its own, for another replica; none when nothing here refers to it. Nothing is
@@ -97,7 +100,7 @@ impl Store {
         self.0.bodies.read(place, None).map(Some).map_err(StoreError::Bodies)
     }
 
-    /// Where a body lies now; none when nothing refers to it, or when it consists of others.
+    /// Where a body lies now; none when nothing refers to it, or when it is remote or consists of others.
     ///
     /// # Errors
     /// When the index fails.

@@ -2,7 +2,7 @@
 //!
 //! A chunk starts with the format byte and holds whole frames. Frames (lengths are u32, little endian):
 //! `1` pair: key length, value length, key, value; `2` body: key length, state length, body length, key, state, body, the
-//! state being what replicas agree on of an entry in the table of bodies (one that consists of parts is a plain pair); `3` end: number of pairs (u64) and a BLAKE3
+//! state being what replicas agree on of an entry in the table of bodies (a remote one, or one that consists of parts, is a plain pair); `3` end: number of pairs (u64) and a BLAKE3
 //! hash over all other frames. Keys come without their space.
 //!
 //! A snapshot is installed into a fresh space of the index, in batches, and takes over by changing one key: memory
@@ -53,6 +53,8 @@ pub struct SnapshotWriter {
     pinned: BTreeSet<u64>,
     hasher: blake3::Hasher,
     count: u64,
+    /// The highest id of a remote body so far.
+    last_remote: Option<BodyId>,
     complete: bool,
     finished: bool,
 }
@@ -88,6 +90,7 @@ impl Store {
             pinned: BTreeSet::new(),
             hasher: blake3::Hasher::new(),
             count: 0,
+            last_remote: None,
             complete: false,
             finished: false,
         })
@@ -124,6 +127,7 @@ impl Store {
         let old = std::mem::replace(&mut *space, fresh);
         let live = group.is_counted.load(Ordering::Relaxed).then(|| inner.index.snapshot());
         taken();
+        inner.remote.replaced.fetch_add(1, Ordering::Relaxed);
         self.committed();
         self.checkpoint()?;
         drop(space);
@@ -269,7 +273,10 @@ impl SnapshotWriter {
         let mut batch = Batch::default();
         for (key, value) in plain {
             if key.first() == Some(&keys::BODY) && BodyState::split(&value)?.0.parts.is_empty() {
-                return Err(StoreError::Damaged("a body in a snapshot has no data"));
+                if !BodyEntry::decode(&value)?.is_remote() {
+                    return Err(StoreError::Damaged("a body in a snapshot has no data"));
+                }
+                self.last_remote = self.last_remote.max(Some(body_of(&key)?));
             }
             batch.put(keys::in_space(self.space, &key), &value[..]);
         }
@@ -295,6 +302,12 @@ impl SnapshotWriter {
     pub fn finish(mut self, position: &[u8]) -> Result<(), StoreError> {
         if !self.complete {
             return Err(StoreError::Damaged("a snapshot ends prematurely"));
+        }
+        if let Some(last) = self.last_remote {
+            let staged = SnapshotView { snapshot: self.store.0.index.snapshot(), space: self.space };
+            if crate::base::get(&staged)?.is_none_or(|base| base.index < last.0) {
+                return Err(StoreError::Damaged("a body is neither in a snapshot nor in its base"));
+            }
         }
         self.store.take_over(self.group, self.space, position, || self.finished = true)
     }

@@ -112,6 +112,7 @@ pub(crate) struct Inner {
     pub(crate) live: LiveBytes,
     pub(crate) readers: Readers,
     pub(crate) pins: Pins,
+    pub(crate) remote: crate::remote::RemoteState,
     pub(crate) search: crate::search::SearchState,
     pub(crate) emails: crate::emails::EmailLocks,
     /// See [`Store::take_dropped_early`].
@@ -126,7 +127,7 @@ pub(crate) struct Inner {
 
 /// The replicated state of all groups of a node. Cheap to clone; all calls may block on disk.
 #[derive(Clone)]
-pub struct Store(pub(crate) Opaque<Inner>);
+pub struct Store(pub(crate) Opaque<Inner>, pub(crate) Option<Opaque<crate::remote::OnMiss>>);
 
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -156,7 +157,7 @@ impl Store {
     }
 
     fn start(index: Index, bodies: Arc<dyn Bodies>) -> Result<Self, StoreError> {
-        let store = Self(Opaque::new(Inner {
+        let inner = Opaque::new(Inner {
             index,
             bodies,
             digests: OnceLock::new(),
@@ -166,6 +167,7 @@ impl Store {
             live: LiveBytes::default(),
             readers: Readers::default(),
             pins: Pins::default(),
+            remote: Default::default(),
             search: Default::default(),
             emails: Default::default(),
             dropped_early: Mutex::default(),
@@ -173,7 +175,8 @@ impl Store {
             last_space: Mutex::new(keys::ROOT),
             checkpoint: Mutex::new(()),
             dirty: AtomicBool::new(false),
-        }));
+        });
+        let store = Self(inner, None);
         store.check_format()?;
         store.load_groups()?;
         Ok(store)
@@ -251,10 +254,7 @@ impl Store {
 
     /// Answers a query from the state as it is now.
     pub fn query(&self, group: u32, query: &Query) -> Reply {
-        self.try_query(group, query).unwrap_or_else(|error| {
-            tracing::error!(group, %error, "a query could not be answered");
-            Reply::Unreadable(error.to_string())
-        })
+        self.try_query(group, query).unwrap_or_else(|error| failed(group, &error))
     }
 
     /// When the next attempt of an entry in a group's queue is due, as the replica here has it; none while all wait for a
@@ -271,7 +271,8 @@ impl Store {
         group.map_or((0, None), |group| group.queue.read().over_quota())
     }
 
-    fn try_query(&self, group: u32, query: &Query) -> Result<Reply, StoreError> {
+    /// As [`Store::query`], but returns a failure as an error.
+    pub fn try_query(&self, group: u32, query: &Query) -> Result<Reply, StoreError> {
         let Some(group) = self.0.groups.read().get(&group).cloned() else {
             return Ok(answers::nothing(query));
         };
@@ -327,6 +328,11 @@ impl Store {
 
     /// As [`Store::query`], with the query and the reply encoded. Also takes a [`BodyQuery`](crate::BodyQuery).
     pub fn query_bytes(&self, group: u32, query: Bytes) -> Bytes {
+        self.try_query_bytes(group, query).unwrap_or_else(|error| failed(group, &error).encode())
+    }
+
+    /// As [`Store::query_bytes`], but a [`StoreError::remote_miss`] is returned as an error. Other failures may be.
+    pub fn try_query_bytes(&self, group: u32, query: Bytes) -> Result<Bytes, StoreError> {
         if let Some(query) = crate::BodyQuery::decode(&query) {
             let answer = || self.query_body(group, &query);
             return match query {
@@ -335,27 +341,27 @@ impl Store {
             };
         }
         if let Some(query) = crate::SearchQuery::decode(&query) {
-            let answer = || crate::SearchQuery::encode_reply(self.search(group, &query));
+            let answer = || self.search_or_miss(group, &query).map(crate::SearchQuery::encode_reply);
             return self.answer_if_served(group, query.mailbox, answer);
         }
         if let Some(query) = crate::emails::EmailQuery::decode(&query) {
-            let answer = || crate::emails::EmailQuery::encode_reply(&self.query_emails(group, &query));
+            let answer = || Ok(crate::emails::EmailQuery::encode_reply(&self.emails_or_miss(group, &query)?));
             return self.answer_if_served(group, query.mailbox, answer);
         }
         if let Some(query) = crate::OriginQuery::decode(&query) {
-            return self.answer_origins(group, &query);
+            return Ok(self.answer_origins(group, &query));
         }
         if query == crate::TakeoverState::QUERY {
-            return self.answer_takeover(group);
+            return Ok(self.answer_takeover(group));
         }
         if let Some(query) = crate::MoveQuery::decode(&query) {
-            return self.query_move(group, &query).encode();
+            return Ok(self.query_move(group, &query).encode());
         }
         let reply = match Query::decode(&query) {
-            Ok(query) => self.query(group, &query),
+            Ok(query) => self.try_query(group, &query)?,
             Err(error) => Reply::Unreadable(error.to_string()),
         };
-        reply.encode()
+        Ok(reply.encode())
     }
 
     /// The directory, answered from memory.
@@ -578,6 +584,13 @@ impl Store {
         *self.group(group)?.queue.write() = queue;
         Ok(())
     }
+}
+
+fn failed(group: u32, error: &StoreError) -> Reply {
+    if !error.is_remote_miss() {
+        tracing::error!(group, %error, "a query could not be answered");
+    }
+    Reply::failed(error)
 }
 
 pub(crate) fn queue_index<V: View>(view: &V) -> Result<QueueIndex, StoreError> {

@@ -278,11 +278,31 @@ pub(crate) fn page(
 ) -> Result<(Vec<DeletedMessage>, Usage), StoreError> {
     let limit = limit.clamp(1, MAX_LISTED) as usize;
     let (mut found, mut octets) = (Vec::new(), 0);
+    let bodies = &Reads { skips_lost: true, ..*bodies };
     scan(view, mailbox, after.saturating_add(1), &mut |number, kept| {
         // A body that cannot be read is that message's trouble alone.
         let start = match prefix {
             0 => bytes::Bytes::new(),
-            _ => body_table::read(view, bodies, kept.body.id, Some(prefix))?.unwrap_or_default(),
+            _ => match body_table::read(view, bodies, kept.body.id, Some(prefix)) {
+                // The caller asks for the rest.
+                Err(error) if error.is_remote_miss() && !found.is_empty() => {
+                    return Ok(ControlFlow::Break(()));
+                }
+                Err(error) if error.is_remote_miss() => {
+                    let mut next = Vec::new();
+                    scan(view, mailbox, number, &mut |_, kept| {
+                        next.push(kept.body.id);
+                        Ok(if next.len() < limit {
+                            ControlFlow::Continue(())
+                        } else {
+                            ControlFlow::Break(())
+                        })
+                    })?;
+                    bodies.read_ahead(view, next.into_iter(), prefix, crate::remote::AHEAD_BYTES)?;
+                    return Err(error);
+                }
+                read => read?.unwrap_or_default(),
+            },
         };
         octets += start.len();
         found.push(DeletedMessage {

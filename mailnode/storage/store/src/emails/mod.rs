@@ -81,14 +81,21 @@ impl From<StoreError> for Abort {
 impl Store {
     /// Answers a query about a mailbox's emails, as they are now. Blocks for a bounded time.
     pub fn query_emails(&self, group: u32, query: &EmailQuery) -> EmailReply {
-        self.try_query_emails(group, query).map_err(|abort| match abort {
-            Abort::Failure(failure) => failure,
-            Abort::Store(error) => {
+        self.emails_or_miss(group, query).unwrap_or_else(|miss| Err(Failure::Unreadable(miss.to_string())))
+    }
+
+    /// The error is a remote miss.
+    pub(crate) fn emails_or_miss(&self, group: u32, query: &EmailQuery) -> Result<EmailReply, StoreError> {
+        match self.try_query_emails(group, query) {
+            Ok(answer) => Ok(Ok(answer)),
+            Err(Abort::Failure(failure)) => Ok(Err(failure)),
+            Err(Abort::Store(error)) if error.is_remote_miss() => Err(error),
+            Err(Abort::Store(error)) => {
                 tracing::warn!(group, %error, "failed to use a mailbox's email index");
                 self.discard_if_damaged(group, query.mailbox, &error);
-                Failure::Unreadable(error.to_string())
+                Ok(Err(Failure::Unreadable(error.to_string())))
             }
-        })
+        }
     }
 
     /// Does a bounded step of background work on a mailbox's email index: updates it if the mailbox is tracked, and removes

@@ -21,7 +21,7 @@ use super::{
     links,
 };
 use crate::{
-    FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid, answers,
+    BodyId, FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid, answers,
     body_table::{self, Body},
     digests::{LARGE_READ, LARGE_READS},
     email_history::{self, Event, EventKey, HistoryHead},
@@ -29,6 +29,7 @@ use crate::{
     keys,
     message_reader::MessageReader,
     records::{self, Message},
+    remote::AHEAD_INDEX_BYTES,
     repair::Reads,
     threads,
     txn::{SnapshotView, Txn, View},
@@ -203,7 +204,11 @@ impl<'a> Update<'a> {
                         // The next step repeats the page, which costs little for what is indexed.
                         return Ok(false);
                     }
-                    let added = self.add(folder, uid, message, self.store.reads(self.group))?;
+                    let added = self.add(folder, uid, message, self.store.reads(self.group));
+                    let next = changed.iter().filter(|next| **next > uid && !uids.indexed.0.contains(next.0));
+                    let Some(added) = self.unless_missed(added, self.bodies_of(folder, next))? else {
+                        return Ok(false);
+                    };
                     let set = if added { &mut uids.indexed } else { &mut uids.skipped };
                     set.0.insert(uid.0);
                     self.work += 1;
@@ -220,12 +225,47 @@ impl<'a> Update<'a> {
         let reads = Reads { repair: None, ..self.store.reads(self.group) };
         let first: Vec<Uid> = uids.skipped.0.iter().take(RETRIED_AT_ONCE).map(Uid).collect();
         for (uid, message) in MessageReader::new(self.view, self.mailbox, folder).existing(&first)? {
-            if Instant::now() < self.deadline && self.add(folder, uid, message, reads)? {
+            if Instant::now() >= self.deadline {
+                break;
+            }
+            let added = match self.add(folder, uid, message, reads) {
+                // Nobody would fetch it.
+                Err(error) if error.is_remote_miss() && self.store.wanted().is_none() => continue,
+                added => self.unless_missed(added, self.bodies_of(folder, first.iter()))?,
+            };
+            if added == Some(true) {
+                self.work += 1;
                 uids.skipped.0.remove(uid.0);
                 uids.indexed.0.insert(uid.0);
             }
         }
         Ok(())
+    }
+
+    /// After a remote miss, returns `None` if the step has work to commit. Otherwise the step fails, and asks for the
+    /// `next` bodies too.
+    fn unless_missed<T>(
+        &self,
+        read: Result<T, StoreError>,
+        next: impl Iterator<Item = BodyId>,
+    ) -> Result<Option<T>, StoreError> {
+        match read {
+            Err(error) if error.is_remote_miss() && self.work > 0 => Ok(None),
+            Err(error) if error.is_remote_miss() => {
+                self.store.reads(self.group).read_ahead(self.view, next, u32::MAX, AHEAD_INDEX_BYTES)?;
+                Err(error)
+            }
+            read => read.map(Some),
+        }
+    }
+
+    fn bodies_of<'u>(
+        &self,
+        folder: FolderId,
+        uids: impl Iterator<Item = &'u Uid>,
+    ) -> impl Iterator<Item = BodyId> {
+        let mut reader = MessageReader::new(self.view, self.mailbox, folder);
+        uids.filter_map(move |uid| Some(reader.get(*uid).ok()??.body.id))
     }
 
     /// Returns false if the message is skipped.
@@ -273,7 +313,7 @@ impl<'a> Update<'a> {
             return Ok(None);
         }
         let _turn = (body.len > LARGE_READ).then(|| LARGE_READS.lock());
-        let octets = match body_table::read(self.view, &reads, body.id, None)? {
+        let octets = match body_table::read(self.view, &Reads { skips_lost: true, ..reads }, body.id, None)? {
             Ok(octets) => octets,
             Err(reason) => {
                 if reads.repair.is_some() {
@@ -329,7 +369,12 @@ impl<'a> Update<'a> {
                 return Ok(ControlFlow::Break(()));
             }
             let Event { entered, body, received } = records::decode(value)?;
-            let ids = self.identify(body, received, reads)?.map(|(id, email)| (id, email.thread));
+            let Some(email) = self.unless_missed(self.identify(body, received, reads), std::iter::empty())?
+            else {
+                done = false;
+                return Ok(ControlFlow::Break(()));
+            };
+            let ids = email.map(|(id, email)| (id, email.thread));
             meta.resolved = EventKey::of(key)?;
             let resolved = ResolvedEvent { entered, body: body.id, ids };
             self.txn.put(meta.resolved.under(&target), records::encode(&resolved));

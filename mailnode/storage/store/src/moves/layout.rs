@@ -185,6 +185,7 @@ mod tests {
                         | LIST_HEAD..=LIST_OPENED
                         | GREYLIST
                         | REPORT
+                        | BASE
                         | SUCCESSION..=DEMOTION
                         | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS

@@ -109,11 +109,8 @@ impl Store {
         &self,
         group: u32,
         mailbox: MailboxId,
-        answer: impl FnOnce() -> Bytes,
-    ) -> Bytes {
-        match self.while_served(group, mailbox, answer) {
-            Ok(reply) => reply.unwrap_or_else(|| Reply::Moved.encode()),
-            Err(error) => Reply::Unreadable(error.to_string()).encode(),
-        }
+        answer: impl FnOnce() -> Result<Bytes, StoreError>,
+    ) -> Result<Bytes, StoreError> {
+        self.while_served(group, mailbox, answer)?.unwrap_or_else(|| Ok(Reply::Moved.encode()))
     }
 }

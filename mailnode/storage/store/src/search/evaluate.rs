@@ -36,15 +36,24 @@ impl Store {
     /// Does one bounded step of a search, which gets to at least one message. All are undecided if the index fails, or if
     /// the partition does not serve the mailbox.
     pub fn search(&self, group: u32, query: &SearchQuery) -> TextHits {
+        let undecided = |_| TextHits::all_undecided(query.keys.len(), query.uids.clone());
+        self.search_or_miss(group, query).unwrap_or_else(undecided)
+    }
+
+    /// The error is a remote miss.
+    pub(crate) fn search_or_miss(&self, group: u32, query: &SearchQuery) -> Result<TextHits, StoreError> {
         let address = FolderAddress { group, mailbox: query.mailbox, folder: query.folder };
         let undecided = || TextHits::all_undecided(query.keys.len(), query.uids.clone());
         let hits = self.while_served(group, query.mailbox, || self.try_search(address, query));
-        hits.and_then(|hits| hits.unwrap_or_else(|| Ok(undecided()))).unwrap_or_else(|error| {
+        hits.and_then(|hits| hits.unwrap_or_else(|| Ok(undecided()))).or_else(|error| {
+            if error.is_remote_miss() {
+                return Err(error);
+            }
             tracing::warn!(group, %error, "failed to use a folder's full-text index; discarding it");
             if let Err(error) = self.discard_search_index(address) {
                 tracing::warn!(group, %error, "failed to discard a folder's full-text index");
             }
-            undecided()
+            Ok(undecided())
         })
     }
 
@@ -168,7 +177,10 @@ impl Step<'_> {
     fn scan_one(&mut self, uid: u32) -> Result<(), StoreError> {
         let body = self.index.body(uid)?;
         self.work += MESSAGE_WORK;
-        let octets = if body.len <= MAX_SCANNED { self.index.read(body)? } else { None };
+        let octets = match (body.len <= MAX_SCANNED).then(|| self.index.read(body)) {
+            Some(Err(error)) if error.is_remote_miss() => None,
+            read => read.transpose()?.flatten(),
+        };
         let Some(octets) = octets else {
             self.hits.undecided.insert(uid);
             return Ok(());

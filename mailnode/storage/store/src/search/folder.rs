@@ -17,6 +17,7 @@ use crate::{
     index::Batch,
     keys,
     records::{self, Message},
+    remote::AHEAD_INDEX_BYTES,
     repair::Reads,
     txn::{SnapshotView, View},
 };
@@ -82,8 +83,21 @@ impl<'a> FolderIndex<'a> {
 
     /// `None` if it is corrupt. Repairing it is left to the reader that it is then handed to.
     pub(super) fn read(&self, body: Body) -> Result<Option<Bytes>, StoreError> {
-        let reads = Reads { repair: None, ..self.store.reads(self.address.group) };
+        let reads = Reads { repair: None, skips_lost: true, ..self.store.reads(self.address.group) };
         Ok(body_table::read(&self.view, &reads, body.id, None)?.ok())
+    }
+
+    /// Whether this replica lacks a part of the first segment's worth of these messages.
+    pub(super) fn has_remote(&self, uids: &RoaringBitmap) -> Result<bool, StoreError> {
+        if crate::base::get(&self.view)?.is_none() {
+            return Ok(false);
+        }
+        for uid in (uids & &self.live).iter().take(MAX_MESSAGES) {
+            if body_table::has_remote_part(&self.view, self.body(uid)?.id)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Removes the segments that are invalid or have lost more than half of their messages. Returns whether there were
@@ -97,19 +111,23 @@ impl<'a> FolderIndex<'a> {
     }
 
     /// Builds one segment of the first of these unindexed messages. Segments of similar or smaller size are merged into
-    /// it, so that a message is indexed only a few times and a folder has few small segments. At the `deadline` the
-    /// segment ends early.
+    /// it, so that a message is indexed only a few times and a folder has few small segments. At the `deadline` or
+    /// a remote miss the segment ends early. Remote messages take part in no merge, which would fetch them again.
     pub(super) fn build(
         mut self,
         mut uids: RoaringBitmap,
         deadline: Option<Instant>,
     ) -> Result<(), StoreError> {
-        self.segments.retain(|(_, head)| !head.is_full);
+        let merges = !self.has_remote(&uids)?;
+        self.segments.retain(|(_, head)| merges && !head.is_full);
         self.segments.sort_by_key(|(_, head)| head.uids.len());
         let mut merged = Vec::new();
         for (number, head) in &self.segments {
             if head.uids.len() > uids.len() * 2 || head.uids.len() + uids.len() > MAX_MESSAGES as u64 {
                 break;
+            }
+            if self.has_remote(&head.uids)? {
+                continue;
             }
             uids |= &head.uids & &self.live;
             merged.push(*number);
@@ -117,7 +135,20 @@ impl<'a> FolderIndex<'a> {
         let mut builder = Builder::default();
         let mut is_late = false;
         for uid in &uids {
-            builder.add(uid, self.read(self.body(uid)?)?.as_deref());
+            match self.read(self.body(uid)?) {
+                Err(error) if error.is_remote_miss() && Some(uid) != uids.min() => break,
+                Err(error) if error.is_remote_miss() => {
+                    let next = uids.iter().filter_map(|uid| Some(self.body(uid).ok()?.id));
+                    self.store.reads(self.address.group).read_ahead(
+                        &self.view,
+                        next,
+                        u32::MAX,
+                        AHEAD_INDEX_BYTES,
+                    )?;
+                    return Err(error);
+                }
+                octets => builder.add(uid, octets?.as_deref()),
+            }
             is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
             if builder.is_full() || is_late {
                 break;

@@ -32,6 +32,7 @@ mod multiappend;
 mod quarantine;
 mod queue;
 mod queue_parameters;
+mod remote;
 mod renames;
 mod repair;
 mod reports;
