@@ -27,6 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/peer.proto",
             "proto/quarantine.proto",
             "proto/references.proto",
+            "proto/remote.proto",
             "proto/renames.proto",
             "proto/reports.proto",
             "proto/sharing.proto",

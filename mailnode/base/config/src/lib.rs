@@ -11,6 +11,7 @@ pub mod quarantine;
 mod rates;
 mod relays;
 mod reports;
+pub mod repository;
 pub mod sso;
 pub mod standby;
 mod trace;
