@@ -39,7 +39,7 @@ pub(crate) async fn run(service: &AdminService, request: ExportMailboxRequest) -
     let current = service.groups.consensus.catch_up(group, TIMEOUT).await;
     current.map_err(|error| Status::unavailable(format!("the partition cannot be read: {error}")))?;
     let (send, receive) = mpsc::channel(READ_AHEAD);
-    let (store, runtime) = (service.groups.store.clone(), Handle::current());
+    let (store, runtime) = (service.groups.store.waiting_for_remote(Handle::current()), Handle::current());
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let sender = Sender { send, runtime };

@@ -2,12 +2,16 @@
 
 use std::{path::Path, sync::Arc};
 
+use tokio::sync::Semaphore;
+
 use crate::{
-    ALLOWANCE, DEFAULT_LIMIT, Exhausted, Plan, Reservation, SMALL_MESSAGE, pool::Pool, spool::Spool,
+    ALLOWANCE, DEFAULT_LIMIT, Exhausted, Loan, Plan, Reservation, SMALL_MESSAGE, pool::Pool, spool::Spool,
 };
 
 /// One read from the store: the journal record, the reply, and its decoded copy.
 const READ_COST: usize = 3 * SMALL_MESSAGE;
+/// Loans may add this many times its size to the pool for reads.
+const LOAN_FACTOR: usize = 3;
 /// Bytes of one message that are being replicated at a time: four chunks.
 const REPLICATED_AT_ONCE: usize = 4 * SMALL_MESSAGE;
 /// Copies of those bytes: the command, the frames to the leader and to two followers, the journal's buffer, and what
@@ -23,6 +27,7 @@ pub struct Budget {
     pub(crate) receive: Pool,
     send: Pool,
     reads: Pool,
+    loans: Arc<Semaphore>,
     small: Pool,
     large: Pool,
     passwords: Pool,
@@ -74,6 +79,7 @@ impl Budget {
             receive: Pool::new(plan.receive),
             send: Pool::new(plan.send),
             reads: Pool::new(plan.reads),
+            loans: Arc::new(Semaphore::new(LOAN_FACTOR * plan.reads)),
             small: Pool::new(plan.small),
             large: Pool::new(plan.large),
             passwords: Pool::new(plan.passwords),
@@ -102,6 +108,12 @@ impl Budget {
     /// Waits for the memory to read up to [`SMALL_MESSAGE`] bytes from the store.
     pub async fn read(&self) -> Result<Reservation, Exhausted> {
         self.reads.reserve(READ_COST).await
+    }
+
+    /// Admits one more [read](Budget::read), while another waits for the backup repository and so does not use its
+    /// reservation. `None` if too many wait.
+    pub fn lend_read(&self) -> Option<Loan> {
+        Loan::new(&self.reads.free, &self.loans, READ_COST as u32)
     }
 
     /// Waits for the memory to read a message of `size` bytes from the store and hold `copies` of it.

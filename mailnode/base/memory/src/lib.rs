@@ -12,6 +12,7 @@
 mod budget;
 mod cgroup;
 mod incoming;
+mod loan;
 mod plan;
 mod pool;
 mod spool;
@@ -19,6 +20,7 @@ mod spool;
 pub use budget::{Budget, Usage};
 pub use cgroup::cgroup_limit;
 pub use incoming::Incoming;
+pub use loan::Loan;
 pub use plan::{DEFAULT_LIMIT, Plan};
 pub use pool::Reservation;
 

@@ -56,6 +56,12 @@ impl Plan {
         }
     }
 
+    /// The size of the cache of remote bodies, and of the pool for fetching them. Only a node that reads such bodies
+    /// uses them, out of the [unassigned](Plan::unassigned) bytes.
+    pub fn remote(&self) -> usize {
+        self.send.max(8 * MIB as usize)
+    }
+
     /// Bytes of the limit that neither the base nor a buffer takes.
     pub fn unassigned(&self) -> u64 {
         let Self { limit, receive, send, reads, small, large, passwords, log_cache, proposals, delivery } =

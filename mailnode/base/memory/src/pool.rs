@@ -31,7 +31,7 @@ impl Reservation {
 #[derive(Debug)]
 pub(crate) struct Pool {
     capacity: u32,
-    free: Arc<Semaphore>,
+    pub(crate) free: Arc<Semaphore>,
     pub(crate) demand: Demand,
 }
 
@@ -100,6 +100,6 @@ impl Pool {
 
     pub(crate) fn usage(&self, name: &'static str) -> Usage {
         let capacity = u64::from(self.capacity);
-        self.demand.usage(name, capacity, capacity - self.free.available_permits() as u64)
+        self.demand.usage(name, capacity, capacity.saturating_sub(self.free.available_permits() as u64))
     }
 }

@@ -10,13 +10,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use quorumail_consensus::{Consensus, GroupId, ProposeError};
 use quorumail_memory::Budget;
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, Command, CommandId, Directory, Founding, Op, Operation, PartitionId, Proposal,
     Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL, Timestamp, UploadId,
-    decode_outcome,
+    decode_outcome, fetching_query,
 };
 
 use crate::read_scope;
@@ -49,7 +49,7 @@ pub enum CommandFailure {
 /// A query that got no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum QueryFailure {
-    /// No majority answered in time, or the node is stopping or too busy.
+    /// No majority answered in time, or the node is stopping or too busy, or a remote body cannot be fetched.
     #[error("the partition cannot be read: {0}")]
     Unavailable(String),
     /// The partition is there, but a body that was asked for cannot be read, here and from the other replicas, just now.
@@ -328,7 +328,7 @@ impl Groups {
             let query = query.clone();
             local = self.read_local(group, within, move |store| store.query(group.0, &query)).await?;
         }
-        let reply = match local {
+        let mut reply = match local {
             Some(reply) => reply,
             None => {
                 let within = deadline.saturating_duration_since(Instant::now());
@@ -336,6 +336,10 @@ impl Groups {
                 Reply::decode(&answer).map_err(|error| QueryFailure::Unavailable(error.to_string()))?
             }
         };
+        if reply.is_remote_miss() {
+            let answer = self.query_fetching(group, &query.encode(), deadline).await?;
+            reply = Reply::decode(&answer).map_err(|error| QueryFailure::Unavailable(error.to_string()))?;
+        }
         match reply {
             Reply::Unreadable(reason) => Err(QueryFailure::Unreadable(reason)),
             reply => Ok(reply),
@@ -349,14 +353,39 @@ impl Groups {
         query: Bytes,
         within: Duration,
     ) -> Result<Bytes, QueryFailure> {
+        let (deadline, mut local) = (Instant::now() + within, None);
         if read_scope::confirmation(group).is_some() {
             let query = query.clone();
-            let read = self.read_local(group, within, move |store| store.query_bytes(group.0, query));
-            if let Some(answer) = read.await? {
-                return Ok(answer);
-            }
+            local = self.read_local(group, within, move |store| store.query_bytes(group.0, query)).await?;
         }
-        self.query_encoded(group, query, within).await
+        let answer = match local {
+            Some(answer) => answer,
+            None => self.query_encoded(group, query.clone(), within).await?,
+        };
+        if Reply::remote_miss_in(&answer).is_none() {
+            return Ok(answer);
+        }
+        self.query_fetching(group, &query, deadline).await
+    }
+
+    /// Repeats a query that missed a remote body, and lets the replica fetch it. A failure is never
+    /// [`QueryFailure::Unreadable`], after which callers would leave the message out.
+    fn query_fetching(
+        &self,
+        group: GroupId,
+        query: &[u8],
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Bytes, QueryFailure>> {
+        let query = fetching_query(query);
+        Box::pin(async move {
+            let _loan = self.memory.lend_read();
+            let within = deadline.saturating_duration_since(Instant::now());
+            let answer = self.query_encoded(group, query, within).await?;
+            match Reply::remote_miss_in(&answer) {
+                Some(reason) => Err(QueryFailure::Unavailable(reason)),
+                None => Ok(answer),
+            }
+        })
     }
 
     /// Runs blocking work on this node's replica, which is as current as for [`Groups::query`]. `None`: this node has no

@@ -88,6 +88,8 @@ impl Queue {
             match task.step(store) {
                 Ok(Some(next)) => self.push(next),
                 Ok(None) => {}
+                // A query fetches the bodies, or a later sweep finds them copied back.
+                Err(error) if error.is_remote_miss() => {}
                 Err(error) => tracing::warn!(%error, "failed to update a search index"),
             }
         }
@@ -109,7 +111,7 @@ impl Task {
                 let Some((group, mailbox)) = store.next_email_index((group, mailbox))? else {
                     return Ok(None);
                 };
-                let is_done = !store.maintain_email_index(group, mailbox)?;
+                let is_done = is_done(store.maintain_email_index(group, mailbox))?;
                 return Ok(Some(Self::EmailSweep(group, MailboxId(mailbox.0 + u64::from(is_done)))));
             }
             Self::Sweep(from) => (store.next_indexed_folder(from)?, Self::Sweep),
@@ -120,8 +122,16 @@ impl Task {
             }
         };
         let Some(found) = found else { return Ok(None) };
-        let is_done = !store.maintain_search_index(found)?;
+        let is_done = is_done(store.maintain_search_index(found))?;
         Ok(Some(resume(FolderAddress { folder: FolderId(found.folder.0 + u64::from(is_done)), ..found })))
+    }
+}
+
+/// Whether a sweep moves on after this step. A remote miss must not end the sweep.
+fn is_done(step: Result<bool, StoreError>) -> Result<bool, StoreError> {
+    match step {
+        Err(error) if error.is_remote_miss() => Ok(true),
+        has_more => Ok(!has_more?),
     }
 }
 

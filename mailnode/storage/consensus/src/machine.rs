@@ -1,6 +1,7 @@
 //! What consensus replicates, seen from its side: commands are bytes, and so are their answers.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorumail_journal::Position;
 
 /// Number of a Raft group. Group 0 is the directory, 1 to P are the partitions.
@@ -53,6 +54,12 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Answers a query from this replica's state.
     fn query(&self, group: GroupId, query: Bytes) -> Bytes;
+
+    /// Takes a query that may wait for something other than the disk, instead of [`StateMachine::query`], so that it
+    /// occupies none of the threads for queries. Called on an async thread, and must not block.
+    fn slow_query(&self, _group: GroupId, _query: &Bytes) -> Option<BoxFuture<'static, Bytes>> {
+        None
+    }
 
     /// A consistent view of the group's state, with message bodies, as a stream of chunks of about 1 MiB at most (one
     /// larger body may make a larger chunk).

@@ -551,6 +551,14 @@ impl Proposer {
         if !group.wait_applied(index).await {
             return Attempt::Failed("the replica is being stopped".into());
         }
+        if let Some(answer) = self.core.machine.slow_query(group.id, &query) {
+            let answer = answer.await;
+            // The state of a replica that was removed meanwhile looks empty.
+            return match group.stop.is_cancelled() {
+                true => Attempt::Failed("the replica is being stopped".into()),
+                false => Attempt::Done(answer),
+            };
+        }
         let (machine, group) = (self.core.machine.clone(), group.id);
         let _thread = timeout(QUERY_THREAD_TIMEOUT, self.query_threads.acquire()).await;
         match offload(move || machine.query(group, query)).await {

@@ -6,11 +6,13 @@
 //! threads and a clock, or the simulation, with neither.
 
 pub mod machine;
+mod remote;
 pub mod repair;
 pub mod retire;
 pub mod scrub;
 
 pub use machine::{LEVELS, Machine};
+pub use remote::with_remote_bodies;
 pub use repair::{Mended, Mender};
 pub use retire::{Left, leave_behind};
 pub use scrub::{Looked, Rot, look};

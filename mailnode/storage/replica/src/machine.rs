@@ -3,10 +3,11 @@
 use std::io;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorumail_consensus::{
     Committed, GroupId, Levels, MachineError, SnapshotReader, SnapshotWriter, StateMachine,
 };
-use quorumail_store::{BodyId, KNOWN_LEVELS, LogCommand, Store, StoreError};
+use quorumail_store::{BodyId, KNOWN_LEVELS, LogCommand, Reply, Store, StoreError, unwrap_fetching_query};
 
 /// The format levels that [`Machine`] supports. Pass them to consensus as
 /// [`Config::levels`](quorumail_consensus::Config).
@@ -49,6 +50,15 @@ impl StateMachine for Machine {
 
     fn query(&self, group: GroupId, query: Bytes) -> Bytes {
         self.store.query_bytes(group.0, query)
+    }
+
+    fn slow_query(&self, group: GroupId, query: &Bytes) -> Option<BoxFuture<'static, Bytes>> {
+        let (query, store) = (unwrap_fetching_query(query)?, self.store.clone());
+        let work = move |store: &Store| store.try_query_bytes(group.0, query.clone());
+        Some(Box::pin(async move {
+            let answer = crate::with_remote_bodies(&store, work).await;
+            answer.unwrap_or_else(|error| Reply::failed(&error).encode())
+        }))
     }
 
     fn snapshot(&self, group: GroupId) -> Result<Box<dyn SnapshotReader>, MachineError> {

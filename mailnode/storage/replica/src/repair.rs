@@ -1,4 +1,4 @@
-//! Gets a body back that the disk here has lost, from the other replicas of its group. See ADR 12.
+//! Gets a body back that the disk here has lost, from the other replicas of its group or its base. See ADR 12.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 pub enum Mended {
     /// The body lies well on the disk here, and came from that node.
     Repaired(Bytes, NodeId),
-    /// It does anyway: somebody else was quicker, or it can be read again.
+    /// It does anyway: somebody else was quicker, it can be read again, or it came from the base.
     Well(Bytes),
     /// It came, and could not be kept.
     NotKept(Bytes, String),
@@ -65,7 +65,7 @@ impl Mender {
                 }
             };
             match self.fits(&lost, &body).await {
-                Ok(true) => return self.keep(lost, body, node).await,
+                Ok(true) => return self.keep(lost, body, Some(node)).await,
                 Ok(false) => doubtful.push((body, node)),
                 Err(reason) => reasons.push(format!("node {node}: {reason}")),
             }
@@ -73,17 +73,40 @@ impl Mender {
         if doubtful.iter().any(|(body, _)| *body != doubtful[0].0) {
             reasons.push("the other replicas disagree, and the correct copy cannot be determined".to_owned());
         } else if let Some((body, node)) = doubtful.pop() {
-            return self.keep(lost, body, node).await;
+            return self.keep(lost, body, Some(node)).await;
+        }
+        match self.fetch_from_base(lost).await {
+            Ok(Some(body)) => return self.keep(lost, body, None).await,
+            Ok(None) => {}
+            Err(reason) => reasons.push(reason),
         }
         let reasons =
             if reasons.is_empty() { "there is no other replica".to_owned() } else { reasons.join("; ") };
         Mended::Lost(reasons)
     }
 
-    async fn keep(&self, lost: LostBody, body: Bytes, from: NodeId) -> Mended {
+    /// The other replicas may have left the body to the base. `None` if no base holds it.
+    async fn fetch_from_base(&self, lost: LostBody) -> Result<Option<Bytes>, String> {
+        let base = self.blocking(move |this| this.store.base(lost.group)).await?;
+        let base = base.map_err(|error| error.to_string())?;
+        let Some(base) = base.filter(|base| lost.body.0 <= base.index) else { return Ok(None) };
+        let body = self.store.fetch_one(lost.group, base, (lost.body, lost.place.len)).await;
+        let body = body.map_err(|error| error.to_string())?;
+        tracing::warn!(
+            group = lost.group,
+            body = lost.body.0,
+            "repairing a corrupt body from the base backup"
+        );
+        Ok(Some(body))
+    }
+
+    async fn keep(&self, lost: LostBody, body: Bytes, from: Option<NodeId>) -> Mended {
         let bytes = body.clone();
         match self.blocking(move |this| this.store.restore(&lost, bytes)).await {
-            Ok(Ok(())) => Mended::Repaired(body, from),
+            Ok(Ok(())) => match from {
+                Some(node) => Mended::Repaired(body, node),
+                None => Mended::Well(body),
+            },
             Ok(Err(error)) => Mended::NotKept(body, error.to_string()),
             Err(reason) => Mended::NotKept(body, reason),
         }

@@ -81,8 +81,14 @@ pub(super) async fn show(visit: Visit, query: Fields) -> PageResult {
         span = span.saturating_mul(16);
     };
     let mut messages = Vec::new();
-    if let Some(lowest) = numbers.front() {
-        (messages, _) = read(&visit, lowest - 1, numbers.len() as u32, heading::PREFIX_BYTES).await?;
+    // The store ends a page early at a message that it must fetch from the backup repository.
+    while let Some(next) = numbers.get(messages.len()) {
+        let left = numbers.len() - messages.len();
+        let (page, _) = read(&visit, next - 1, left as u32, heading::PREFIX_BYTES).await?;
+        if page.is_empty() {
+            break;
+        }
+        messages.extend(page);
     }
     let rows = messages.iter().rev().map(|message| Row {
         id: format!("{}-{}", visit.user.account.id, message.number),
