@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
+use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_maintenance::{archiver::Archiver, demotion};
 use quorumail_proto::admin::{
     AccountIds, DemoteRequest, DemoteResponse, DemotionStatus, GetDemotionRequest, ListAccountIdsRequest,
@@ -55,11 +55,8 @@ impl Takeover for TakeoverService {
         if cancel {
             self.check_fence().await?;
         }
-        match demotion::request(&self.groups, !cancel, None).await {
-            Ok(()) => Ok(Response::new(DemoteResponse {})),
-            Err(CommandFailure::Refused(refusal)) => Err(Status::failed_precondition(refusal.to_string())),
-            Err(failure) => Err(failed(failure)),
-        }
+        demotion::request(&self.groups, !cancel, None).await.map_err(failed)?;
+        Ok(Response::new(DemoteResponse {}))
     }
 
     async fn get_demotion(&self, _: Request<GetDemotionRequest>) -> Result<Response<DemotionStatus>, Status> {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use quorumail_access::groups;
 use quorumail_backup::{BackupId, BackupKey, Fence, Limits, Location, Repository, RepositoryConfig};
 use quorumail_proto::admin::{
-    ApplyDirectoryRequest, ArchiveRequest, BackupRepository, DemoteRequest, GetClusterStatusRequest,
-    GetDemotionRequest, backup_repository, takeover_client::TakeoverClient,
+    ArchiveRequest, BackupRepository, DemoteRequest, GetClusterStatusRequest, GetDemotionRequest,
+    backup_repository, directory_result, takeover_client::TakeoverClient,
 };
 use quorumail_server::config::Port;
 use tonic::{Code, Status};
@@ -49,8 +49,8 @@ async fn a_demoted_cluster_defers_changes_until_the_demotion_is_cancelled() {
     // Refused until the cluster has reached its format level.
     until("the demotion is accepted", async || demote(&cluster, false).await.is_ok()).await;
     wait_sealed(&cluster, "demoted:").await;
-    let change = ApplyDirectoryRequest { changes: vec![put_domain("other.org")] };
-    assert_eq!(cluster.admin(0).apply_directory(change).await.unwrap_err().code(), Code::Unavailable);
+    let results = cluster.apply(0, vec![put_domain("other.org")]).await;
+    assert_eq!(results[0].code(), directory_result::Code::Unavailable);
 
     demote(&cluster, true).await.unwrap();
     until("the node exits", async || cluster.ended(0).is_some()).await;
