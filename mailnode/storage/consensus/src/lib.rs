@@ -76,6 +76,7 @@ mod replica_tasks;
 mod replicas;
 mod retire;
 mod runtime;
+mod seed;
 mod service;
 mod slow_disk;
 mod snapshot_in;
@@ -111,6 +112,7 @@ pub use record::{COMMAND_OFFSET, command_index};
 pub use runtime::offload;
 #[cfg(feature = "simulation")]
 pub use runtime::seed_random_numbers;
+pub use seed::Seed;
 pub use service::PeerService;
 pub use start_error::StartError;
 pub use status::GroupStatus;

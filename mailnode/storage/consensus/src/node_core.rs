@@ -228,7 +228,7 @@ impl Core {
 
 /// The placement of a new cluster. It depends on nothing that can change later, such as zones, so that all nodes always
 /// agree on which of them initialises each group.
-fn founders_placement(config: &Config) -> BTreeMap<GroupId, Placement> {
+pub(crate) fn founders_placement(config: &Config) -> BTreeMap<GroupId, Placement> {
     let founders = config.topology.founders.iter().map(|id| Peer::new(*id, "")).collect::<Vec<_>>();
     founding(&Topology::from(founders), config.partitions, config.replicas)
 }

@@ -132,7 +132,7 @@ pub(crate) fn extended(
 /// A partition's replicas in a new cluster: the leads go round the nodes, and each further round shifts who the other
 /// voters are, so that the leads of a lost node do not all fall on the same neighbour. Group 0 is led by the first node,
 /// so the round starts at the second.
-fn ring(nodes: &[NodeId], partition: u32, replicas: usize) -> Vec<NodeId> {
+pub(crate) fn ring(nodes: &[NodeId], partition: u32, replicas: usize) -> Vec<NodeId> {
     let count = nodes.len();
     let (lead, round) = (partition as usize % count, partition as usize / count);
     let mut others: Vec<NodeId> = (1..count).map(|step| nodes[(lead + step) % count]).collect();
