@@ -25,13 +25,31 @@ pub struct Fence {
     pub cut: Timestamp,
     /// The last log index that the successor has applied, by group; empty if only `cut` decides.
     pub positions: BTreeMap<u32, u64>,
+    /// The random number in the successor's UID.
+    pub founding: u64,
+    /// The format level at which the successor starts.
+    pub level: u32,
+    /// The ids of the data directories that start from the loaded state, by node.
+    pub volumes: BTreeMap<u64, u64>,
+    /// Whether every folder gets a new UIDVALIDITY.
+    pub new_uid_validity: bool,
 }
 
 impl Fence {
     /// A fence without positions.
     pub fn new(cluster_uid: &str, successor: &str, base: BackupId, cut: Timestamp) -> Self {
         let (cluster_uid, successor) = (cluster_uid.to_owned(), successor.to_owned());
-        Self { cluster_uid, successor, base, cut, positions: BTreeMap::new() }
+        Self {
+            cluster_uid,
+            successor,
+            base,
+            cut,
+            positions: BTreeMap::new(),
+            founding: 0,
+            level: 0,
+            volumes: BTreeMap::new(),
+            new_uid_validity: false,
+        }
     }
 }
 

@@ -77,6 +77,18 @@ impl Repository {
         if is_protected { written } else { Err(RepositoryError::LeaseLost) }
     }
 
+    /// Like [`Repository::pin`], but succeeds during a prune if the backup has a pin already. The lock of a cluster that
+    /// died while it was pruning thus does not delay the promotion of its standby.
+    pub async fn share_pin(&self, backup: &BackupId, holder: &str) -> Result<Manifest, RepositoryError> {
+        let pinned = self.pin(backup, holder).await;
+        if matches!(pinned, Err(RepositoryError::Busy { .. }))
+            && self.pins().await?.iter().any(|pin| pin.backup == *backup)
+        {
+            return self.write_pin(&Pin::new(backup, holder)).await;
+        }
+        pinned
+    }
+
     async fn write_pin(&self, pin: &Pin) -> Result<Manifest, RepositoryError> {
         let (objects, name) = (&self.0.objects, pin.object());
         let manifest = self.base_manifest(&pin.backup).await?;

@@ -71,6 +71,7 @@ mod remote_cache;
 mod remote_places;
 mod renames;
 mod repair;
+mod replay;
 mod reports;
 mod restore;
 mod save_date;
