@@ -17,6 +17,7 @@ mod reports;
 mod services;
 mod sizing;
 pub mod smtp;
+mod standby;
 mod trace;
 pub mod transport;
 

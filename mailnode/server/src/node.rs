@@ -86,6 +86,7 @@ use crate::{
     services::{self, Services},
     sizing::{Sizing, runtime::Sizer},
     smtp::SmtpAdapter,
+    standby::{self, Standby, StandbyService},
     trace::Trace,
     transport::{Outgoing, delivery_config},
 };
@@ -190,7 +191,8 @@ fn damaged_index(index: &Path, error: StoreError) -> anyhow::Error {
 }
 
 impl Node {
-    /// Starts everything; mail is served as soon as the directory is current.
+    /// Starts everything; mail is served as soon as the directory is current. A standby returns only after its
+    /// promotion.
     pub fn start(config: Arc<Config>) -> BoxFuture<'static, anyhow::Result<Self>> {
         Box::pin(Self::assemble(config))
     }
@@ -216,7 +218,8 @@ impl Node {
         let Sockets { mail, http, web, https, admin, peer } = Sockets::bind(&config)?;
         let rest = CancellationToken::new();
         let (ready, is_ready) = watch::channel(Err("replaying the log".to_owned()));
-        let metrics = Arc::new(Metrics::with_sizing(sizer.subscribe()));
+        let standby = Standby::new(&config, &data, &ready)?;
+        let metrics = Arc::new(Metrics::with_sizing(sizer.subscribe()).with_standby(&standby));
         let limits =
             Limits::new(&config, metrics.limits.clone()).context("failed to set up limits on mail")?;
         let filters = start_filters(&config, &metrics, &rest)?;
@@ -229,9 +232,12 @@ impl Node {
             Pages::listen(&config, [web, https], public_tls.server_config(), &public, &metrics, &rest);
         tokio::spawn(tls::watch(Arc::clone(&public_tls), Arc::clone(&internal_tls), rest.clone()));
 
-        let (journal, groups) = start_groups(&config, sizing, &data, &internal_tls, peer, &rest).await?;
+        let ports = standby::listen(&standby, &admin, &mail, &internal_tls).context("failed to listen")?;
+        let (journal, groups) =
+            start_groups(&config, sizing, &data, &standby, &internal_tls, peer, &rest).await?;
         quorumail_access::sealing::start(Arc::clone(&groups), config.tls.internal.key.clone(), rest.clone())
             .await;
+        standby::open(&standby, &groups, ports).await?;
         public.open(groups.store.directory());
         let disk = Disk::watch(&config.data_dir, config.disk, rest.clone());
         let trace = Trace::start(&config, Arc::clone(&disk), metrics.trace.clone())?;
@@ -356,6 +362,7 @@ impl Node {
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
         let service = service.add_service(access).add_service(takeover);
+        let service = service.add_service(StandbyService::server(&standby));
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
@@ -398,6 +405,7 @@ impl Node {
             watchers,
             desk_pipeline,
             portal,
+            is_rehearsal: standby.is_rehearsal(),
         };
         let clients = CancellationToken::new();
         let client_tasks = if demotion::reason(&groups, &archiver).is_some() {
@@ -511,6 +519,7 @@ async fn start_groups(
     config: &Config,
     sizing: Sizing,
     data: &Arc<DataDir>,
+    standby: &Standby,
     tls: &Arc<InternalTls>,
     peer: TcpListener,
     rest: &CancellationToken,
@@ -521,13 +530,14 @@ async fn start_groups(
     let opened = tokio::task::spawn_blocking(move || open_data(&opening, sizing))
         .await
         .context("failed to open the data directory")?;
-    let (journal, recovered, store) = opened?;
+    let (journal, mut recovered, store) = opened?;
     let connector = Arc::new(PeerConnector(Arc::clone(tls)));
     let identity = Arc::clone(data);
     let note_level = Box::new(move |level| identity.reach_level(level));
     let machine = Arc::new(Machine { store: store.clone(), note_level });
     let budget = memory::budget(config);
     let settings = consensus_config(config, topology, data.level(), budget.plan());
+    standby::load(standby, (&journal, &mut recovered, &store), &settings, tls).await?;
     let consensus = Consensus::start(settings, journal.clone(), recovered, machine, connector)
         .await
         .context("failed to start consensus")?;
@@ -564,6 +574,8 @@ struct Mail {
     /// Set by [`Mail::start`].
     desk_pipeline: Arc<OnceLock<Arc<Pipeline>>>,
     portal: PortalParts,
+    /// The queues are a copy of those that the source delivers.
+    is_rehearsal: bool,
 }
 
 impl Mail {
@@ -606,7 +618,9 @@ impl Mail {
         }
         let worker = self.routing.apply(worker).with_tls_observer(self.metrics.outbound_tls.clone());
         let until = stop.clone();
-        tasks.spawn(async move { worker.run(until).await });
+        if !self.is_rehearsal {
+            tasks.spawn(async move { worker.run(until).await });
+        }
         tasks.spawn(quorumail_lists::worker::run(Arc::clone(&self.lists), watchers.queue(), stop.clone()));
         let pipeline = Pipeline {
             groups: Arc::clone(&self.groups),

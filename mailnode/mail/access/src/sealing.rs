@@ -3,22 +3,24 @@
 //! New keys are sealed before they are proposed. The directory's leader seals those that were stored in plain text or
 //! under an older sealing key. A second factor whose key cannot be decrypted stays on.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::HashSet, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use parking_lot::RwLock;
 use quorumail_password::sealing::{KEY_FILE, KeyId, SealingKey};
 use quorumail_store::{ACCOUNTS_LEVEL, AccountSecurity, MailboxId, Op, Operation, SecurityChange, Totp};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    groups::{self, DIRECTORY, Groups},
+    groups::{self, CommandFailure, DIRECTORY, Groups},
     totp::TotpKey,
 };
 
 /// How often the key file is read, and the leader looks for keys to seal.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const WRITES_AT_ONCE: usize = 64;
 
 /// A node's sealing keys. The first one encrypts, and all decrypt.
 #[derive(Default)]
@@ -80,11 +82,15 @@ pub fn sealed(groups: &Groups, mut op: Op) -> Operation {
 
 /// The key of a mailbox's second factor; `None` if this node cannot decrypt it.
 pub(crate) fn open(groups: &Groups, mailbox: MailboxId, totp: &Totp) -> Option<TotpKey> {
+    open_with(groups, mailbox, totp, &groups.keyring.keys())
+}
+
+fn open_with(groups: &Groups, mailbox: MailboxId, totp: &Totp, keys: &[SealingKey]) -> Option<TotpKey> {
     if !totp.is_sealed() {
         return Some(TotpKey(totp.secret));
     }
     let sealed = groups.directory().sealed_totp(mailbox)?;
-    let key = groups.keyring.keys().iter().find_map(|key| key.open(&totp.secret, &sealed))?;
+    let key = keys.iter().find_map(|key| key.open(&totp.secret, &sealed))?;
     key.try_into().ok().map(TotpKey)
 }
 
@@ -126,7 +132,9 @@ async fn seal_stored(groups: &Groups) {
         if !matches!(state, KeyState::Plain | KeyState::Outdated) {
             continue;
         }
-        let Some(operation) = resealed(groups, mailbox, &sealing_key) else { continue };
+        let Some(operation) = resealed(groups, mailbox, &groups.keyring.keys(), &sealing_key) else {
+            continue;
+        };
         let sealing =
             groups.execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), WRITE_TIMEOUT);
         if let Err(error) = sealing.await {
@@ -136,7 +144,45 @@ async fn seal_stored(groups: &Groups) {
     }
 }
 
-fn resealed(groups: &Groups, mailbox: MailboxId, sealing_key: &SealingKey) -> Option<Operation> {
+/// The sealing keys that stored second factors need, and that this node lacks.
+pub fn unknown_keys(groups: &Groups) -> HashSet<KeyId> {
+    let unreadable = states(groups).into_iter().filter(|(_, state)| *state == KeyState::Unreadable);
+    unreadable.filter_map(|(mailbox, _)| KeyId::of(&groups.directory().sealed_totp(mailbox)?)).collect()
+}
+
+/// Encrypts with this cluster's sealing key the second factors that another cluster has encrypted with `keys`.
+///
+/// # Errors
+/// When the directory is unavailable. The call can be repeated.
+pub fn inherit<'a>(groups: &'a Groups, keys: &'a [SealingKey]) -> BoxFuture<'a, Result<(), String>> {
+    Box::pin(async move {
+        let Some(sealing_key) = current_key(groups) else { return Ok(()) };
+        let mut operations = Vec::new();
+        for (mailbox, state) in states(groups) {
+            if state == KeyState::Unreadable {
+                operations.extend(resealed(groups, mailbox, keys, &sealing_key));
+            }
+        }
+        let write = move |operation: Operation| {
+            groups.execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), WRITE_TIMEOUT)
+        };
+        let mut writes = stream::iter(operations).map(write).buffer_unordered(WRITES_AT_ONCE);
+        while let Some(written) = writes.next().await {
+            // A refusal means that the factor has changed meanwhile.
+            if let Err(CommandFailure::Unavailable(reason)) = written {
+                return Err(reason);
+            }
+        }
+        Ok(())
+    })
+}
+
+fn resealed(
+    groups: &Groups,
+    mailbox: MailboxId,
+    keys: &[SealingKey],
+    sealing_key: &SealingKey,
+) -> Option<Operation> {
     let security = groups.directory().security(mailbox)?;
     let totp = security.totp.as_ref()?;
     // Sign-ins in progress are signed with the placeholder.
@@ -146,6 +192,6 @@ fn resealed(groups: &Groups, mailbox: MailboxId, sealing_key: &SealingKey) -> Op
         after: None,
         replaces: blake3::hash(&totp.secret).into(),
         placeholder,
-        sealed: sealing_key.seal(&placeholder, &open(groups, mailbox, totp)?.0).into(),
+        sealed: sealing_key.seal(&placeholder, &open_with(groups, mailbox, totp, keys)?.0).into(),
     })
 }

@@ -29,7 +29,7 @@ use sampled::Sources;
 pub(crate) use services::ServiceMetrics;
 use tokio::sync::watch;
 
-use crate::sizing::Sizing;
+use crate::{sizing::Sizing, standby::Standby};
 
 /// All numbers of the node.
 pub struct Metrics {
@@ -54,6 +54,7 @@ pub struct Metrics {
     pub(crate) verdicts: VerdictMetrics,
     sources: OnceLock<Sources>,
     sizing: Option<watch::Receiver<Sizing>>,
+    standby: Option<Arc<Standby>>,
 }
 
 impl Default for Metrics {
@@ -94,6 +95,7 @@ impl Default for Metrics {
             verdicts,
             sources: OnceLock::new(),
             sizing: None,
+            standby: None,
         }
     }
 }
@@ -110,6 +112,11 @@ impl Metrics {
         Self { sizing: Some(sizing), ..Self::default() }
     }
 
+    /// Also shows the progress of a standby.
+    pub(crate) fn with_standby(self, standby: &Arc<Standby>) -> Self {
+        Self { standby: Some(Arc::clone(standby)), ..self }
+    }
+
     /// What is sampled from now on. Set once, when the node has started.
     pub fn sample(&self, sources: Sources) {
         let set = self.sources.set(sources);
@@ -124,6 +131,9 @@ impl Metrics {
         text.push_str(&sampled::process());
         if let Some(current) = &self.sizing {
             text.push_str(&sizing::text(*current.borrow()));
+        }
+        if let Some(standby) = &self.standby {
+            text.push_str(&standby.metrics());
         }
         if let Some(sources) = self.sources.get() {
             text.push_str(&sources.text());

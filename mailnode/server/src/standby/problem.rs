@@ -1,0 +1,59 @@
+//! Why a standby makes no progress. It reports the problem and retries; it never opens with a partial state.
+
+use quorumail_backup::RepositoryError;
+use quorumail_config::{ConfigError, standby::FILE};
+use quorumail_consensus::LevelError;
+use quorumail_store::StoreError;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Problem {
+    #[error(transparent)]
+    Repository(#[from] RepositoryError),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Level(#[from] LevelError),
+    #[error("the mail store failed: {0}")]
+    Store(#[from] StoreError),
+    #[error("failed to write to the data directory: {0}")]
+    Io(#[from] std::io::Error),
+    #[error("this standby has not been promoted, and {FILE} is gone; configure its source again")]
+    NotConfigured,
+    #[error("the repository has no readable backup of cluster {0}; take one")]
+    NoBackup(String),
+    #[error("the archive of group {0} has a gap; take a backup of the source to continue after it")]
+    ArchiveGap(u32),
+    #[error(
+        "the source was created with {initial} partitions, but this node has {configured}; configure {initial}"
+    )]
+    PartitionMismatch { initial: u32, configured: u32 },
+    #[error("cluster {0} has already taken over from the source; create a new standby of that cluster")]
+    AlreadyPromoted(String),
+    #[error("the promotion is waiting for nodes {0:?} to start and to load their groups")]
+    WaitingForNodes(Vec<u64>),
+    #[error("the volume is full; enlarge it")]
+    DiskFull,
+    #[error("failed to encrypt the TOTP keys with this cluster's sealing key: {0}")]
+    Resealing(String),
+}
+
+impl Problem {
+    /// One word, for conditions.
+    pub(super) fn reason(&self) -> &'static str {
+        match self {
+            Self::Level(_) | Self::Repository(RepositoryError::StoreFailed(StoreError::Command(_))) => {
+                "NewerFormat"
+            }
+            Self::Repository(error) => error.reason(),
+            Self::Config(_) => "BadConfiguration",
+            Self::Store(_) | Self::Io(_) => "StoreFailed",
+            Self::NotConfigured => "NotConfigured",
+            Self::NoBackup(_) => "NoBackup",
+            Self::ArchiveGap(_) => "ArchiveGap",
+            Self::PartitionMismatch { .. } => "PartitionMismatch",
+            Self::AlreadyPromoted(_) => "AlreadyPromoted",
+            Self::WaitingForNodes(_) | Self::Resealing(_) => "WaitingForNodes",
+            Self::DiskFull => "DiskFull",
+        }
+    }
+}
