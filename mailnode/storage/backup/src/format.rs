@@ -199,6 +199,15 @@ pub(crate) struct RunEntry {
     pub(crate) uses: Vec<(u32, u64)>,
 }
 
+impl RunEntry {
+    /// The `ids` of a run that lists fewer than `bodies`. No hash equals it, so the next backup tries them again.
+    pub(crate) const INCOMPLETE: Hash = [0; 32];
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.ids == Self::INCOMPLETE
+    }
+}
+
 /// Body ids in the range of a run.
 pub(crate) const RUN_BODIES: u64 = 8192;
 

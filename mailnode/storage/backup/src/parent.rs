@@ -24,13 +24,14 @@ pub(crate) struct Parent {
 }
 
 impl Parent {
-    /// None when the parent is of no use: of another cluster or group, from a later state, or unreadable.
+    /// None when the parent is of no use: of another group, from a later state, or unreadable.
     pub(crate) async fn read(
         repository: &Repository,
         parent: &GroupManifest,
-        (cluster_uid, group, log_index): (&str, u32, u64),
+        group: u32,
+        log_index: u64,
     ) -> Result<Option<Self>, RepositoryError> {
-        if parent.cluster_uid != cluster_uid || parent.group != group || parent.log_index > log_index {
+        if parent.group != group || parent.log_index > log_index {
             return Ok(None);
         }
         let Some(root_blob) = parent.root else { return Ok(None) };

@@ -418,11 +418,7 @@ impl Repository {
             resources: draft.resources,
             version: draft.version,
         };
-        let wanted: HashSet<PackId> = manifest.packs().map(|used| used.pack).collect();
-        let there = self.pack_sizes(|pack| wanted.contains(&pack)).await?;
-        if let Some(missing) = manifest.packs().find(|used| there.get(&used.pack) != Some(&used.bytes)) {
-            return Err(RepositoryError::Missing { object: missing.pack.object() });
-        }
+        self.check_packs(&manifest).await?;
         let name = manifest.id.object();
         let sealed = self.0.keys.seal_object(&name, Kind::Manifest, &encode(&manifest));
         if !lease.is_valid() {

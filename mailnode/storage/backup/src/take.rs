@@ -12,12 +12,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorumail_store::{BackupReader, PairKind, Store, StoreError, StoredBody};
+use quorumail_store::{BackupReader, BodyId, PairKind, Store, StoreError, StoredBody};
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
-    Counts, GroupManifest, PackId, PackUse, Repository, RepositoryError,
+    BaseReader, Counts, GroupManifest, PackId, PackUse, Repository, RepositoryError,
     background::{background, processor_time},
     chunks,
     format::{
@@ -29,6 +29,7 @@ use crate::{
     pack_table::PackTable,
     parent::Parent,
     seal::{Keys, Kind, MAX_PLAIN},
+    take_remote::{self, GroupBase, RemoteBody},
 };
 
 /// Packs that are in memory, of 16 MiB and some more: one of state and one of bodies are filled, and another one is uploaded.
@@ -99,7 +100,22 @@ pub async fn take_group(
     progress: impl Fn(Progress) + Send + Sync + 'static,
     cancel: CancellationToken,
 ) -> Result<GroupManifest, RepositoryError> {
-    let take = repository.within_deadline(take(repository, source, parent, progress));
+    take_group_with_base(repository, source, parent, None, progress, cancel).await
+}
+
+/// [`take_group`] for a replica whose base may be in another repository, which `base` reads.
+///
+/// # Errors
+/// As [`take_group`]. An unreadable body in the base is not an error: it is logged, and a verification reports it.
+pub async fn take_group_with_base(
+    repository: &Repository,
+    source: Source<'_>,
+    parent: Option<&GroupManifest>,
+    base: Option<BaseReader>,
+    progress: impl Fn(Progress) + Send + Sync + 'static,
+    cancel: CancellationToken,
+) -> Result<GroupManifest, RepositoryError> {
+    let take = repository.within_deadline(take(repository, source, parent, base, progress));
     tokio::select! {
         biased;
         () = cancel.cancelled() => Err(RepositoryError::Cancelled),
@@ -111,6 +127,7 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
     repository: &Repository,
     source: Source<'_>,
     parent: Option<&GroupManifest>,
+    mounted: Option<BaseReader>,
     tell: P,
 ) -> Result<GroupManifest, RepositoryError> {
     let shared = Arc::new(Shared {
@@ -148,17 +165,17 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
                 looked: (Instant::now(), processor_time()),
                 gave_way: Duration::ZERO,
             };
-            let is_first = parent.is_none();
-            let parent = match parent {
-                Some(parent) => {
-                    let cluster_uid = cluster_uid.clone();
-                    io.ask(async move |repository| {
-                        Parent::read(&repository, &parent, (&cluster_uid, group, log_index)).await
-                    })?
-                }
+            let base = match reader.base().cloned() {
+                Some(base) => Some(io.ask(move |target| GroupBase::open(target, mounted, base, group))?),
                 None => None,
             };
-            let taker = Taker::new(io, reader, parent, is_first, &shared);
+            let base_manifest = base.as_ref().and_then(|base| base.manifest.clone());
+            let is_first = parent.is_none() && base_manifest.is_none();
+            // The base is a valid parent even if a predecessor took it: this log continues its body ids.
+            let candidates =
+                parent.filter(|parent| parent.cluster_uid == cluster_uid).into_iter().chain(base_manifest);
+            let parent = io.first_usable_parent(candidates, group, log_index)?;
+            let taker = Taker::new(io, reader, parent, base, is_first, &shared);
             let manifest = GroupManifest {
                 group,
                 cluster_uid,
@@ -225,6 +242,22 @@ impl Io {
                 Err(_) => Err(RepositoryError::Cancelled),
             }
         })
+    }
+
+    fn first_usable_parent(
+        &self,
+        candidates: impl Iterator<Item = GroupManifest>,
+        group: u32,
+        log_index: u64,
+    ) -> Result<Option<Parent>, RepositoryError> {
+        for candidate in candidates {
+            let parent = self
+                .ask(async move |repository| Parent::read(&repository, &candidate, group, log_index).await)?;
+            if parent.is_some() {
+                return Ok(parent);
+            }
+        }
+        Ok(None)
     }
 
     fn keys(&self) -> &Keys {
@@ -308,6 +341,11 @@ struct Taker<'a, P> {
     io: Io,
     reader: BackupReader,
     parent: Option<Arc<Parent>>,
+    base: Option<Arc<GroupBase>>,
+    /// Remote bodies that were fetched and are stored next.
+    fetched: HashMap<BodyId, RemoteBody>,
+    /// The lengths of the base's packs with unreadable bodies.
+    damaged_packs: HashMap<PackId, u64>,
     /// No backup of the group was given as its parent, not even one that is of no use.
     is_first: bool,
     shared: &'a Shared<P>,
@@ -327,6 +365,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         io: Io,
         reader: BackupReader,
         parent: Option<Parent>,
+        base: Option<GroupBase>,
         is_first: bool,
         shared: &'a Shared<P>,
     ) -> Self {
@@ -334,6 +373,9 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             io,
             reader,
             parent: parent.map(Arc::new),
+            base: base.map(Arc::new),
+            fetched: HashMap::new(),
+            damaged_packs: HashMap::new(),
             is_first,
             shared,
             state: Packer::default(),
@@ -471,17 +513,23 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         };
         let mut run = BodyRun::default();
         let mut table = PackTable::default();
-        for body in bodies {
+        for (number, body) in bodies.iter().enumerate() {
             let blob = match self.known_body(before.as_ref(), body) {
-                Some(blob) => blob,
-                None => self.store_body(body)?,
+                None if body.is_remote() => self.store_remote(before.as_ref(), &bodies[number..])?,
+                None => {
+                    let bytes = self.reader.read(body)?;
+                    Some(self.store_body(&bytes)?)
+                }
+                known => known,
             };
-            run.bodies.push(RunBody {
-                id: body.id.0,
-                hash: blob.hash,
-                at: table.place(&blob),
-                len: body.len,
-            });
+            if let Some(blob) = blob {
+                run.bodies.push(RunBody {
+                    id: body.id.0,
+                    hash: blob.hash,
+                    at: table.place(&blob),
+                    len: body.len,
+                });
+            }
             self.advance(1, body.len.into());
         }
         run.packs = table.iter().map(|(pack, _)| pack).collect();
@@ -501,7 +549,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             range,
             hash,
             at,
-            ids,
+            ids: if run.bodies.len() == bodies.len() { ids } else { RunEntry::INCOMPLETE },
             bodies: count,
             bytes: run.bodies.iter().map(|body| u64::from(body.len)).sum(),
             uses,
@@ -516,7 +564,33 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         self.parent.as_ref()?.usable(before.blob(known)?)
     }
 
-    fn store_body(&mut self, body: &StoredBody) -> Result<BlobRef, RepositoryError> {
+    /// Copies the first of `bodies` from the base, and fetches the next remote ones with it. Returns `None` if the
+    /// backup must omit it.
+    fn store_remote(
+        &mut self,
+        before: Option<&BodyRun>,
+        bodies: &[StoredBody],
+    ) -> Result<Option<BlobRef>, RepositoryError> {
+        let id = bodies[0].id;
+        if !self.fetched.contains_key(&id) {
+            let base =
+                self.base.clone().ok_or(StoreError::Damaged("a group with remote bodies has no base"))?;
+            let wanted =
+                bodies.iter().filter(|body| body.is_remote() && self.known_body(before, body).is_none());
+            let ids = take_remote::batch(wanted);
+            self.fetched = self.io.ask(move |_| async move { base.fetch(ids).await })?;
+        }
+        match self.fetched.remove(&id).expect("a batch includes its first body") {
+            RemoteBody::Read(bytes) => self.store_body(&bytes).map(Some),
+            RemoteBody::Damaged(blob, pack_bytes) => {
+                self.damaged_packs.insert(blob.pack, pack_bytes);
+                Ok(Some(blob))
+            }
+            RemoteBody::Omitted => Ok(None),
+        }
+    }
+
+    fn store_body(&mut self, bytes: &[u8]) -> Result<BlobRef, RepositoryError> {
         self.check_wanted()?;
         self.io.make_way()?;
         if self.left.is_none() {
@@ -531,8 +605,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             let left = self.io.ask(async move |repository| Leftovers::list(&repository, is_first).await)?;
             self.left = Some(Arc::new(left));
         }
-        let bytes = self.reader.read(body)?;
-        let hash = self.io.keys().hash(&bytes);
+        let hash = self.io.keys().hash(bytes);
         if let Some(blob) = self.known.get(&hash) {
             return Ok(blob);
         }
@@ -549,7 +622,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         }
         // Not sooner: what one that was not finished has uploaded costs little, and the next one must get further.
         self.io.pace(bytes.len())?;
-        let blob = self.bodies.add(&mut self.io, Kind::Body, hash, &bytes)?;
+        let blob = self.bodies.add(&mut self.io, Kind::Body, hash, bytes)?;
         self.known.remember(blob);
         Ok(blob)
     }
@@ -577,7 +650,11 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         let new = self.state.sizes.get(&pack).or_else(|| self.bodies.sizes.get(&pack)).copied();
         let known = || self.parent.as_ref().and_then(|parent| parent.pack_bytes(pack));
         let left = || self.left.as_ref().and_then(|left| left.pack_bytes(pack));
-        new.or_else(known).or_else(left).expect("a pack that is referred to is closed, or was there before")
+        let damaged = self.damaged_packs.get(&pack).copied();
+        new.or(damaged)
+            .or_else(known)
+            .or_else(left)
+            .expect("a pack that is referred to is closed, or was there before")
     }
 
     fn advance(&self, bodies: u64, bytes: u64) {

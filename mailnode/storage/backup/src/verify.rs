@@ -404,7 +404,7 @@ impl Verifying<'_> {
         let uses_bad = entry.uses.iter().any(|(pack, _)| {
             root.packs.get(*pack as usize).is_none_or(|pack| self.bad.contains_key(&pack.id.object()))
         });
-        if !uses_bad {
+        if !uses_bad && !entry.is_incomplete() {
             if let Err(what) = self.check(Kind::Run, &blob).await? {
                 self.touch(&blob, what, touched, entry.bodies.into());
             }
@@ -415,6 +415,12 @@ impl Verifying<'_> {
         });
         match run {
             Ok(run) => {
+                if entry.is_incomplete() {
+                    let bad = self.bad.entry(manifest.id.object()).or_default();
+                    bad.whole = Some("it lacks message bodies that were unreadable in its base".to_owned());
+                    let omitted = u64::from(entry.bodies).saturating_sub(run.bodies.len() as u64);
+                    *bad.touches.entry(touched.clone()).or_default() += omitted;
+                }
                 for blob in run.bodies.iter().filter_map(|body| run.blob(body)) {
                     if let Some(bad) = self.bad.get_mut(&blob.pack.object())
                         && (bad.whole.is_some() || bad.blobs.contains_key(&blob.offset))
