@@ -4,7 +4,9 @@
 
 mod archive;
 mod backups;
+mod bases;
 mod damage;
+mod erasure;
 mod moves;
 mod prune;
 mod repositories;
