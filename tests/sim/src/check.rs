@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorumail_consensus::{GroupId, NodeId};
-use quorumail_store::{Command, CommandId, MailboxId, PartitionId, decode_outcome};
+use quorumail_store::{CommandId, MailboxId, Operation, PartitionId, Proposal, decode_outcome};
 
 use crate::placement::Placement;
 use crate::trace::Trace;
@@ -27,6 +27,7 @@ struct Inner {
     leaders: BTreeMap<(GroupId, u64), NodeId>,
     sent: BTreeSet<CommandId>,
     placement: Placement,
+    archive: Vec<(GroupId, u64, Bytes)>,
 }
 
 fn hash_of(bytes: &[u8]) -> u64 {
@@ -63,10 +64,15 @@ impl Checker {
         let mut inner = self.inner.lock();
         let is_first = !inner.applied.contains_key(&(group, index));
         let known = *inner.applied.entry((group, index)).or_insert(hashes);
-        let command = Command::decode(command);
+        if is_first {
+            inner.archive.push((group, index, command.clone()));
+        }
+        let command = Proposal::decode(command);
         let was_sent = command.as_ref().is_ok_and(|command| inner.sent.contains(&command.id));
         let placed = match (command, decode_outcome(outcome)) {
-            (Ok(command), Ok(outcome)) if is_first => inner.placement.applied(group, &command.op, &outcome),
+            (Ok(Proposal { operation: Operation::Base(op), .. }), Ok(outcome)) if is_first => {
+                inner.placement.applied(group, &op, &outcome)
+            }
             _ => Ok(()),
         };
         drop(inner);
@@ -79,6 +85,11 @@ impl Checker {
         } else if let Err(reason) = placed {
             self.wrong(reason);
         }
+    }
+
+    /// All commands with their groups and log indexes, in the order of cause and effect.
+    pub(crate) fn archive(&self) -> Vec<(GroupId, u64, Bytes)> {
+        self.inner.lock().archive.clone()
     }
 
     /// A node believes that another one, or itself, leads a group in a term.

@@ -185,14 +185,21 @@ impl Client {
     }
 
     async fn ask(&mut self, query: &Query) -> Result<Reply, String> {
-        let (follows, query) = (!query.mailboxes().is_empty(), query.encode());
+        let (follows, query) = (!query.mailboxes().is_empty(), self.world.bucket.query(query.encode()));
         loop {
+            let failed_fetches = self.world.bucket.failed.load(Ordering::Relaxed);
             let before = self.world.has_lost_something();
             let group = if follows { self.partition } else { self.group };
             if let Some(answer) = self.attempt(group, &query, false).await {
                 return match Reply::decode(&answer) {
                     Ok(Reply::Moved) => {
                         self.find_mailbox().await;
+                        continue;
+                    }
+                    Ok(reply)
+                        if reply.is_remote_miss()
+                            && self.world.bucket.failed.load(Ordering::Relaxed) > failed_fetches =>
+                    {
                         continue;
                     }
                     // Another replica has it.

@@ -33,6 +33,11 @@ impl Growth {
         Growth { is_enabled: Random::of(seed, 40).chance(GROWTH_CHANCE), added: AtomicU32::new(0) }
     }
 
+    /// Of a cluster that inherits added partitions.
+    pub(crate) fn finished(added: u32) -> Growth {
+        Growth { is_enabled: false, added: AtomicU32::new(added) }
+    }
+
     pub(crate) fn added(&self) -> u32 {
         self.added.load(Ordering::Relaxed)
     }

@@ -8,11 +8,13 @@
 //! injects failures; `membership` adds and removes nodes; `compaction` reclaims space; `corruption` corrupts disks and
 //! repairs them; `client` and `mailbox` generate load and track the expected contents; `moves` moves their mailboxes
 //! between partitions; `growth` adds partitions; `check` and `placement` hold the cluster-wide invariants; `trace`
-//! records the run; `reads` checks that reads are linearizable.
+//! records the run; `reads` checks that reads are linearizable; `bucket` holds remote bodies; `promotion` starts a
+//! standby from a history, and `inherited` checks its mail.
 //!
 //! What is not simulated: threads (all blocking work is done in place), TLS, and the index's own files (the index in
 //! memory keeps fjall's promises, and has no bugs of fjall's).
 
+mod bucket;
 mod calls;
 mod check;
 mod client;
@@ -20,6 +22,7 @@ mod compaction;
 mod corruption;
 mod faults;
 mod growth;
+mod inherited;
 mod machine;
 mod mailbox;
 mod membership;
@@ -27,6 +30,7 @@ mod moves;
 mod network;
 mod node;
 mod placement;
+mod promotion;
 mod random;
 mod reads;
 mod trace;
@@ -40,9 +44,12 @@ use std::time::Duration;
 
 use quorumail_consensus::GroupId;
 pub use quorumail_journal::mutation::Mutation;
+use quorumail_store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use crate::client::Client;
+use crate::inherited::Mail;
+use crate::promotion::Inheritance;
 pub use crate::world::Reached;
 use crate::world::World;
 
@@ -50,6 +57,11 @@ use crate::world::World;
 const RECOVERY: Duration = Duration::from_secs(90);
 /// The clients' first work waits for this long at most, as a new cluster needs a moment.
 const START: Duration = Duration::from_secs(30);
+/// Every so many seeds have remote bodies, and every so many also end with a promotion.
+const BUCKET_PERIOD: u64 = 3;
+const PROMOTION_PERIOD: u64 = 6;
+/// The clients of a promoted standby are numbered from here, above those of its primary.
+const FIRST_STANDBY_CLIENT: u64 = 100;
 
 /// What came of a run.
 #[derive(Debug, Clone)]
@@ -107,8 +119,14 @@ pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let runtime = builder.build().expect("a runtime without I/O can be built");
     let (world, simulated) = runtime.block_on(async {
-        let world = World::new(seed);
+        let world = World::new(seed, seed.is_multiple_of(BUCKET_PERIOD));
         history(&world).await;
+        if seed.is_multiple_of(PROMOTION_PERIOD)
+            && !world.trace.is_bad()
+            && let Err(error) = promote(&world).await
+        {
+            world.trace.violation(format!("the mail of a promotion cannot be read: {error}"));
+        }
         let simulated = world.trace.elapsed();
         (world, simulated)
     });
@@ -122,13 +140,42 @@ pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
     Report { seed, hash, events, answered, terms, simulated, reached, violations, events_in_words }
 }
 
+/// Destroys a cluster whose history has ended, and runs that of its standby.
+async fn promote(primary: &World) -> Result<(), StoreError> {
+    let inheritance = Inheritance::of(primary);
+    let (at_cut, last) = (Mail::at_cut(primary, &inheritance)?, Mail::of(primary)?);
+    primary.ids().into_iter().for_each(|id| primary.remove(id));
+    let standby = primary.standby(inheritance);
+    history(&standby).await;
+    if !standby.trace.is_bad() {
+        match Mail::of(&standby)?.difference(&at_cut, &last) {
+            Some(difference) => standby.trace.violation(format!("after the promotion, {difference}")),
+            None => standby.trace.event("the promoted standby has all mail up to the cut".to_owned()),
+        }
+    }
+    Ok(())
+}
+
+async fn run_client(world: Arc<World>, number: u64) {
+    if world.inheritance.is_none() {
+        return Client::new(world, number).run().await;
+    }
+    promotion::opened(&world).await;
+    let group = GroupId(1 + number as u32 % (world.shape.partitions + world.growth.added()));
+    Client::of_partition(world, FIRST_STANDBY_CLIENT + number, group).run().await;
+}
+
 async fn history(world: &Arc<World>) {
     for id in world.ids() {
         world.start(id).await;
     }
     tokio::spawn(world.clone().watch());
     let founded = async {
-        while !world.is_whole() || !moves::is_ready(world) || !growth::is_ready(world) {
+        while !world.is_whole()
+            || !moves::is_ready(world)
+            || !growth::is_ready(world)
+            || !bucket::is_ready(world)
+        {
             sleep(Duration::from_millis(50)).await;
         }
     };
@@ -138,16 +185,16 @@ async fn history(world: &Arc<World>) {
     for id in world.ids() {
         tokio::spawn(faults::keep_running(world.clone(), id));
     }
-    let mut clients: Vec<_> = (0..world.shape.clients)
-        .map(|number| tokio::spawn(Client::new(world.clone(), number).run()))
-        .collect();
-    if reads::is_enabled(world.seed) {
+    let mut clients: Vec<_> =
+        (0..world.shape.clients).map(|number| tokio::spawn(run_client(world.clone(), number))).collect();
+    if reads::is_enabled(world.seed) && world.inheritance.is_none() {
         let partitions = (1..=world.shape.partitions).map(GroupId);
         clients.extend(partitions.map(|group| tokio::spawn(reads::check(world.clone(), group))));
     }
     let changing = tokio::spawn(membership::change(world.clone()));
     let moving = tokio::spawn(moves::administer(world.clone()));
     let growing = tokio::spawn(growth::administer(world.clone()));
+    tokio::spawn(bucket::administer(world.clone()));
     faults::nemesis(world.clone()).await;
     world.closing.store(true, Ordering::Relaxed);
     if timeout(RECOVERY, moving).await.is_err() {
@@ -195,6 +242,11 @@ async fn history(world: &Arc<World>) {
                 world.trace.violation(format!("node {}, group {}: {reason}", node.id, group.0));
             }
         }
+    }
+    let [served, failed] =
+        [&world.bucket.served, &world.bucket.failed].map(|count| count.load(Ordering::Relaxed));
+    if served > 0 {
+        world.trace.event(format!("remote bodies were fetched {served} times; {failed} fetches failed"));
     }
     world.trace.event("all is well".to_owned());
 }

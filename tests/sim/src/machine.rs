@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorumail_consensus::{
     Committed, GroupId, MachineError, NodeId, SnapshotReader, SnapshotWriter, StateMachine,
@@ -47,6 +48,10 @@ impl StateMachine for Watched {
 
     fn query(&self, group: GroupId, query: Bytes) -> Bytes {
         self.machine.query(group, query)
+    }
+
+    fn slow_query(&self, group: GroupId, query: &Bytes) -> Option<BoxFuture<'static, Bytes>> {
+        self.machine.slow_query(group, query)
     }
 
     fn snapshot(&self, group: GroupId) -> Result<Box<dyn SnapshotReader>, MachineError> {

@@ -191,6 +191,7 @@ impl Cluster for NodeCluster {
     }
 
     async fn query(&self, group: u32, query: Bytes, within: Duration) -> Result<Bytes, String> {
+        let query = self.world.bucket.query(query);
         self.consensus.query(GroupId(group), query, within).await.map_err(|error| error.to_string())
     }
 

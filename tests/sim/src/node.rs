@@ -11,19 +11,21 @@ use parking_lot::Mutex;
 use quorumail_consensus::{Config, Consensus, GroupId, NodeId, Topology, command_index, open_log_on, server};
 use quorumail_journal::{Journal, Options, SimDisk};
 use quorumail_replica::{LEVELS, Machine, Mender};
-use quorumail_store::{JournalBodies, MemoryIndex, Store, StoreError};
+use quorumail_store::{ACCOUNTS_LEVEL, JournalBodies, MemoryIndex, Store, StoreError};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
+use crate::bucket;
 use crate::calls::Repeating;
 use crate::compaction;
 use crate::corruption::{Care, Carer, Garbler, Wanted};
 use crate::machine::{SharedPump, Watched};
 use crate::moves;
 use crate::network::End;
+use crate::promotion;
 use crate::random::Random;
 use crate::world::{Reached, World};
 
@@ -86,6 +88,11 @@ pub(crate) struct Node {
 pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Disks) -> Result<Node, String> {
     let id = config.node;
     disks.life += 1;
+    // A disk that replaces a lost one is filled by Raft.
+    let inheritance = world.inheritance.as_ref().filter(|_| disks.life == 1);
+    if inheritance.is_some() {
+        disks.level.store(ACCOUNTS_LEVEL, Ordering::SeqCst);
+    }
     config.levels = LEVELS;
     config.level = disks.level.load(Ordering::SeqCst);
     let options = Options {
@@ -97,13 +104,14 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
         ..Options::new("")
     };
     let opened = open_log_on(Arc::new(disks.disk.clone()), &options);
-    let (journal, pump, recovered) = opened.map_err(|error| format!("{error:?}"))?;
+    let (journal, pump, mut recovered) = opened.map_err(|error| format!("{error:?}"))?;
     let work = Arc::new(Notify::new());
     let wake = work.clone();
     pump.wake_with(move || wake.notify_one());
     let pump: SharedPump = Arc::new(Mutex::new(Some(pump)));
     let bodies = JournalBodies::new(journal.clone(), command_index);
     let store = Store::open_on(&disks.index, Arc::new(bodies.clone())).map_err(|error| error.to_string())?;
+    store.fetch_with(world.bucket.clone(), bucket::CACHE_BYTES);
     let level = disks.level.clone();
     let note_level = Box::new(move |reached| {
         level.store(reached, Ordering::SeqCst);
@@ -117,6 +125,9 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
     };
     let down = CancellationToken::new();
     let pumping = tokio::spawn(drive(world.clone(), id, pump.clone(), work, down.clone()));
+    if let Some(inheritance) = inheritance {
+        inheritance.seed(&config, &store, &journal, &mut recovered).await?;
+    }
     let peer_streams = Random::of(world.seed, 700 + id).of_life(disks.life).chance(PEER_STREAM_CHANCE);
     world.network.set_peer_streams(id, peer_streams);
     let dialer = Arc::new(world.network.connector(id));
@@ -153,9 +164,14 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
     };
     let caring = tokio::spawn(carer.run(down.clone()));
     let random = Random::of(world.seed, 1_700 + id).of_life(disks.life);
-    let moving = tokio::spawn(moves::drive(world.clone(), random, consensus.clone(), store.clone()));
+    let driving = match world.inheritance {
+        Some(_) => {
+            tokio::spawn(promotion::take_over(world.clone(), random, consensus.clone(), store.clone()))
+        }
+        None => tokio::spawn(moves::drive(world.clone(), random, consensus.clone(), store.clone())),
+    };
     let tasks =
-        Mutex::new(vec![pumping, serving, watching, tokio::spawn(compacting), keeping, caring, moving]);
+        Mutex::new(vec![pumping, serving, watching, tokio::spawn(compacting), keeping, caring, driving]);
     Ok(Node { id, consensus, store, journal, down, compacted, care, pump, tasks })
 }
 

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorumail_consensus::{Config, GroupId, LogRetention, NodeId, Topology};
-use quorumail_store::Timestamp;
+use quorumail_store::{ACCOUNTS_LEVEL, CommandId, Operation, Proposal, Timestamp};
 
+use crate::bucket::Bucket;
 use crate::check::Checker;
 use crate::compaction::Rate;
 use crate::corruption;
@@ -17,6 +19,7 @@ use crate::membership;
 use crate::moves::Moves;
 use crate::network::{Network, Weather};
 use crate::node::{self, Disks, Node};
+use crate::promotion::Inheritance;
 use crate::random::Random;
 use crate::trace::Trace;
 
@@ -121,6 +124,9 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) moves: Moves,
     pub(crate) growth: Growth,
+    pub(crate) bucket: Arc<Bucket>,
+    /// Present in a promoted standby.
+    pub(crate) inheritance: Option<Inheritance>,
     places: Mutex<BTreeMap<NodeId, Place>>,
     /// What the operator wants, and has written into the nodes' configuration.
     topology: Mutex<Topology>,
@@ -206,10 +212,35 @@ impl Reached {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64) -> Arc<World> {
+    pub(crate) fn new(seed: u64, has_bucket: bool) -> Arc<World> {
+        Arc::new(World::draw(seed, has_bucket, Arc::new(Trace::new())))
+    }
+
+    /// A cluster with nodes of its own that continues this one. Its members and partitions do not change.
+    pub(crate) fn standby(&self, inheritance: Inheritance) -> Arc<World> {
+        let mut world = World::draw(!self.seed, true, self.trace.clone());
+        for (group, archived) in &inheritance.0 {
+            if let Some(base) = &archived.base {
+                world.bucket.add(*group, base.clone());
+            }
+        }
+        (world.shape.changes_members, world.moves.is_enabled) = (false, false);
+        world.growth = Growth::finished(inheritance.partitions() - world.shape.partitions);
+        world.inheritance = Some(inheritance);
+        Arc::new(world)
+    }
+
+    /// Encodes a command of format level 4, with an id that no client uses.
+    pub(crate) fn command(&self, operation: Operation) -> Bytes {
+        let id = CommandId((1 << 126) | u128::from(self.random.lock().any()));
+        self.checker.sent(id);
+        let proposal = Proposal::new(id, self.clock(), operation, Bytes::new());
+        proposal.encode_at(ACCOUNTS_LEVEL).expect("this level has every operation")
+    }
+
+    fn draw(seed: u64, has_bucket: bool, trace: Arc<Trace>) -> World {
         let mut random = Random::of(seed, 1);
         let shape = Shape::draw(&mut random);
-        let trace = Arc::new(Trace::new());
         let network = Network::new(Random::of(seed, 2), CALM);
         let places = (0..shape.nodes).map(|id| {
             let disks = Some(Disks::new(seed ^ (id + 1).wrapping_mul(0x5851_f42d_4c95_7f2d)));
@@ -218,13 +249,15 @@ impl World {
         let places = Mutex::new(places.collect());
         let checker = Checker::new(trace.clone());
         trace.event(format!("{shape:?}"));
-        Arc::new(World {
+        World {
             seed,
             checker,
             trace,
             network,
             moves: Moves::new(seed),
             growth: Growth::new(seed),
+            bucket: Arc::new(Bucket::new(seed, has_bucket)),
+            inheritance: None,
             places,
             topology: Mutex::new(Topology::from((0..shape.nodes).map(membership::peer).collect::<Vec<_>>())),
             next_id: AtomicU64::new(shape.nodes),
@@ -234,7 +267,7 @@ impl World {
             closing: AtomicBool::new(false),
             answered: AtomicU64::new(0),
             reached: Mutex::default(),
-        })
+        }
     }
 
     pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
@@ -667,7 +700,12 @@ impl World {
     pub(crate) fn read_all(&self, group: GroupId) {
         let mut first: Option<(NodeId, u64)> = None;
         for node in self.running().iter().filter(|node| node.consensus.holds(group)) {
-            let hash = match node.read_all(group) {
+            // Snapshots leave out remote bodies, which differ between replicas.
+            let read = node.read_all(group).and_then(|hash| match self.bucket.is_enabled {
+                true => self.bucket.read_replica(&node.store, group.0).map(|backup| backup.digest()),
+                false => Ok(hash),
+            });
+            let hash = match read {
                 Ok(hash) => hash,
                 Err(_) if self.may_fail(node.id) => continue,
                 Err(reason) => {

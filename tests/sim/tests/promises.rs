@@ -22,12 +22,16 @@ fn the_same_seed_makes_the_same_history() {
 
 #[test]
 fn nothing_is_wrong_with_the_code_as_it_is() {
-    let mut reached = Reached::default();
+    let (mut reached, mut events) = (Reached::default(), Vec::new());
     for seed in 1..=12 {
         let report = run(seed, None);
         assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
         assert!(report.answered > 0, "seed {seed} answered nothing");
         reached.add(report.reached);
+        events.extend(report.events_in_words);
+    }
+    for wanted in ["remote bodies were fetched", "the promoted standby has all mail"] {
+        assert!(events.iter().any(|event| event.contains(wanted)), "in no history: {wanted}");
     }
     let batching = [reached.deferred_commits, reached.paced_appends, reached.journal_waits];
     assert!(!batching.contains(&0), "a stage never batched: {reached:?}");
