@@ -25,4 +25,5 @@ mod public_paths;
 mod reports;
 mod search;
 mod sharing;
+mod standby;
 mod verdicts;

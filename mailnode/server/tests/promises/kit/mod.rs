@@ -106,13 +106,19 @@ impl Cluster {
 
     /// The same with everything in a given directory.
     pub async fn start_in(dir: tempfile::TempDir, nodes: usize, partitions: u32, more: &str) -> Self {
+        let cluster = Self::spawn_in(dir, nodes, partitions, more);
+        for node in 0..nodes {
+            cluster.wait_ready(node).await;
+        }
+        cluster
+    }
+
+    /// The same without waiting.
+    pub fn spawn_in(dir: tempfile::TempDir, nodes: usize, partitions: u32, more: &str) -> Self {
         let cluster = Self::prepare(dir, nodes);
         for node in 0..nodes {
             fs::write(cluster.config_path(node), cluster.config(node, partitions, more)).unwrap();
             cluster.spawn(node);
-        }
-        for node in 0..nodes {
-            cluster.wait_ready(node).await;
         }
         cluster
     }

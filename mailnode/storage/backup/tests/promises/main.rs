@@ -7,6 +7,7 @@ mod backups;
 mod bases;
 mod damage;
 mod erasure;
+mod follow;
 mod moves;
 mod prune;
 mod repositories;

@@ -328,3 +328,22 @@ async fn a_backup_that_missed_a_moved_mailbox_fails_verification_and_restores_no
     assert_eq!((findings.backups, &damage.object), (3, &format!("backups/{}", unchecked.id)));
     assert!(damage.what.contains("moved while it was taken"), "{damage:?}");
 }
+
+#[tokio::test]
+async fn a_cut_includes_a_release_only_if_the_target_has_the_whole_mailbox() {
+    let fast_clock: fn(&mut Node) = |node| {
+        node.clock += 30_000;
+        node.run(OTHER, enqueue(2), b"Subject: from a node with a fast clock\r\n\r\n");
+        node.clock -= 30_000;
+    };
+    let equal_clocks: fn(&mut Node) = |_| {};
+    for (meanwhile, is_released) in [(fast_clock, false), (equal_clocks, true)] {
+        let history = History::whole_move(meanwhile).await;
+        let mut timeline = crate::follow::timeline(&history.repository, &history.archive().await.id).await;
+        timeline.refresh(Some(history.moments[RELEASED].at)).await.unwrap();
+        let (standby, cut) = (Node::new(), timeline.exact_cut(false).await.unwrap());
+        crate::follow::advance(&history.repository, &standby, &cut).await.unwrap();
+        let source = standby.store.residence(HOME, MAILBOX).unwrap().unwrap().state;
+        assert_eq!(matches!(source, ResidenceState::Away { .. }), is_released, "{source:?}");
+    }
+}

@@ -305,3 +305,19 @@ async fn make_the_sample() {
         repository.ship(builder.finish(at)).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_follower_loads_every_kind_of_record_from_the_backups_of_both_releases() {
+    for name in [WHOLE, TAGGED] {
+        let (place, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        copy(&sample(1, name), place.path());
+        let repository = Repository::open(config(place.path().to_owned())).await.unwrap();
+        let manifest = repository.newest(UID).await.unwrap().unwrap();
+        let (standby, timeline) = (Node::new(), crate::follow::timeline(&repository, &manifest.id).await);
+        crate::follow::advance(&repository, &standby, &timeline.approximate_cut()).await.unwrap();
+        let loaded = repository.load(&manifest, &[], None, dir.path()).await.unwrap();
+        for group in [0, GROUP] {
+            assert_eq!(standby.store.fingerprint(group).unwrap(), loaded.store().fingerprint(group).unwrap());
+        }
+    }
+}

@@ -37,8 +37,14 @@ impl Bodies for MemoryBodies {
         Ok(record.slice(start..start + len))
     }
 
-    fn keep(&self, _: u32, _: Vec<(BodyId, Bytes)>) -> Result<Vec<BodyRef>, String> {
-        Err("nothing is kept here".to_owned())
+    fn keep(&self, _: u32, bodies: Vec<(BodyId, Bytes)>) -> Result<Vec<BodyRef>, String> {
+        let mut records = self.records.lock().unwrap();
+        let keep = |(_, bytes): (BodyId, Bytes)| {
+            let record = Position { segment: 2, offset: records.len() as u64, len: bytes.len() as u32 };
+            records.insert(record, bytes);
+            BodyRef { record, offset: 0, len: record.len }
+        };
+        Ok(bodies.into_iter().map(keep).collect())
     }
 }
 
