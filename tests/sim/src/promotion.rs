@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quorumail_backup::takeover::{self, Successor};
 use quorumail_consensus::{Config, Consensus, FIRST_LEVEL, GroupId, RecoveredLog, Seed};
 use quorumail_journal::Journal;
+use quorumail_mover::takeover::{self, Successor};
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, Directory, Founding, Operation, PairKind, Store, StoreError, decode_outcome,
 };

@@ -1,12 +1,12 @@
-//! Runs the [driver of a takeover](quorumail_backup::takeover) on this node.
+//! Runs the [driver of a takeover](quorumail_mover::takeover) on this node.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorumail_access::groups::{self, Groups};
-use quorumail_backup::takeover::{self, Successor};
 use quorumail_consensus::GroupId;
+use quorumail_mover::takeover::{self, Successor};
 use quorumail_store::{Applied, Directory, Founding, Operation};
 
 /// For each command and query.

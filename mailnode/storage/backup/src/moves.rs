@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use quorumail_mover::Gap;
 use quorumail_store::{
     Command, Directory, MailboxId, MailboxRecord, MoveId, MovePair, MoveStep, Op, PartitionId, StoreError,
     Timestamp,
@@ -16,7 +17,6 @@ use crate::{
     GroupManifest, LoadedBackup, MailboxCopies, Manifest, Repository, RepositoryError, archive,
     background::blocking,
     chunks,
-    copies::Gap,
     format::{ChunkEntry, GroupRoot, decode},
     seal::Kind,
 };

@@ -2,10 +2,14 @@
 //!
 //! The driver keeps no state of its own: it may be dropped at any point, and another one continues from the directory
 //! and the two partitions. It reaches them only through [`Cluster`], so the server and the simulation run the same code.
+//!
+//! [`MailboxCopies`] finds a moving mailbox in a backup, and [`takeover`] settles the moves that a failover interrupted.
 
 mod copy;
 mod driver;
+mod locate;
 mod pace;
+pub mod takeover;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,6 +18,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorumail_store::{Directory, MovePhase, Op, Outcome, PartitionId};
 use tokio::time::{sleep, timeout};
 
+pub use crate::locate::{Gap, MailboxCopies};
 use crate::{driver::Driver, pace::Pace};
 
 /// How often the directory is checked for moves.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorumail_backup::takeover::{self, Successor};
+use quorumail_mover::takeover::{self, Successor};
 use quorumail_mover::{Cluster as _, Settings};
 use quorumail_store::*;
 use tokio::time::{sleep, timeout};

@@ -23,24 +23,26 @@ pub struct MailboxCopies {
 
 /// A mailbox that no partition served at the moment of its copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Gap {
-    pub(crate) mailbox: MailboxId,
+#[non_exhaustive]
+pub struct Gap {
+    /// The mailbox.
+    pub mailbox: MailboxId,
     /// The latest move that a partition has recorded.
     id: Option<MoveId>,
     /// The partition that should hold the mailbox, or the directory if only a newer copy of it can tell.
-    pub(crate) group: u32,
+    pub group: u32,
     /// Whether that partition had received all of the mailbox and was waiting to be opened.
-    pub(crate) is_complete: bool,
+    pub is_complete: bool,
 }
 
 impl MailboxCopies {
     /// Replaces the directory's records.
-    pub(crate) fn set_moves(&mut self, moves: impl IntoIterator<Item = MoveRecord>) {
+    pub fn set_moves(&mut self, moves: impl IntoIterator<Item = MoveRecord>) {
         self.moves = moves.into_iter().map(|record| (record.mailbox, record)).collect();
     }
 
     /// Adds a partition's copy, or updates it from a later one. Residences are never removed.
-    pub(crate) fn set_residences(
+    pub fn set_residences(
         &mut self,
         partition: u32,
         residences: impl IntoIterator<Item = (MailboxId, Residence)>,
@@ -52,7 +54,7 @@ impl MailboxCopies {
     }
 
     /// The groups that must be copied again, or for the first time, before every mailbox is whole. The caller copies
-    /// and [reads](crate::Repository::read_moves) them, and repeats this call until it returns none.
+    /// and reads them, and repeats this call until it returns none.
     pub fn outdated_groups(&mut self) -> BTreeSet<u32> {
         let gaps = self.gaps();
         // A complete target may stem from a freeze that was given up, unless it was copied after the switch was seen.
@@ -62,14 +64,15 @@ impl MailboxCopies {
         groups
     }
 
-    pub(crate) fn gaps(&self) -> Vec<Gap> {
+    /// The mailboxes that no copy serves.
+    pub fn gaps(&self) -> Vec<Gap> {
         let gaps = self.residences.keys().filter_map(|mailbox| self.locate(*mailbox, None).err());
         // If only the target of a first move has recorded anything, the source was copied before that move.
         gaps.filter(|gap| (gap.group, gap.id) != (DIRECTORY, Some(MoveId(1)))).collect()
     }
 
     /// The partition with the latest whole copy of a mailbox. `assigned` is its partition in the directory, if known.
-    pub(crate) fn locate(&self, mailbox: MailboxId, assigned: Option<u32>) -> Result<u32, Gap> {
+    pub fn locate(&self, mailbox: MailboxId, assigned: Option<u32>) -> Result<u32, Gap> {
         if let Some((partition, _)) = self.latest(mailbox, ResidenceState::is_readable) {
             return Ok(partition);
         }
@@ -91,7 +94,7 @@ impl MailboxCopies {
     }
 
     /// The partition that gave a mailbox away last, and in which move.
-    pub(crate) fn last_departure(&self, mailbox: MailboxId) -> Option<(u32, MoveId)> {
+    pub fn last_departure(&self, mailbox: MailboxId) -> Option<(u32, MoveId)> {
         self.latest(mailbox, is_away).map(|(partition, residence)| (partition, residence.id))
     }
 
@@ -108,7 +111,8 @@ impl MailboxCopies {
         Some(if is_switched { record.to.0 } else { record.from.0 })
     }
 
-    pub(crate) fn residence(&self, mailbox: MailboxId, partition: u32) -> Option<&Residence> {
+    /// What a partition's copy records about a mailbox.
+    pub fn residence(&self, mailbox: MailboxId, partition: u32) -> Option<&Residence> {
         self.residences.get(&mailbox)?.get(&partition)
     }
 
