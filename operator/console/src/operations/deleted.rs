@@ -78,17 +78,23 @@ pub(super) async fn messages(staff: Staff) -> PageResult {
     numbers.reverse();
     view.total = numbers.len();
     (numbers, view.pager) = Pager::slice(&view.page, numbers, PAGE_ROWS);
-    if let Some(lowest) = numbers.last() {
+    let mut messages = Vec::new();
+    // A node ends a page early at a message that it must fetch from the backup repository.
+    while let Some(lowest) = numbers.iter().rev().nth(messages.len()).copied() {
         let request = ListDeletedRequest {
             address: view.address.clone(),
             after: lowest.saturating_sub(1),
-            limit: numbers.len() as u32,
+            limit: (numbers.len() - messages.len()) as u32,
             // A Viewer does not see what is in users' mailboxes.
             without_headers: !view.page.is_agent(),
         };
-        let messages = read(desk.admin.list_deleted(request)).await?.messages.into_iter().rev();
-        view.rows = messages.map(|one| (relative(&view.page, one.deleted_at), one)).collect();
+        let page = read(desk.admin.list_deleted(request)).await?.messages;
+        if page.is_empty() {
+            break;
+        }
+        messages.extend(page);
     }
+    view.rows = messages.into_iter().rev().map(|one| (relative(&view.page, one.deleted_at), one)).collect();
     render(view)
 }
 
