@@ -39,6 +39,7 @@ use quorumail_admin::{
     moves::MoveService,
     quarantine::QuarantineService,
     references::ReferenceService,
+    remote::RemoteService,
     renames::RenameService,
     reports::ReportService,
     sharing::SharingService,
@@ -54,8 +55,8 @@ use quorumail_filter::Filters;
 use quorumail_journal::{Journal, Options};
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
-    archiver::Archiver, compactor::Compaction, demotion, janitor, mail_load::MailLoad, quota,
-    repairer::Repairer, retention, scrubber::Scrubbing, welcome,
+    archiver::Archiver, compactor::Compaction, demotion, janitor, mail_load::MailLoad, mounted::Mounted,
+    quota, remote::RemoteBodies, repairer::Repairer, retention, scrubber::Scrubbing, welcome,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -240,6 +241,15 @@ impl Node {
         standby::open(&standby, &groups, ports).await?;
         public.open(groups.store.directory());
         let disk = Disk::watch(&config.data_dir, config.disk, rest.clone());
+        let mounted = Mounted::new(&config.file);
+        let remote = RemoteBodies::start(
+            &groups,
+            mounted.clone(),
+            Arc::clone(&disk),
+            metrics.remote.clone(),
+            sizing.refill_rate,
+            &rest,
+        );
         let trace = Trace::start(&config, Arc::clone(&disk), metrics.trace.clone())?;
         memory::size_spool(Arc::clone(groups.memory()), Arc::clone(&disk), config.disk, rest.clone());
         tokio::spawn(follow_room(Arc::clone(&groups), Arc::clone(&disk), rest.clone()));
@@ -361,7 +371,8 @@ impl Node {
             channels::server().add_service(service.into_server()).add_service(traces).add_service(moves);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
-        let service = service.add_service(access).add_service(takeover);
+        let service =
+            service.add_service(access).add_service(RemoteService::server(remote)).add_service(takeover);
         let service = service.add_service(StandbyService::server(&standby));
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));

@@ -23,6 +23,7 @@ mod ordered_import;
 pub mod quarantine;
 mod queue;
 pub mod references;
+pub mod remote;
 pub mod renames;
 pub mod reports;
 pub mod sharing;

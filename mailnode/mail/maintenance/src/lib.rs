@@ -3,7 +3,7 @@
 //! to the continuous archive.
 //!
 //! Each task runs until it is cancelled; `quorumail-server` starts them. None is on the path of a client's request,
-//! except the repair of a body that a reader finds corrupt.
+//! except the repair of a body that a reader finds corrupt, and the fetch of a remote one.
 
 pub mod archiver;
 pub mod compactor;
@@ -12,9 +12,11 @@ pub mod indexer;
 pub mod janitor;
 pub mod mail_load;
 pub mod metrics;
+pub mod mounted;
 pub mod mover;
 mod pacer;
 pub mod quota;
+pub mod remote;
 pub mod repairer;
 pub mod retention;
 pub mod scrubber;

@@ -16,7 +16,7 @@ use quorumail_filter::metrics::FilterMetrics;
 use quorumail_jmap::metrics::JmapMetrics;
 use quorumail_lists::metrics::ListMetrics;
 pub use quorumail_lists::metrics::PostOutcome;
-use quorumail_maintenance::metrics::{DeletedMailMetrics, MailboxCareMetrics, MoveMetrics};
+use quorumail_maintenance::metrics::{DeletedMailMetrics, MailboxCareMetrics, MoveMetrics, RemoteMetrics};
 pub use quorumail_pipeline::metrics::Outgoing;
 use quorumail_pipeline::metrics::{
     AuthenticationMetrics, DeliveryMetrics, OutboundTlsMetrics, VerdictMetrics,
@@ -41,6 +41,7 @@ pub struct Metrics {
     pub(crate) jmap: JmapMetrics,
     pub(crate) mailbox_care: MailboxCareMetrics,
     pub(crate) moves: MoveMetrics,
+    pub(crate) remote: RemoteMetrics,
     pub(crate) deleted_mail: DeletedMailMetrics,
     pub(crate) delivery: Arc<DeliveryMetrics>,
     pub(crate) filters: FilterMetrics,
@@ -79,6 +80,7 @@ impl Default for Metrics {
             jmap: JmapMetrics::new(&registry),
             mailbox_care: MailboxCareMetrics::new(&registry),
             moves: MoveMetrics::new(&registry),
+            remote: RemoteMetrics::new(&registry),
             registry,
             smtp,
             imap,

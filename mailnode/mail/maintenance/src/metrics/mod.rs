@@ -4,11 +4,13 @@
 mod deleted_mail;
 mod mailbox_care;
 mod moves;
+mod remote;
 mod sampled;
 mod search;
 
 pub use deleted_mail::DeletedMailMetrics;
 pub use mailbox_care::MailboxCareMetrics;
 pub use moves::MoveMetrics;
+pub use remote::RemoteMetrics;
 pub use sampled::{sample_archive, sample_corruption, sample_journal};
 pub use search::sample_search;

@@ -1,0 +1,247 @@
+//! Opens the backup repositories of `repository.yaml`, and reopens them when their settings or secrets change.
+
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::future::{BoxFuture, select_ok};
+use parking_lot::Mutex;
+use quorumail_backup::{
+    BackupKey, BaseReader, Limits, Location, Repository, RepositoryConfig, RepositoryError, S3,
+    TemporaryCredentials, WebIdentity,
+};
+use quorumail_config::repository::{self as file, FILE, Repositories};
+
+/// Between two reads of the files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// For a request that makes no progress, and for retrying one that fails.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+type Opening<'a> = BoxFuture<'a, Result<BaseReader, RepositoryError>>;
+
+/// The repositories of a node. Clones share the open ones.
+#[derive(Clone)]
+pub struct Mounted {
+    backups: Arc<Slot>,
+    source: Arc<Slot>,
+}
+
+struct Slot {
+    config_file: PathBuf,
+    choose: fn(Repositories) -> Option<file::Repository>,
+    opened: Mutex<Option<OpenRepository>>,
+    /// Held while the files are read and the repository is opened.
+    reloading: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Clone)]
+struct OpenRepository {
+    reader: BaseReader,
+    /// The entry of the file, and a hash of the files that it names.
+    settings: (file::Repository, blake3::Hash),
+    checked: Instant,
+}
+
+impl Mounted {
+    /// For the node with this configuration file. Reads nothing yet.
+    pub fn new(config_file: &Path) -> Self {
+        Self {
+            backups: Slot::new(config_file, |given| given.backups.or(given.source)),
+            source: Slot::new(config_file, |given| given.source.or(given.backups)),
+        }
+    }
+
+    /// The repository that receives this cluster's backups.
+    pub fn backups(&self) -> Opening<'_> {
+        Box::pin(Arc::clone(&self.backups).reader())
+    }
+
+    /// The repository that a standby or a recovery loads.
+    pub fn source(&self) -> Opening<'_> {
+        Box::pin(Arc::clone(&self.source).reader())
+    }
+
+    /// The repository with this id. It does not matter whether the other one is available.
+    pub fn by_id<'a>(&'a self, id: &'a str) -> Opening<'a> {
+        Box::pin(async move {
+            for slot in [&self.backups, &self.source] {
+                if slot.had(id)
+                    && let Ok(reader) = slot.matching(id).await
+                {
+                    return Ok(reader);
+                }
+            }
+            Ok(select_ok([self.backups.matching(id), self.source.matching(id)]).await?.0)
+        })
+    }
+
+    /// The age from which bodies are cold; `None` if cold storage is off.
+    pub async fn cold_after(&self) -> Result<Option<Duration>, RepositoryError> {
+        let slot = Arc::clone(&self.backups);
+        let given = tokio::task::spawn_blocking(move || slot.load()).await.map_err(cancelled)??;
+        Ok(given.cold_after_seconds.map(Duration::from_secs))
+    }
+}
+
+impl Slot {
+    fn new(config_file: &Path, choose: fn(Repositories) -> Option<file::Repository>) -> Arc<Self> {
+        Arc::new(Self {
+            config_file: config_file.to_owned(),
+            choose,
+            opened: Mutex::default(),
+            reloading: Arc::default(),
+        })
+    }
+
+    fn load(&self) -> Result<Repositories, RepositoryError> {
+        Repositories::load(&self.config_file)
+            .map_err(|error| RepositoryError::BadConfiguration(error.to_string()))
+    }
+
+    fn had(&self, id: &str) -> bool {
+        self.opened.lock().as_ref().is_some_and(|open| open.reader.repository().id() == id)
+    }
+
+    fn current(&self) -> Option<BaseReader> {
+        let opened = self.opened.lock();
+        opened
+            .as_ref()
+            .filter(|open| open.checked.elapsed() < RELOAD_INTERVAL)
+            .map(|open| open.reader.clone())
+    }
+
+    fn matching<'a>(self: &Arc<Self>, id: &'a str) -> Opening<'a> {
+        let slot = Arc::clone(self);
+        Box::pin(async move {
+            let reader = slot.reader().await?;
+            if reader.repository().id() == id {
+                return Ok(reader);
+            }
+            Err(RepositoryError::BadConfiguration(format!(
+                "mail is stored in the repository {id}, but {} is another one; configure the original again",
+                reader.repository().location()
+            )))
+        })
+    }
+
+    async fn reader(self: Arc<Self>) -> Result<BaseReader, RepositoryError> {
+        let turn = Arc::clone(&self.reloading).lock_owned().await;
+        if let Some(reader) = self.current() {
+            return Ok(reader);
+        }
+        // A task, so that a slow key derivation finishes even if every caller times out.
+        let reload = tokio::spawn(async move {
+            let _turn = turn;
+            self.reload().await
+        });
+        reload.await.map_err(cancelled)?
+    }
+
+    async fn reload(self: Arc<Self>) -> Result<BaseReader, RepositoryError> {
+        let slot = Arc::clone(&self);
+        let read = tokio::task::spawn_blocking(move || -> Result<_, RepositoryError> {
+            let none = || RepositoryError::BadConfiguration(format!("{FILE} names no backup repository"));
+            let (given, mut secrets) =
+                ((slot.choose)(slot.load()?).ok_or_else(none)?, SecretFiles::default());
+            Ok((secrets.resolve(&given)?, (given, secrets.0.finalize())))
+        });
+        let (config, settings) = read.await.map_err(cancelled)??;
+        let unchanged = self.opened.lock().clone().filter(|open| open.settings == settings);
+        let reader = match unchanged {
+            Some(open) => open.reader,
+            None => BaseReader::new(Repository::open(config).await?),
+        };
+        *self.opened.lock() =
+            Some(OpenRepository { reader: reader.clone(), settings, checked: Instant::now() });
+        Ok(reader)
+    }
+}
+
+fn cancelled(_: tokio::task::JoinError) -> RepositoryError {
+    RepositoryError::Cancelled
+}
+
+/// Reads files, and hashes their contents.
+#[derive(Default)]
+struct SecretFiles(blake3::Hasher);
+
+impl SecretFiles {
+    fn resolve(&mut self, given: &file::Repository) -> Result<RepositoryConfig, RepositoryError> {
+        let key = BackupKey::parse(&self.read(&given.key_file, true)?)?;
+        let mut limits =
+            Limits { request_timeout: REQUEST_TIMEOUT, retry_for: REQUEST_TIMEOUT, ..Limits::default() };
+        let Some(s3) = &given.s3 else {
+            let location = Location::Directory(given.directory.clone().unwrap_or_default());
+            return Ok(RepositoryConfig { location, key, limits });
+        };
+        let token = self.text(s3.session_token_file.as_deref(), false)?;
+        limits.temporary_credentials = match s3.web_identity {
+            true => Some(TemporaryCredentials::WebIdentity(WebIdentity::from_env()?)),
+            false => token.map(TemporaryCredentials::SessionToken),
+        };
+        let location = Location::S3(S3 {
+            endpoint: s3.endpoint.clone(),
+            bucket: s3.bucket.clone(),
+            prefix: s3.prefix.clone(),
+            region: s3.region.clone(),
+            access_key: self.text(s3.access_key_file.as_deref(), !s3.web_identity)?.unwrap_or_default(),
+            secret_key: self.text(s3.secret_key_file.as_deref(), !s3.web_identity)?.unwrap_or_default(),
+            force_path_style: s3.path_style,
+            ca_pem: self.text(s3.ca_file.as_deref(), false)?.map(String::into_bytes),
+        });
+        Ok(RepositoryConfig { location, key, limits })
+    }
+
+    fn read(&mut self, path: &Path, must_exist: bool) -> Result<Vec<u8>, RepositoryError> {
+        let content = match std::fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound && !must_exist => Vec::new(),
+            read => read.map_err(|error| {
+                RepositoryError::BadConfiguration(format!("failed to read {}: {error}", path.display()))
+            })?,
+        };
+        self.0.update(blake3::hash(&content).as_bytes());
+        Ok(content)
+    }
+
+    /// Without a byte order mark and surrounding white space; `None` if nothing is left.
+    fn text(&mut self, path: Option<&Path>, must_exist: bool) -> Result<Option<String>, RepositoryError> {
+        let Some(path) = path else { return Ok(None) };
+        let content = self.read(path, must_exist)?;
+        let text = String::from_utf8_lossy(&content).trim_start_matches('\u{feff}').trim().to_owned();
+        Ok((!text.is_empty()).then_some(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn corrected_files_take_effect_and_a_base_is_only_read_from_its_own_repository() {
+        let dir = tempfile::tempdir().unwrap();
+        let [key_file, source, absent] = ["key", "source", "absent"].map(|name| dir.path().join(name));
+        let (location, key) = (Location::Directory(source.clone()), BackupKey::parse(&[1; 32]).unwrap());
+        let config = RepositoryConfig { location, key, limits: Limits::default() };
+        let created = Repository::create_or_open(config).await.unwrap();
+        let mounted = Mounted::new(&dir.path().join("mailnode.yaml"));
+        assert_eq!(mounted.source().await.unwrap_err().reason(), "BadConfiguration");
+        assert_eq!(mounted.cold_after().await.unwrap(), None);
+
+        let settings = serde_json::json!({
+            "backups": {"keyFile": key_file, "directory": absent},
+            "source": {"keyFile": key_file, "directory": source},
+            "coldAfterSeconds": 5,
+        });
+        std::fs::write(dir.path().join(FILE), settings.to_string()).unwrap();
+        std::fs::write(&key_file, [2; 32]).unwrap();
+        assert_eq!(mounted.source().await.unwrap_err().reason(), "WrongKey");
+
+        std::fs::write(&key_file, [1; 32]).unwrap();
+        assert!(mounted.by_id(created.id()).await.is_ok());
+        assert!(mounted.by_id("another").await.is_err());
+        assert_eq!(mounted.cold_after().await.unwrap(), Some(Duration::from_secs(5)));
+    }
+}
