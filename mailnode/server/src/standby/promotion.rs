@@ -190,7 +190,13 @@ impl Promotion<'_> {
         let cut = match source.final_cut(&self.replicas).await {
             Ok(cut) if is_enough(cut.base.last_partition()) => cut,
             Ok(_) => return Err(Problem::WaitingForNodes(missing)),
-            Err(problem) => return Err(problem),
+            Err(problem) => {
+                // Following again adopts a backup that was taken after a damaged run.
+                if matches!(&problem, Problem::Repository(error) if error.is_damage()) {
+                    self.waiting_since = None;
+                }
+                return Err(problem);
+            }
         };
         let founding = rand::random_range(1..=u64::MAX);
         let successor = Cluster::uid_of(&consensus.cluster, founding);

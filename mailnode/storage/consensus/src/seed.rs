@@ -31,8 +31,8 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// For a cluster at format `level` that has grown from `config.partitions` to `partitions`. The placement of a group
-    /// does not depend on the number of added partitions.
+    /// For a cluster at format `level` that has grown from `config.partitions` to `partitions`. The placement of a
+    /// group does not depend on the number of added partitions.
     pub fn new(config: &Config, partitions: u32, level: u32) -> Seed {
         let mut placements = founders_placement(config);
         let founders = Vec::from_iter(placements[&GroupId(0)].members());

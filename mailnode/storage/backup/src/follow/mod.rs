@@ -1,8 +1,8 @@
 //! Follows another cluster through its backups and its archive, for a standby or a recovery. ADR 44.
 //!
 //! A [`Timeline`] watches the repository and computes a [`Cut`]: a base backup, and a log index for each group. A
-//! [`Follower`] brings the groups of a node's store to a cut. The resulting state depends only on the cut, so nodes that
-//! have loaded different backups become replicas of each other.
+//! [`Follower`] brings the groups of a node's store to a cut. The resulting state depends only on the cut, so nodes
+//! that have loaded different backups become replicas of each other.
 
 mod cut;
 mod follower;

@@ -30,8 +30,8 @@ struct Step {
     kind: StepKind,
 }
 
-/// Moves the cut back until it has no release without a complete target. The partitions' runs are read only if a move is
-/// open or the directory has recently changed one.
+/// Moves the cut back until it has no release without a complete target. The partitions' runs are read only if a move
+/// is open or the directory has recently changed one.
 pub(super) async fn exclude_early(
     cut: &mut Cut,
     repository: &Repository,

@@ -33,8 +33,8 @@ pub(super) fn end(index: u64, runs: &[RunInfo]) -> u64 {
 
 /// Lists the runs after log index `index`, and possibly some earlier ones. Entries up to `expected` should exist.
 ///
-/// Names sort by the first index. The listing starts earlier if entries are missing, because a run may span `index`, and
-/// the runs of two leaders may overlap.
+/// Names sort by the first index. The listing starts earlier if entries are missing, because a run may span `index`,
+/// and the runs of two leaders may overlap.
 pub(super) async fn list(
     repository: &Repository,
     cluster_uid: &str,

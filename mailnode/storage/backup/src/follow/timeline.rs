@@ -1,6 +1,6 @@
 //! Tracks the newest state of a cluster that its repository holds, and keeps the backup that it starts from pinned.
 
-use std::{collections::HashSet, time::Duration};
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use quorumail_store::Timestamp;
@@ -11,7 +11,7 @@ use super::{
     releases, runs,
 };
 use crate::{
-    BackupId, Manifest, PackId, Repository, RepositoryError,
+    BackupId, Manifest, Repository, RepositoryError,
     archive::{Point, RunInfo, chain},
     format,
     inventory::Runs,
@@ -208,8 +208,8 @@ async fn with_added(repository: &Repository, base: Manifest) -> Result<Manifest,
     repository.with_added_partitions(base, Timestamp(i64::MAX)).await
 }
 
-/// Makes a backup the holder's only pin, if all its packs are present. A backup that the holder has pinned already is not
-/// checked again: a standby that has restarted must still be able to take over.
+/// Makes a backup the holder's only pin, unless a pack has gone missing. A backup that the holder has pinned already is
+/// not checked again: a standby that has restarted must still be able to take over.
 fn pin_base<'a>(
     repository: &'a Repository,
     id: &'a BackupId,
@@ -218,12 +218,7 @@ fn pin_base<'a>(
     Box::pin(async move {
         let pins = repository.pins().await?;
         if !pins.iter().any(|pin| pin.backup == *id && pin.holder == holder) {
-            let manifest = repository.base_manifest(id).await?;
-            let wanted: HashSet<PackId> = manifest.packs().map(|used| used.pack).collect();
-            let sizes = repository.pack_sizes(|pack| wanted.contains(&pack)).await?;
-            if let Some(used) = manifest.packs().find(|used| sizes.get(&used.pack) != Some(&used.bytes)) {
-                return Err(RepositoryError::Missing { object: used.pack.object() });
-            }
+            repository.check_packs(&repository.base_manifest(id).await?).await?;
         }
         let manifest = repository.share_pin(id, holder).await?;
         if let Err(error) = repository.release_pins(holder, std::slice::from_ref(id), Duration::ZERO).await {
