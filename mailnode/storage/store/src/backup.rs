@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::{
     Base, BodyId, BodyRef, Store, StoreError,
     body_table::{BodyEntry, BodyState},
+    derived::{DerivedExport, DerivedRecord},
     index::{Batch, Iter},
     keys,
     txn::View,
@@ -68,6 +69,7 @@ pub struct BackupReader {
     pairs: Option<Iter>,
     bodies: Option<Iter>,
     base: Option<Base>,
+    derived: Option<DerivedExport>,
 }
 
 /// Puts a group's state into a store. Dropped before [`StateLoader::finish`], it leaves the group as it was.
@@ -91,6 +93,7 @@ impl Store {
             pairs: None,
             bodies: None,
             base: None,
+            derived: None,
         };
         if let Some(view) = self.view(group)? {
             reader.position = view.get(&[keys::POSITION])?.map(|value| value.to_vec()).unwrap_or_default();
@@ -101,6 +104,7 @@ impl Store {
             reader.base = crate::base::get(&view)?;
             reader.pairs = Some(range(&[]));
             reader.bodies = Some(range(&[keys::BODY]));
+            reader.derived = DerivedExport::open(view, group)?;
         }
         Ok(reader)
     }
@@ -151,6 +155,11 @@ impl BackupReader {
             return Ok(Some(StatePair { key: key.to_vec(), value: value.to_vec(), kind }));
         }
         Ok(None)
+    }
+
+    /// The next record of this replica's digests and indexes, if the group has a base. Keys start with byte 255.
+    pub fn next_derived(&mut self) -> Result<Option<DerivedRecord>, StoreError> {
+        self.derived.as_mut().map_or(Ok(None), DerivedExport::next_record)
     }
 
     /// The next body that has no parts, local or remote, in ascending order of ids.

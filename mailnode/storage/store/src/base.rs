@@ -31,6 +31,18 @@ pub struct Base {
 }
 
 impl Base {
+    /// The query for a group's base, for [`Store::query_bytes`].
+    pub const QUERY: &'static [u8] = &[238];
+
+    /// Decodes the reply to [`Base::QUERY`].
+    ///
+    /// # Errors
+    /// If the replica could not answer, which must not be mistaken for a group without a base.
+    pub fn from_reply(reply: &[u8]) -> Result<Option<Self>, StoreError> {
+        let unanswered = || StoreError::Bodies("a replica did not report its base".to_owned());
+        records::decode(reply.strip_prefix(Self::QUERY).ok_or_else(unanswered)?)
+    }
+
     /// A record without history.
     pub fn new(repository: &str, backup: &str, index: u64, at: Timestamp) -> Self {
         Self { repository: repository.to_owned(), backup: backup.to_owned(), index, at, history: Vec::new() }

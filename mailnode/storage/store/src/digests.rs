@@ -1,7 +1,7 @@
 //! Digests: what is computed from a message and asked for often, kept in the index so that the message need not be read
 //! for it again (ENVELOPE, BODYSTRUCTURE, the header). What they are is not this crate's business: it keeps bytes.
 //!
-//! They are this replica's own: computed when they are first asked for, not replicated, in no snapshot and no
+//! They are this replica's own: computed on first use or ahead (`index_ahead.rs`), not replicated, and in no
 //! fingerprint. They go with their message. Kinds that are read together form a family, which has one value for each
 //! message and its own range of keys, so a read touches only the families that it asks for.
 
@@ -50,6 +50,18 @@ pub trait Digests: Send + Sync {
     fn thread_id(&self) -> Option<u8> {
         None
     }
+    /// The kind that is the message's header, which may be cut short.
+    fn header(&self) -> Option<u8> {
+        None
+    }
+    /// The kinds that are computed ahead for a large mailbox.
+    fn listing_kinds(&self) -> Vec<u8> {
+        Vec::new()
+    }
+    /// Every kind. They are computed before a message's body becomes remote.
+    fn all_kinds(&self) -> Vec<u8> {
+        Vec::new()
+    }
 }
 
 /// Reads a message, or so many of its first octets.
@@ -88,7 +100,13 @@ fn entries(value: &[u8], version: u8) -> impl Iterator<Item = (u8, &[u8])> {
     })
 }
 
-/// Copies family 0 of messages to their new UIDs in another folder. `pairs` ascend.
+/// Whether a value should replace a stored one: it is of another version, or holds more.
+pub(crate) fn supersedes(new: &[u8], stored: &[u8]) -> bool {
+    new.first() != stored.first() || new.len() > stored.len()
+}
+
+/// Copies digests to the messages' new UIDs in another folder: family 0 or, if bodies may be remote, all families.
+/// `pairs` ascend.
 pub(crate) fn copy(
     txn: &mut Txn<'_>,
     mailbox: MailboxId,
@@ -96,14 +114,17 @@ pub(crate) fn copy(
     pairs: &[(Uid, Uid)],
 ) -> Result<(), StoreError> {
     let sources: Vec<Uid> = pairs.iter().map(|(source, _)| *source).collect();
-    let mut values = Vec::with_capacity(pairs.len());
-    lookup(&*txn, &prefix(mailbox, from, 0), &sources, |_, value| {
-        values.push(value.map(crate::index::Value::from));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    for ((_, target), value) in pairs.iter().zip(values) {
-        if let Some(value) = value {
-            txn.put(key(mailbox, to, 0, *target), value);
+    let families = if txn.get(&[keys::BASE])?.is_some() { FAMILIES } else { 1 };
+    for family in 0..families {
+        let mut values = Vec::with_capacity(pairs.len());
+        lookup(&*txn, &prefix(mailbox, from, family), &sources, |_, value| {
+            values.push(value.map(crate::index::Value::from));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        for ((_, target), value) in pairs.iter().zip(values) {
+            if let Some(value) = value {
+                txn.put(key(mailbox, to, family, *target), value);
+            }
         }
     }
     Ok(())
@@ -177,6 +198,20 @@ impl<'a> Answering<'a> {
     /// For each kind asked, whether it is the THREADID.
     pub(crate) fn thread_ids(&self) -> impl Iterator<Item = bool> {
         self.kinds.iter().map(|kind| self.digests.thread_id() == Some(*kind))
+    }
+
+    /// A message's header, if all of it is cached.
+    pub(crate) fn cached_header(
+        &self,
+        view: &impl View,
+        (mailbox, folder): (MailboxId, FolderId),
+        uid: Uid,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let Some(kind) = self.digests.header() else { return Ok(None) };
+        let Some(value) = view.get(&key(mailbox, folder, self.family(kind), uid))? else { return Ok(None) };
+        let header = entries(&value, self.digests.version())
+            .find(|(have, header)| *have == kind && quorumail_message::mime::header_end(header).is_some());
+        Ok(header.map(|(_, header)| Bytes::copy_from_slice(header)))
     }
 
     fn family(&self, kind: u8) -> u8 {

@@ -49,7 +49,7 @@ impl<'a> Gather<'a> {
                 let found = match message {
                     Some(message) if self.is_full(&message) => return Ok(ControlFlow::Break(())),
                     Some(message) => {
-                        match self.take(view, mailbox, uid, self.found.len() - before, &message) {
+                        match self.take(view, (mailbox, folder), uid, self.found.len() - before, &message) {
                             // The caller asks for the rest.
                             Err(error) if error.is_remote_miss() && self.any => {
                                 return Ok(ControlFlow::Break(()));
@@ -105,7 +105,7 @@ impl<'a> Gather<'a> {
     fn take<V: View>(
         &mut self,
         view: &V,
-        mailbox: MailboxId,
+        (mailbox, folder): (MailboxId, FolderId),
         uid: Uid,
         position: usize,
         message: &Message,
@@ -121,7 +121,9 @@ impl<'a> Gather<'a> {
         let mut digests = self.digests.of(uid, position, message.body.len, &octets, &mut read)?;
         for (digest, is_thread_id) in digests.iter_mut().zip(self.digests.thread_ids()) {
             if is_thread_id {
-                crate::threads::resolve(view, mailbox, digest, &mut read)?;
+                crate::threads::resolve(view, mailbox, digest, &mut |prefix| {
+                    self.digests.cached_header(view, (mailbox, folder), uid)?.map_or_else(|| read(prefix), Ok)
+                })?;
             }
         }
         let answered = octets.len() + digests.iter().map(Bytes::len).sum::<usize>();

@@ -5,6 +5,7 @@
 //! a crash keeps everything up to the last one and some prefix of the batches after it.
 
 use std::{
+    borrow::Cow,
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -52,7 +53,7 @@ pub(crate) struct Batch(pub(crate) Vec<(Vec<u8>, Option<Value>)>);
 pub(crate) struct Snapshot<'a>(SnapshotForm<'a>);
 
 enum SnapshotForm<'a> {
-    Disk(&'a Keyspace, fjall::Snapshot),
+    Disk(Cow<'a, Keyspace>, fjall::Snapshot),
     #[cfg(feature = "simulation")]
     Memory(memory::Snapshot),
 }
@@ -111,7 +112,7 @@ impl Index {
 
     pub(crate) fn snapshot(&self) -> Snapshot<'_> {
         match &self.0 {
-            Form::Disk(disk) => Snapshot(SnapshotForm::Disk(&disk.keyspace, disk.latest())),
+            Form::Disk(disk) => Snapshot(SnapshotForm::Disk(Cow::Borrowed(&disk.keyspace), disk.latest())),
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Snapshot(SnapshotForm::Memory(memory.snapshot())),
         }
@@ -170,9 +171,19 @@ impl Disk {
 }
 
 impl Snapshot<'_> {
+    pub(crate) fn into_owned(self) -> Snapshot<'static> {
+        Snapshot(match self.0 {
+            SnapshotForm::Disk(keyspace, snapshot) => {
+                SnapshotForm::Disk(Cow::Owned(keyspace.into_owned()), snapshot)
+            }
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(snapshot) => SnapshotForm::Memory(snapshot),
+        })
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, snapshot) => Ok(snapshot.get(keyspace, key)?),
+            SnapshotForm::Disk(keyspace, snapshot) => Ok(snapshot.get(&**keyspace, key)?),
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(snapshot) => Ok(snapshot.get(key)),
         }
@@ -180,7 +191,9 @@ impl Snapshot<'_> {
 
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, snapshot) => Iter(IterForm::Disk(snapshot.range(keyspace, range))),
+            SnapshotForm::Disk(keyspace, snapshot) => {
+                Iter(IterForm::Disk(snapshot.range(&**keyspace, range)))
+            }
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(snapshot) => Iter(IterForm::Memory(snapshot.range(range))),
         }

@@ -89,7 +89,8 @@ pub(crate) const KEPT: u8 = 44;
 pub(crate) const VAULT_TOTAL: u8 = 45;
 
 /// What a folder holds besides its own record and its messages, by tag; all keys start with mailbox and folder.
-pub(crate) const OF_FOLDER: [u8; 11] = [
+pub(crate) const OF_FOLDER: [u8; 12] = [
+    DIGESTED,
     FLAG_BLOCK,
     DIGEST_FAMILY,
     CHANGED,
@@ -193,6 +194,10 @@ pub(crate) const SHARED_BODY: u8 = 120;
 pub(crate) const FLAG_BLOCK: u8 = 135;
 /// Digests of a message, by folder, family and UID, for families other than 0 (`digests.rs`). Of this replica alone.
 pub(crate) const DIGEST_FAMILY: u8 = 136;
+/// Folder: the messages whose digests were computed ahead (`index_ahead.rs`). Of this replica alone.
+pub(crate) const DIGESTED: u8 = 238;
+/// Present once the derived data of the base has been imported (`derived/`). Of this replica alone.
+pub(crate) const DERIVED_LOADED: u8 = 239;
 
 /// Mailbox that is used through JMAP: the head of its history (`email_history.rs`).
 pub(crate) const EMAIL_HISTORY: u8 = 160;
@@ -238,6 +243,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY
+            | DIGESTED..=DERIVED_LOADED
             | EMAIL_HISTORY..=EMAIL_INDEX
             | PASSWORD..=LOGINS
             | SECURITY..=SESSIONS
@@ -251,7 +257,8 @@ pub(crate) fn is_known(tag: u8) -> bool {
 
 /// Whether a key is this replica's own: not compared with other replicas, and not in snapshots.
 pub(crate) fn is_local(key: &[u8]) -> bool {
-    key == [POSITION] || matches!(key.first(), Some(&(DIGESTS | DIGEST_FAMILY | EMAIL_INDEX)))
+    key == [POSITION]
+        || matches!(key.first(), Some(&(DIGESTS | DIGEST_FAMILY | EMAIL_INDEX | DIGESTED | DERIVED_LOADED)))
 }
 
 /// The key as it stands in the keyspace.

@@ -3,7 +3,8 @@
 //! A chunk starts with the format byte and holds whole frames. Frames (lengths are u32, little endian):
 //! `1` pair: key length, value length, key, value; `2` body: key length, state length, body length, key, state, body, the
 //! state being what replicas agree on of an entry in the table of bodies (a remote one, or one that consists of parts, is a plain pair); `3` end: number of pairs (u64) and a BLAKE3
-//! hash over all other frames. Keys come without their space.
+//! hash over all other frames. Keys come without their space. If the group has a base, the pairs of its derived data
+//! follow those of its state.
 //!
 //! A snapshot is installed into a fresh space of the index, in batches, and takes over by changing one key: memory
 //! stays bounded, and readers see the old state or the new one.
@@ -15,6 +16,7 @@ use bytes::{Buf, Bytes};
 use crate::{
     BodyId, Store, StoreError, accounts,
     body_table::{BodyEntry, BodyState},
+    derived::{self, DerivedExport, DerivedImport},
     index::{Batch, Iter},
     keys,
     store::{Change, queue_index},
@@ -39,6 +41,7 @@ pub struct SnapshotReader {
     position: Vec<u8>,
     /// None when the group holds nothing.
     pairs: Option<Iter>,
+    derived: Option<DerivedExport>,
     hasher: blake3::Hasher,
     count: u64,
     done: bool,
@@ -55,6 +58,8 @@ pub struct SnapshotWriter {
     count: u64,
     /// The highest id of a remote body so far.
     last_remote: Option<BodyId>,
+    /// Lives until the space has taken over.
+    derived: Option<DerivedImport>,
     complete: bool,
     finished: bool,
 }
@@ -69,6 +74,7 @@ impl Store {
             ticket,
             position: Vec::new(),
             pairs: None,
+            derived: None,
             hasher: blake3::Hasher::new(),
             count: 0,
             done: false,
@@ -77,6 +83,7 @@ impl Store {
             reader.position = view.get(&[keys::POSITION])?.map(|value| value.to_vec()).unwrap_or_default();
             let start = view.space.to_be_bytes();
             reader.pairs = Some(view.snapshot.range(start.to_vec()..keys::after(&start)));
+            reader.derived = DerivedExport::open(view, group)?;
         }
         Ok(reader)
     }
@@ -91,6 +98,7 @@ impl Store {
             hasher: blake3::Hasher::new(),
             count: 0,
             last_remote: None,
+            derived: None,
             complete: false,
             finished: false,
         })
@@ -159,23 +167,32 @@ impl SnapshotReader {
         }
         let mut chunk = vec![SNAPSHOT_FORMAT];
         while chunk.len() < CHUNK_BYTES {
-            let Some(pair) = self.pairs.as_mut().and_then(Iterator::next) else {
+            if let Some((key, value)) = self.pairs.as_mut().and_then(Iterator::next).transpose()? {
+                if !keys::is_local(&key[4..]) {
+                    self.append(&mut chunk, &key[4..], &value)?;
+                }
+                continue;
+            }
+            self.pairs = None;
+            let Some((key, value)) = self.derived.as_mut().map_or(Ok(None), DerivedExport::next_record)?
+            else {
                 self.done = true;
                 chunk.push(END);
                 chunk.extend_from_slice(&self.count.to_le_bytes());
                 chunk.extend_from_slice(self.hasher.finalize().as_bytes());
                 break;
             };
-            let (key, value) = pair?;
-            let key = &key[4..];
-            if !keys::is_local(key) {
-                let start = chunk.len();
-                self.frame(&mut chunk, key, &value)?;
-                self.hasher.update(&chunk[start..]);
-                self.count += 1;
-            }
+            self.append(&mut chunk, &key, &value)?;
         }
         Ok(Some(chunk.into()))
+    }
+
+    fn append(&mut self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        let start = chunk.len();
+        self.frame(chunk, key, value)?;
+        self.hasher.update(&chunk[start..]);
+        self.count += 1;
+        Ok(())
     }
 
     fn frame(&self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
@@ -250,7 +267,20 @@ impl SnapshotWriter {
         if !rest.is_empty() {
             return Err(StoreError::Damaged("a snapshot has trailing data"));
         }
-        self.stage(plain, states, bodies)
+        let (records, plain): (Vec<_>, Vec<_>) =
+            plain.into_iter().partition(|(key, _)| derived::is_derived(key));
+        self.stage(plain, states, bodies)?;
+        self.stage_derived(&records)
+    }
+
+    fn stage_derived(&mut self, records: &[(Bytes, Bytes)]) -> Result<(), StoreError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let import =
+            self.derived.get_or_insert_with(|| DerivedImport::new(&self.store, self.group, self.space, true));
+        records.iter().try_for_each(|(key, value)| import.put(key, value))?;
+        import.flush()
     }
 
     fn check_end(&mut self, rest: &mut Bytes) -> Result<(), StoreError> {

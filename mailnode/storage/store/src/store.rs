@@ -105,7 +105,7 @@ pub(crate) struct Group {
 pub(crate) struct Inner {
     pub(crate) index: Index,
     pub(crate) bodies: Arc<dyn Bodies>,
-    digests: OnceLock<Arc<dyn Digests>>,
+    pub(crate) digests: OnceLock<Arc<dyn Digests>>,
     pub(crate) repair: OnceLock<Arc<dyn Repair>>,
     pub(crate) directory: Directory,
     pub(crate) changes: broadcast::Sender<Change>,
@@ -317,10 +317,18 @@ impl Store {
         // An expunge changes the folder's record: while that is as it was read, all messages are still there.
         let record = keys::folder(keys::FOLDER, mailbox, folder);
         let unchanged = self.0.index.get(&keys::in_space(*space, &record))? == seen.get(&record)?;
+        let has_base = seen.get(&[keys::BASE])?.is_some();
         for Fresh { uid, family, value } in fresh {
+            let key = keys::in_space(*space, &crate::digests::key(mailbox, folder, family, uid));
+            // All kinds may have been computed since `seen`, for a body that is about to become remote.
+            if has_base
+                && self.0.index.get(&key)?.is_some_and(|stored| !crate::digests::supersedes(&value, &stored))
+            {
+                continue;
+            }
             let message = || self.0.index.get(&keys::in_space(*space, &keys::message(mailbox, folder, uid)));
             if unchanged || message()?.is_some() {
-                batch.put(keys::in_space(*space, &crate::digests::key(mailbox, folder, family, uid)), value);
+                batch.put(key, value);
             }
         }
         self.0.index.commit(batch)
@@ -350,6 +358,9 @@ impl Store {
         }
         if let Some(query) = crate::OriginQuery::decode(&query) {
             return Ok(self.answer_origins(group, &query));
+        }
+        if query == crate::Base::QUERY {
+            return Ok([crate::Base::QUERY, &records::encode(&self.base(group)?)[..]].concat().into());
         }
         if query == crate::TakeoverState::QUERY {
             return Ok(self.answer_takeover(group));

@@ -1,11 +1,12 @@
 //! The email index: a mailbox as JMAP sees it (RFC 8621), where an email may be in several folders and belongs to a thread.
 //!
-//! The index is derived data of one replica. Applying a command never updates it, and no snapshot, backup or fingerprint
-//! contains it. Its keys lie in the group's space, so it goes with the group and is rebuilt after a snapshot install. A
+//! The index is derived data of one replica. Applying a command never updates it, and no fingerprint contains it.
+//! Its keys lie in the group's space, so a snapshot replaces it; only that of a group with a base brings another. A
 //! query first brings it up to date in a bounded step, and is answered only from an index that is current.
 
 mod changes;
 mod filter;
+mod import;
 mod issued;
 mod layout;
 mod links;
@@ -17,19 +18,23 @@ mod state;
 mod update;
 
 use std::{
+    collections::BTreeSet,
     ops::ControlFlow,
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 
-pub(crate) use self::issued::IssuedState;
 pub use self::{
     filter::{Comparator, Filter, MAX_THREAD_KEYWORDS, Search, SortBy, TextMatches, UidSet},
     query::{
         Answer, Changes, Counts, EmailQuery, EmailReply, Failure, FoundEmail, Kind, ObjectId, Page,
         QueryChanges, Request, Window,
     },
+};
+pub(crate) use self::{
+    import::{IndexImport, has_finished_index, has_valid_index},
+    issued::IssuedState,
 };
 use self::{
     layout::{JoinProgress, Keys, Meta},
@@ -58,6 +63,8 @@ pub(crate) struct EmailLocks {
     writers: [Mutex<()>; WRITERS],
     /// Held while a large mailbox is filtered and sorted, to bound the memory.
     sorting: Mutex<()>,
+    /// The space and mailbox of each [`IndexImport`]. Entered under the mailbox's writer lock.
+    importing: Mutex<BTreeSet<(u32, MailboxId)>>,
 }
 
 /// Why a query ends without an answer.
@@ -148,6 +155,11 @@ impl Store {
         };
         if is_ready || query.request == Request::State {
             return reader.answer(&query.request);
+        }
+        if self.is_importing_emails(view.space, mailbox) {
+            // The caller retries at once.
+            std::thread::sleep(BACKGROUND_STEP);
+            return Err(Failure::Busy.into());
         }
         let writer = self.email_writer(mailbox).try_lock_for(LOCK_TIMEOUT).ok_or(Failure::Busy)?;
         let reading = self.0.readers.enter();

@@ -74,6 +74,9 @@ impl<'a> Update<'a> {
 
     /// Returns whether the index now matches the view. With `retry`, skipped messages get another try.
     pub(super) fn run(mut self, retry: bool) -> Result<bool, StoreError> {
+        if self.store.is_importing_emails(self.view.space, self.mailbox) {
+            return Ok(false);
+        }
         let history = email_history::served_head(self.view, self.mailbox)?;
         let done = match (Meta::load(&self.txn, self.keys)?, history) {
             (None, None) => return Ok(true),

@@ -146,6 +146,9 @@ pub(super) fn clean(txn: &mut Txn<'_>, mailbox: MailboxId, is_away: bool) -> Res
         {
             messages.entry(FolderId(u64::from_be_bytes(*folder))).or_default().extend(keys::last_uid(&key));
         }
+        if key[0] == keys::FOLDER {
+            txn.remove([&[keys::DIGESTED][..], &key[1..]].concat());
+        }
         replace(txn, key, None)?;
     }
     for (folder, uids) in messages {

@@ -94,6 +94,9 @@ impl Store {
             return Ok(false);
         }
         let Some(_writer) = self.0.search.writer.try_lock_for(WRITER_TIMEOUT) else { return Ok(false) };
+        if self.is_importing_segments(address.group) {
+            return Ok(false);
+        }
         if let Some(mut index) = FolderIndex::open(self, address)? {
             index.remove_obsolete()?;
             let unindexed = index.unindexed() & &query.uids;

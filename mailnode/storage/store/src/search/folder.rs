@@ -100,13 +100,17 @@ impl<'a> FolderIndex<'a> {
         Ok(false)
     }
 
-    /// Removes the segments that are invalid or have lost more than half of their messages. Returns whether there were
-    /// any.
+    /// Removes the segments that are invalid or have lost more than half of their messages, unless the rest would have
+    /// to be fetched. Returns whether there were any.
     pub(super) fn remove_obsolete(&mut self) -> Result<bool, StoreError> {
         let mut obsolete = std::mem::take(&mut self.invalid);
-        let is_sparse =
-            |(_, head): &mut (u64, Head)| head.uids.intersection_len(&self.live) * 2 < head.uids.len();
-        obsolete.extend(self.segments.extract_if(.., is_sparse).map(|(number, _)| number));
+        for (number, head) in std::mem::take(&mut self.segments) {
+            if head.uids.intersection_len(&self.live) * 2 < head.uids.len() && !self.has_remote(&head.uids)? {
+                obsolete.push(number);
+            } else {
+                self.segments.push((number, head));
+            }
+        }
         self.store.remove_segments(self.address, Some(&obsolete))
     }
 

@@ -1,14 +1,15 @@
 //! The full-text index, which answers substring searches in a folder exactly as a scan of its messages would.
 //!
 //! A folder's index is a set of immutable [segments](segment), each of up to 1,024 messages. It is derived data of this
-//! replica: applying a command never touches it, and its keys lie outside the groups' spaces, so no snapshot, backup or
-//! fingerprint sees them. A search compares the segments with the folder as it is now. It ignores messages that are
+//! replica: applying a command never touches it, and its keys lie outside the groups' spaces, so no fingerprint sees them
+//! (see also [portable]). A search compares the segments with the folder as it is now. It ignores messages that are
 //! gone, and indexes or scans those that no segment covers, so results never depend on the index being current.
 
 mod builder;
 mod evaluate;
 mod folder;
 mod pairs;
+mod portable;
 mod query;
 mod segment;
 mod signature;
@@ -19,8 +20,11 @@ use parking_lot::Mutex;
 
 use self::folder::FolderIndex;
 pub use self::query::SearchQuery;
-pub(crate) use self::query::bitmap;
-use crate::{FolderId, MailboxId, Store, StoreError, index::Batch, keys};
+pub(crate) use self::{
+    portable::{PortableSegment, SegmentImport},
+    query::bitmap,
+};
+use crate::{FolderId, IndexStep, MailboxId, Store, StoreError, index::Batch, index_ahead, keys};
 
 /// Unindexed messages from which a folder is indexed without anybody searching it.
 const BACKGROUND_FROM: u64 = 512;
@@ -52,6 +56,8 @@ pub(crate) struct SearchState {
     /// Held while segments are built or removed, which also bounds the memory for building.
     writer: Mutex<()>,
     paused: AtomicBool,
+    /// The group of each [`SegmentImport`].
+    importing: Mutex<Vec<u32>>,
     indexed_messages: AtomicU64,
     written_bytes: AtomicU64,
     scanned_messages: AtomicU64,
@@ -83,6 +89,9 @@ impl Store {
     /// if many messages are unindexed. Returns whether another step may find more to do.
     pub fn maintain_search_index(&self, address: FolderAddress) -> Result<bool, StoreError> {
         let _writer = self.0.search.writer.lock();
+        if self.is_importing_segments(address.group) {
+            return Ok(false);
+        }
         let _reading = self.0.readers.enter();
         let Some(mut index) = FolderIndex::open(self, address)? else {
             return self.remove_segments(address, None);
@@ -96,6 +105,36 @@ impl Store {
             index.build(unindexed, None)?;
         }
         Ok(builds)
+    }
+
+    /// Builds one segment of the unindexed messages whose bodies arrived up to a log index, however few they are.
+    pub(crate) fn index_text_ahead(
+        &self,
+        address: FolderAddress,
+        up_to: u64,
+    ) -> Result<IndexStep, StoreError> {
+        let _writer = self.0.search.writer.lock();
+        if self.is_importing_segments(address.group) {
+            return Ok(IndexStep::Postponed);
+        }
+        let _reading = self.0.readers.enter();
+        let Some(mut index) = FolderIndex::open(self, address)? else { return Ok(IndexStep::Done) };
+        index.remove_obsolete()?;
+        let pending =
+            index_ahead::first_up_to(&index.view, address, &index.unindexed(), up_to, segment::MAX_MESSAGES)?;
+        if pending.is_empty() {
+            return Ok(IndexStep::Done);
+        }
+        if self.is_indexing_paused() {
+            return Ok(IndexStep::Postponed);
+        }
+        index.build(pending, None)?;
+        Ok(IndexStep::Continue(address.folder))
+    }
+
+    /// The caller holds the writer's lock.
+    fn is_importing_segments(&self, group: u32) -> bool {
+        self.0.search.importing.lock().contains(&group)
     }
 
     /// Removes a folder's full-text index. Searches rebuild it.

@@ -3,6 +3,7 @@
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
 
 mod backups;
+mod cold;
 mod compaction;
 mod concurrency;
 mod crashes;
