@@ -279,7 +279,7 @@ impl Node {
             totals: Arc::default(),
         };
         let scrub = Arc::clone(&scrubbing.totals);
-        let backups = Arc::new(Backups::new(MailLoad::new(journal.clone())));
+        let backups = Arc::new(Backups::new(MailLoad::new(journal.clone())).with_mounted(mounted.clone()));
         let archiver =
             Archiver::with_keyring(groups.consensus.clone(), config.node(), Arc::clone(&groups.keyring));
         metrics.sample(Sources {

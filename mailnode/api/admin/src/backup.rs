@@ -17,11 +17,11 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_backup::{
-    BackupKey, GroupManifest, Limits, Location, Progress, Repository, RepositoryConfig, RepositoryError, S3,
-    Source, TemporaryCredentials, WebIdentity, take_group,
+    BackupKey, BaseReader, GroupManifest, Limits, Location, Progress, Repository, RepositoryConfig,
+    RepositoryError, S3, Source, TemporaryCredentials, WebIdentity, take_group_with_base,
 };
 use quorumail_consensus::{GroupId, applied_index};
-use quorumail_maintenance::mail_load::MailLoad;
+use quorumail_maintenance::{mail_load::MailLoad, mounted::Mounted};
 use quorumail_message::Address;
 use quorumail_proto::admin::{
     self, BackupGroupProgress, BackupGroupRequest, BackupRepository, RestoreQueueEntryRequest,
@@ -56,6 +56,7 @@ pub struct Backups {
     slots: Arc<Semaphore>,
     totals: Totals,
     mail: MailLoad,
+    mounted: Option<Mounted>,
 }
 
 /// For the metrics.
@@ -72,7 +73,13 @@ pub struct Totals {
 impl Backups {
     /// Of a node that takes this mail.
     pub fn new(mail: MailLoad) -> Self {
-        Self { slots: Arc::new(Semaphore::new(AT_ONCE)), totals: Totals::default(), mail }
+        Self { slots: Arc::new(Semaphore::new(AT_ONCE)), totals: Totals::default(), mail, mounted: None }
+    }
+
+    /// Lets backups read remote bodies whose base is in another repository.
+    #[must_use]
+    pub fn with_mounted(self, mounted: Mounted) -> Self {
+        Self { mounted: Some(mounted), ..self }
     }
 
     /// What was done since the start.
@@ -223,7 +230,17 @@ impl Job {
         let tell = move |now| {
             progress.send_replace(now);
         };
-        take_group(&repository, source, self.parent.as_ref(), tell, cancel).await
+        let base = self.foreign_base(&repository).await;
+        take_group_with_base(&repository, source, self.parent.as_ref(), base, tell, cancel).await
+    }
+
+    /// The reader of a base outside `target`. Without it, the backup fails only if a body is still remote.
+    async fn foreign_base(&self, target: &Repository) -> Option<BaseReader> {
+        let (store, group) = (self.groups.store.clone(), self.group.0);
+        let base = tokio::task::spawn_blocking(move || store.base(group)).await.ok()?.ok()?;
+        let base = base.filter(|base| base.repository != target.id())?;
+        let reader = self.backups.mounted.as_ref()?.by_id(&base.repository).await;
+        reader.inspect_err(|error| tracing::info!(group, %error, "backing up without the base")).ok()
     }
 }
 
