@@ -23,8 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const UNSEAL_DELAY: Duration = Duration::from_secs(1);
 /// For the clock differences between mailnodes.
 const CLOCK_MARGIN_MILLIS: i64 = 1000;
-/// A standby applies only the runs that all groups have passed, so the archive must advance twice.
-const ROUNDS: [&str; 2] = ["closing sessions and archiving", "confirming the archive"];
+const STEPS: [&str; 2] = ["closing sessions", "archiving"];
 
 #[derive(Debug, Args)]
 pub(super) struct DemoteArgs {
@@ -56,12 +55,12 @@ pub(super) async fn run(target: &Target, format: Format, args: &DemoteArgs) -> R
         return Err(Failure::Failed(format!("the cluster was not demoted, because {reason}")));
     }
     admin.demote(false).await?;
-    let (deadline, round) = (Instant::now() + Duration::from_secs(args.timeout.into()), AtomicUsize::new(0));
+    let (deadline, step) = (Instant::now() + Duration::from_secs(args.timeout.into()), AtomicUsize::new(0));
     let look = async || {
-        let round = round.load(Relaxed);
-        (round as u64, ROUNDS.len() as u64, ROUNDS[round].to_owned())
+        let step = step.load(Relaxed);
+        (step as u64, STEPS.len() as u64, STEPS[step].to_owned())
     };
-    progress::follow(format, drain(&admin, deadline, &round), look).await.map_err(|reason| {
+    progress::follow(format, drain(&admin, deadline, &step), look).await.map_err(|reason| {
         Failure::Failed(format!(
             "do not promote the standby yet: {reason}; run this again, or resume service with --cancel"
         ))
@@ -72,16 +71,14 @@ pub(super) async fn run(target: &Target, format: Format, args: &DemoteArgs) -> R
 }
 
 /// Waits until all groups are sealed and archived. Fails with the last obstacle.
-async fn drain(admin: &AdminClient, deadline: Instant, round: &AtomicUsize) -> Result<(), String> {
-    for number in 0..ROUNDS.len() {
-        round.store(number, Relaxed);
-        let mut goal = None;
-        while let Err(reason) = check(admin, &mut goal).await {
-            if Instant::now() >= deadline {
-                return Err(reason);
-            }
-            sleep(POLL_INTERVAL).await;
+async fn drain(admin: &AdminClient, deadline: Instant, step: &AtomicUsize) -> Result<(), String> {
+    let mut goal = None;
+    while let Err(reason) = check(admin, &mut goal).await {
+        if Instant::now() >= deadline {
+            return Err(reason);
         }
+        step.store(usize::from(goal.is_some()), Relaxed);
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
