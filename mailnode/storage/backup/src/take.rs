@@ -393,6 +393,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             return Ok(manifest);
         }
         self.take_state()?;
+        self.take_derived()?;
         self.take_bodies()?;
         self.state.close(&self.io)?;
         self.bodies.close(&self.io)?;
@@ -430,6 +431,23 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         }
         self.shared.total_bytes.store(bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// In chunks of their own, which a reader of the state can skip.
+    fn take_derived(&mut self) -> Result<(), RepositoryError> {
+        let (mut chunk, mut first_key) = (Vec::new(), Vec::new());
+        while let Some((key, value)) = self.reader.next_derived()? {
+            self.io.make_way()?;
+            if chunks::is_cut(self.io.keys(), chunk.len(), &key, &value) {
+                self.add_chunk(mem::take(&mut first_key), &chunk, 0)?;
+                chunk.clear();
+            }
+            if chunk.is_empty() {
+                first_key.clone_from(&key);
+            }
+            chunks::push(&mut chunk, &key, &value);
+        }
+        if chunk.is_empty() { Ok(()) } else { self.add_chunk(first_key, &chunk, 0) }
     }
 
     fn add_chunk(&mut self, first_key: Vec<u8>, chunk: &[u8], messages: u32) -> Result<(), RepositoryError> {

@@ -6,6 +6,7 @@ mod archive;
 mod backups;
 mod bases;
 mod damage;
+mod derived;
 mod erasure;
 mod follow;
 mod moves;
