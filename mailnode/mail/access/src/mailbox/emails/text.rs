@@ -13,8 +13,8 @@ use crate::{
     mailbox::{FolderKey, Mailbox, MailboxError},
 };
 
-/// Header fields are looked for in this many bytes at the start of a message.
-const HEADER_BYTES: u32 = 64 * 1024;
+/// The digest with the first 60 KiB of a message's header. It stays on the node when the body becomes cold.
+const HEADER_DIGEST: u8 = 4;
 /// Most headers that are asked for at a time.
 const HEADERS_AT_ONCE: usize = 256;
 
@@ -124,21 +124,26 @@ impl Mailbox {
         matching: &mut [RoaringBitmap],
     ) -> Result<usize, MailboxError> {
         let memory = self.groups.memory();
-        let (reserved, octets) = if whole {
+        let (reserved, octets, digests) = if whole {
             let found = self.messages(folder, uids, Octets::Nothing, Vec::new()).await?.pop().flatten();
             let size = found.map_or(0, |found| found.meta.size as usize);
-            (memory.load(size, WHOLE_READ_COPIES).await, Octets::Whole)
+            (memory.load(size, WHOLE_READ_COPIES).await, Octets::Whole, Vec::new())
         } else {
-            (memory.read().await, Octets::Prefix(HEADER_BYTES))
+            (memory.read().await, Octets::Nothing, vec![HEADER_DIGEST])
         };
         let reserved = reserved.map_err(|_| MailboxError::Unavailable)?;
-        let found = self.messages(folder, uids, octets, Vec::new()).await?;
+        let found = self.messages(folder, uids, octets, digests).await?;
         let (read, keys) = (found.len(), Arc::clone(keys));
         let matched = tokio::task::spawn_blocking(move || {
             let _reserved = reserved;
             let messages = found.into_iter().flatten();
             messages
-                .map(|message| (message.meta.uid, matches(&keys, &message.octets, whole)))
+                .map(|message| {
+                    (
+                        message.meta.uid,
+                        matches(&keys, message.digests.first().unwrap_or(&message.octets), whole),
+                    )
+                })
                 .collect::<Vec<_>>()
         });
         for (uid, positions) in matched.await.map_err(|_| MailboxError::Unavailable)? {
