@@ -38,6 +38,22 @@ impl quorumail_store::Digests for ImapDigests {
         Some(Digest::ThreadId.number())
     }
 
+    fn header(&self) -> Option<u8> {
+        Some(Digest::Header.number())
+    }
+
+    fn listing_kinds(&self) -> Vec<u8> {
+        // The first reads the whole message, which then serves the others.
+        let kinds =
+            [Digest::BodyStructure, Digest::Envelope, Digest::Preview, Digest::SortKeys, Digest::ThreadKeys];
+        kinds.map(Digest::number).to_vec()
+    }
+
+    fn all_kinds(&self) -> Vec<u8> {
+        let imap = (0..=u8::MAX).filter(|kind| Digest::of_number(*kind).is_some());
+        std::iter::once(quorumail_jmap::parts::STRUCTURE_DIGEST).chain(imap).collect()
+    }
+
     fn prefix(&self, kind: u8) -> Option<u32> {
         Digest::of_number(kind)?.prefix()
     }

@@ -55,8 +55,9 @@ use quorumail_filter::Filters;
 use quorumail_journal::{Journal, Options};
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
-    archiver::Archiver, compactor::Compaction, demotion, janitor, mail_load::MailLoad, mounted::Mounted,
-    quota, remote::RemoteBodies, repairer::Repairer, retention, scrubber::Scrubbing, welcome,
+    archiver::Archiver, cold, compactor::Compaction, demotion, janitor, mail_load::MailLoad,
+    mounted::Mounted, quota, remote::RemoteBodies, repairer::Repairer, retention, scrubber::Scrubbing,
+    welcome,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -250,6 +251,7 @@ impl Node {
             sizing.refill_rate,
             &rest,
         );
+        cold::start(&groups, &config.cluster, &mounted, &disk, metrics.cold.clone(), &rest);
         let trace = Trace::start(&config, Arc::clone(&disk), metrics.trace.clone())?;
         memory::size_spool(Arc::clone(groups.memory()), Arc::clone(&disk), config.disk, rest.clone());
         tokio::spawn(follow_room(Arc::clone(&groups), Arc::clone(&disk), rest.clone()));

@@ -6,6 +6,7 @@
 //! except the repair of a body that a reader finds corrupt, and the fetch of a remote one.
 
 pub mod archiver;
+pub mod cold;
 pub mod compactor;
 pub mod demotion;
 pub mod indexer;

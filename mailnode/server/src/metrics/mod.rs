@@ -16,7 +16,9 @@ use quorumail_filter::metrics::FilterMetrics;
 use quorumail_jmap::metrics::JmapMetrics;
 use quorumail_lists::metrics::ListMetrics;
 pub use quorumail_lists::metrics::PostOutcome;
-use quorumail_maintenance::metrics::{DeletedMailMetrics, MailboxCareMetrics, MoveMetrics, RemoteMetrics};
+use quorumail_maintenance::metrics::{
+    ColdMetrics, DeletedMailMetrics, MailboxCareMetrics, MoveMetrics, RemoteMetrics,
+};
 pub use quorumail_pipeline::metrics::Outgoing;
 use quorumail_pipeline::metrics::{
     AuthenticationMetrics, DeliveryMetrics, OutboundTlsMetrics, VerdictMetrics,
@@ -40,6 +42,7 @@ pub struct Metrics {
     pub(crate) http: HttpMetrics,
     pub(crate) jmap: JmapMetrics,
     pub(crate) mailbox_care: MailboxCareMetrics,
+    pub(crate) cold: ColdMetrics,
     pub(crate) moves: MoveMetrics,
     pub(crate) remote: RemoteMetrics,
     pub(crate) deleted_mail: DeletedMailMetrics,
@@ -79,6 +82,7 @@ impl Default for Metrics {
             http: HttpMetrics::new(&registry),
             jmap: JmapMetrics::new(&registry),
             mailbox_care: MailboxCareMetrics::new(&registry),
+            cold: ColdMetrics::new(&registry),
             moves: MoveMetrics::new(&registry),
             remote: RemoteMetrics::new(&registry),
             registry,
