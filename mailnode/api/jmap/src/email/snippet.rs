@@ -58,18 +58,24 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
     let ids: Vec<String> = email_ids.iter().map(|id| call.resolve(id)).collect();
     let (_, emails) = stored::locate(&account, &ids).await?;
     let (mut list, mut not_found) = (Vec::new(), Vec::new());
+    let mut reads_bodies = !(terms.subject.is_empty() && terms.body.is_empty());
     for (id, email) in ids.into_iter().zip(emails) {
         let Some(email) = email else {
             not_found.push(id);
             continue;
         };
         let (mut subject, mut preview) = (None, None);
-        if !(terms.subject.is_empty() && terms.body.is_empty()) {
+        if reads_bodies {
             let length = SOURCE_BYTES.min(email.size as usize);
             let _memory = call.jmap.memory().load(length, 8).await?;
             let raw = match stored::read(&account, &email, 0..length).await {
                 // RFC 8621 5: a snippet that cannot be determined is null.
                 Err(MailboxError::Unreadable) => None,
+                // While the backup repository is down, each further read would wait too.
+                Err(MailboxError::Unavailable) => {
+                    reads_bodies = false;
+                    None
+                }
                 read => read?,
             };
             let (raw, terms) = (raw.unwrap_or_default(), Arc::clone(&terms));
