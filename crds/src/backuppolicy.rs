@@ -169,11 +169,10 @@ fn default_max_lag() -> Span {
     "1m".parse().expect("the default lag is a duration")
 }
 
-/// Restore rehearsal settings. The newest backup is restored into a temporary single-node MailCluster in the
+/// Restore rehearsal settings. The newest backup is recovered into a temporary single-node MailCluster in the
 /// BackupPolicy's namespace, with the image, resources, scheduling and storage class of the source MailCluster. Every
 /// message is read back and compared, and a test message is sent and read. The temporary cluster is then deleted,
-/// whatever the result. No mail leaves it: its mailboxes cannot log in, receive or send, its mailing lists have no
-/// members, and queued mail is held.
+/// whatever the result. No mail leaves it: its mailboxes cannot log in, and queued mail is not delivered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 pub struct Rehearsal {
     /// Rehearsal schedule as a cron expression, in the same format and time zone as the backup schedule. The first
@@ -361,7 +360,7 @@ pub struct BackupPolicyStatus {
     #[schemars(schema_with = "crate::schema::time")]
     pub last_rehearsed_time: Option<Time>,
 
-    /// Duration of the last successful rehearsal, such as `1m30s`: the proven recovery time (RTO).
+    /// Time to service in the last successful rehearsal, such as `1m30s`: the proven recovery time (RTO).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_rehearsed_duration: Option<String>,
 
@@ -421,7 +420,7 @@ pub struct RehearsalRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivery_millis: Option<u64>,
 
-    /// Number of queued messages and pending mailing list posts that were also restored and compared. They stay held.
+    /// Number of queued messages and pending mailing list posts that were also restored. They are not delivered.
     #[serde(default)]
     pub queued: u64,
 

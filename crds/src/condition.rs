@@ -51,6 +51,12 @@ pub mod kind {
     pub const ARCHIVING_HEALTHY: &str = "ArchivingHealthy";
     /// The last rehearsal of a policy succeeded, and none is overdue.
     pub const REHEARSAL_SUCCEEDED: &str = "RehearsalSucceeded";
+    /// A standby or a recovery has not taken over yet. The message says up to when its mail is complete.
+    pub const STANDBY: &str = "Standby";
+    /// The accounts of a standby or a recovered cluster are not reconciled. Present only while True.
+    pub const ACCOUNTS_PAUSED: &str = "AccountsPaused";
+    /// Mailnodes read some message bodies from the backup repository.
+    pub const REMOTE_BODIES: &str = "RemoteBodies";
 }
 
 /// Reasons: why a condition has the status that it has.
@@ -230,6 +236,34 @@ pub mod reason {
     pub const NOT_SIGNED: &str = "NotSigned";
     /// A probe message was rejected or not delivered.
     pub const PROBE_FAILED: &str = "ProbeFailed";
+    /// The MailCluster serves no mail until it is promoted.
+    pub const STANDBY: &str = "Standby";
+    /// A recovery or a promotion is in progress.
+    pub const RECOVERING: &str = "Recovering";
+    /// The mailnodes are loading a backup.
+    pub const LOADING: &str = "Loading";
+    /// The mailnodes are following the source's archive.
+    pub const FOLLOWING: &str = "Following";
+    /// The mailnodes are replaying to the cut, or taking over.
+    pub const PROMOTING: &str = "Promoting";
+    /// The MailCluster has taken over from its source.
+    pub const PROMOTED: &str = "Promoted";
+    /// The source was ignored, because the volumes already hold a cluster.
+    pub const NOT_LOADED: &str = "NotLoaded";
+    /// The source has more partitions than the spec.
+    pub const PARTITION_MISMATCH: &str = "PartitionMismatch";
+    /// The MailCluster has stopped serving mail for a planned switch.
+    pub const DEMOTED: &str = "Demoted";
+    /// A standby has taken over from this MailCluster.
+    pub const FENCED: &str = "Fenced";
+    /// The resources have not been confirmed to be up to date.
+    pub const NOT_CONFIRMED: &str = "NotConfirmed";
+    /// Message bodies are being copied from the repository to the volumes.
+    pub const COPYING_BACK: &str = "CopyingBack";
+    /// Only cold mail is read from the repository.
+    pub const COLD_STORAGE: &str = "ColdStorage";
+    /// All mail is on the volumes.
+    pub const ALL_LOCAL: &str = "AllLocal";
 }
 
 /// Reasons that resolve on their own or when another object appears, as does [`reason::MAILBOX_NOT_FOUND`]; all others

@@ -4,6 +4,7 @@ pub mod content_filters;
 mod filters;
 pub mod limits;
 pub mod quarantine;
+pub mod recovery;
 mod relays;
 mod reports;
 mod service;
@@ -66,6 +67,15 @@ pub const CERT_MANAGER: &str = "cert-manager.io";
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].message", priority = 1)
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.standby) || !has(self.recovery)").message("set either standby or recovery"),
+    validation = Rule::new("(!has(self.standby) || has(oldSelf.standby)) && (!has(self.recovery) || has(oldSelf.recovery))")
+        .message("standby and recovery cannot be added to an existing MailCluster: create a new one, with new volumes"),
+    validation = Rule::new("has(self.standby) || !has(oldSelf.standby) || (oldSelf.standby.promote && oldSelf.standby.reconcileAccounts)")
+        .message("standby can be removed only after standby.promote and standby.reconcileAccounts have been set"),
+    validation = Rule::new("has(self.recovery) || !has(oldSelf.recovery) || oldSelf.recovery.reconcileAccounts")
+        .message("recovery can be removed only after recovery.reconcileAccounts has been set"),
+)]
 pub struct MailClusterSpec {
     /// Number of mailnodes: 1, 3, 5, 7 or any number from 9 to 32. Every message is stored on a majority of its
     /// partition's three replicas before it is acknowledged. Can be changed at any time: replicas move without
@@ -202,6 +212,21 @@ pub struct MailClusterSpec {
     /// Additional checks that the operator runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitoring: Option<Monitoring>,
+
+    /// Follow another cluster's backups and archive, and serve no mail until promoted. Only for a new MailCluster with
+    /// at least as many partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<recovery::Standby>,
+
+    /// Start from another cluster's backup, and copy message bodies back while serving mail. The source is not fenced.
+    /// Only for a new MailCluster with at least as many partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<recovery::Recovery>,
+
+    /// Drop the bodies of old messages from the volumes. The backup repository then holds their only copy. Removing
+    /// this field copies them back. Setting it for the first time triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold_storage: Option<recovery::ColdStorage>,
 }
 
 fn default_nodes() -> u32 {
@@ -634,7 +659,8 @@ pub struct MailClusterStatus {
     /// because a referenced Secret is missing.
     /// ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
     /// CertificateReady (only with tls.issuerRef): the certificate's status in cert-manager. Paused: reconciliation is
-    /// paused by annotation.
+    /// paused by annotation. Standby: the progress or lag of a standby or a recovery; False once it has taken over.
+    /// AccountsPaused: accounts are not reconciled yet. RemoteBodies: some mail is read from the backup repository.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,

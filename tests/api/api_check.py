@@ -27,6 +27,7 @@ Json = dict[str, Any]
 # Only the specs of resources and gRPC messages may gain fields. The changelog names those since the last release.
 ADDED_FIELDS = {
     ("quorumail_crds", "MailboxSpec"): {"holder", "previous_addresses"},
+    ("quorumail_crds", "MailClusterSpec"): {"standby", "recovery", "cold_storage"},
     ("quorumail_crds", "MailDomainSpec"): {"previous_domains"},
     ("quorumail_crds", "Smtp"): {"relay_bounce_sender"},
     ("quorumail_proto", "Mailbox"): {"holder"},
