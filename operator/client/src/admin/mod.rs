@@ -19,6 +19,7 @@ mod renames;
 mod reports;
 mod sharing;
 mod sso;
+mod standby;
 mod takeover;
 mod trace;
 

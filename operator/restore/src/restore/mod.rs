@@ -34,6 +34,7 @@ mod reports;
 mod retry;
 mod salvage;
 mod scope;
+mod source;
 mod verify;
 mod walk;
 
@@ -60,6 +61,7 @@ pub use self::{
     choose::of_one_founding,
     salvage::{Salvaged, salvage},
     scope::{Scope, was_probe},
+    source::{ResolvedSource, SourceError, resolve_source},
     walk::joined,
 };
 
