@@ -172,6 +172,11 @@ pub struct MailboxSpec {
     #[serde(default)]
     pub permissions: Permissions,
 
+    /// Keeps every message that a user or `retention` deletes, without a time or size limit. If this Mailbox is deleted,
+    /// its mail is not purged, whatever `deletionPolicy` says. The user is not notified.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub legal_hold: bool,
+
     /// What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
     /// with the same address and holder in that time recovers it. Delete: it is purged immediately.
     #[serde(default)]

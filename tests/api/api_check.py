@@ -26,11 +26,11 @@ ID_KEYS = {"id", "parent", "items", "fields", "tuple", "variants", "impls", "imp
 Json = dict[str, Any]
 # Only the specs of resources and gRPC messages may gain fields. The changelog names those since the last release.
 ADDED_FIELDS = {
-    ("quorumail_crds", "MailboxSpec"): {"holder", "previous_addresses"},
+    ("quorumail_crds", "MailboxSpec"): {"holder", "legal_hold", "previous_addresses"},
     ("quorumail_crds", "MailClusterSpec"): {"standby", "recovery", "cold_storage"},
     ("quorumail_crds", "MailDomainSpec"): {"previous_domains"},
     ("quorumail_crds", "Smtp"): {"relay_bounce_sender"},
-    ("quorumail_proto", "Mailbox"): {"holder"},
+    ("quorumail_proto", "Mailbox"): {"holder", "legal_hold"},
 }
 
 

@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/remote.proto",
             "proto/renames.proto",
             "proto/reports.proto",
+            "proto/retained.proto",
             "proto/sharing.proto",
             "proto/sso.proto",
             "proto/standby.proto",

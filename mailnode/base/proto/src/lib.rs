@@ -21,3 +21,15 @@ mod secret;
 mod settings;
 
 pub use settings::MailboxSettings;
+
+impl admin::ExportMailboxRequest {
+    /// The entry of `folders` that adds the recoverable messages. No folder can have this name.
+    pub const DELETED: &str = "/deleted";
+}
+
+impl admin::DeletedMailbox {
+    /// Whether it has no purge date, as under a legal hold.
+    pub fn is_kept_indefinitely(&self) -> bool {
+        self.purge_at == i64::MAX
+    }
+}

@@ -117,6 +117,47 @@ pub enum Operation {
         /// The UID of the cluster that has taken over, which makes the seal permanent.
         successor: Option<String>,
     },
+    /// Copies a mailbox's legal hold from the directory to its partition. ADR 47.
+    SetLegalHold {
+        /// The mailbox, which may be deleted.
+        mailbox: MailboxId,
+        /// False lifts the hold.
+        is_held: bool,
+    },
+    /// Adds a deleted mailbox of another cluster's backup to the directory.
+    RestoreDeletedMailbox {
+        /// A repetition with the same value returns the same mailbox.
+        identity: u128,
+        /// The store chooses its id and partition.
+        record: crate::MailboxRecord,
+        /// See [`Command::encode_extended`].
+        extension: Bytes,
+        /// The number of partitions to choose from.
+        partitions: u32,
+        /// When it left its address.
+        deleted_at: Timestamp,
+        /// When its mail may be purged.
+        purge_at: Timestamp,
+    },
+    /// Adds the body to a mailbox's recoverable messages.
+    RestoreDeletedMessage {
+        /// A repetition with the same value is refused.
+        identity: u128,
+        /// The mailbox, which may be deleted.
+        mailbox: MailboxId,
+        /// Its number in the backup. It gets a new one.
+        number: u64,
+        /// When it was deleted.
+        deleted_at: Timestamp,
+        /// The full name of the folder that it was deleted from.
+        folder: String,
+        /// Its UID in that folder.
+        uid: Uid,
+        /// RFC 9051 2.3.3.
+        internal_date: Timestamp,
+        /// Its flags.
+        flags: crate::Flags,
+    },
     /// Applies `op`, and sets the origin of its queue entry.
     WithOrigin {
         /// The account behind the entry.
@@ -187,6 +228,10 @@ impl Operation {
                 Some(*mailbox)
             }
             Self::Base(op) => op.mailbox(),
+            Self::SetLegalHold { mailbox, .. } | Self::RestoreDeletedMessage { mailbox, .. } => {
+                Some(*mailbox)
+            }
+            Self::RestoreDeletedMailbox { .. } => None,
             Self::SealTotp { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
@@ -205,6 +250,9 @@ impl Operation {
                 Vec::new()
             }
             Self::Base(op) => op.uploads(),
+            Self::SetLegalHold { .. }
+            | Self::RestoreDeletedMailbox { .. }
+            | Self::RestoreDeletedMessage { .. } => Vec::new(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
             Self::SealTotp { .. }
             | Self::SetStaff { .. }
@@ -224,6 +272,8 @@ impl Operation {
                 false
             }
             Self::Base(op) => op.is_directory(),
+            Self::SetLegalHold { .. } | Self::RestoreDeletedMessage { .. } => false,
+            Self::RestoreDeletedMailbox { .. } => true,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
             Self::SealTotp { .. }
             | Self::SetStaff { .. }
@@ -252,6 +302,8 @@ impl Operation {
             Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
             Self::CountRedirects { .. } => false,
             Self::ForwardFromQuarantine { .. } => true,
+            Self::SetLegalHold { .. } | Self::RestoreDeletedMailbox { .. } => false,
+            Self::RestoreDeletedMessage { .. } => true,
             Self::Base(_) | Self::WithUpload { .. } => false,
         }
     }

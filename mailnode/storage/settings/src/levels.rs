@@ -1,7 +1,7 @@
 //! Settings in a cluster with older nodes. A mailbox that lacks a setting gets a `-` after its revision, which then
 //! differs from the desired one, so that the operator puts the mailbox again.
 
-use quorumail_model::{MAILBOX_DATA_LEVEL, MailboxRecord, Revision, TAGGED_LEVEL};
+use quorumail_model::{ACCOUNTS_LEVEL, MAILBOX_DATA_LEVEL, MailboxRecord, Revision, TAGGED_LEVEL};
 use quorumail_proto::MailboxSettings;
 
 /// Removes the settings that need a higher format level from the result of [`split`](crate::split). Returns the start
@@ -12,6 +12,7 @@ pub fn hold_back(
     level: u32,
 ) -> Option<&'static str> {
     let removed = [
+        (level < ACCOUNTS_LEVEL && clear(&mut remainder.legal_hold), "legalHold takes effect"),
         (level < TAGGED_LEVEL && clear(&mut record.filters), "filters take effect"),
         (level < TAGGED_LEVEL && clear(&mut record.send_as), "permissions.sendAs takes effect"),
         (level < TAGGED_LEVEL && clear(&mut record.recipients_per_hour), "sendingLimits take effect"),

@@ -94,7 +94,7 @@ fn addresses(texts: Vec<String>) -> Result<Vec<Address>, String> {
 
 #[cfg(test)]
 mod tests {
-    use quorumail_model::TAGGED_LEVEL;
+    use quorumail_model::{ACCOUNTS_LEVEL, TAGGED_LEVEL, tagged::Lossless};
     use quorumail_proto::admin;
 
     use super::*;
@@ -155,6 +155,16 @@ mod tests {
             }
         );
         assert_eq!(remainder, MailboxSettings::default());
+    }
+
+    #[test]
+    fn the_store_sees_a_legal_hold_only_at_its_level() {
+        for (level, is_held) in [(TAGGED_LEVEL, false), (ACCOUNTS_LEVEL, true)] {
+            let (mut record, _, mut remainder) =
+                split(MailboxSettings { legal_hold: true, ..released() }).unwrap();
+            assert_eq!(levels::hold_back(&mut record, &mut remainder, level).is_none(), is_held);
+            assert_eq!(Lossless::extended(record, &remainder.to_extension()).has_legal_hold(), is_held);
+        }
     }
 
     #[test]

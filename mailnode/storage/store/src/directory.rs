@@ -109,6 +109,8 @@ struct Maps {
     deleted: HashMap<MailboxId, DeletedMailbox>,
     /// Only of mailboxes that have one, also of deleted ones.
     extensions: HashMap<MailboxId, Bytes>,
+    /// The live and deleted mailboxes under a legal hold, with their partitions.
+    legal_holds: HashMap<MailboxId, PartitionId>,
     /// Only of mailboxes whose mail is sent on.
     forwardings: HashMap<MailboxId, Arc<Forwarding>>,
     /// Only those in force, also of deleted mailboxes.
@@ -469,6 +471,21 @@ impl Directory {
         deleted
     }
 
+    /// A deleted mailbox that has not been purged yet.
+    pub fn deleted_mailbox(&self, id: MailboxId) -> Option<DeletedMailbox> {
+        self.0.read().deleted.get(&id).cloned()
+    }
+
+    /// Whether a live or deleted mailbox is under a legal hold.
+    pub fn has_legal_hold(&self, id: MailboxId) -> bool {
+        self.0.read().legal_holds.contains_key(&id)
+    }
+
+    /// The live and deleted mailboxes of a partition that are under a legal hold.
+    pub fn legal_holds(&self, partition: PartitionId) -> HashSet<MailboxId> {
+        self.0.read().legal_holds.iter().filter(|(_, own)| **own == partition).map(|(id, _)| *id).collect()
+    }
+
     /// What tells the cluster from others of its name; none before [`Op::Found`](crate::Op::Found).
     pub fn founding(&self) -> Option<Founding> {
         self.0.read().founding
@@ -666,6 +683,10 @@ impl Maps {
         match entry.as_ref().and_then(|entry| entry.record.extension()) {
             Some(extension) => self.extensions.insert(id, Bytes::copy_from_slice(extension)),
             None => self.extensions.remove(&id),
+        };
+        match entry.as_ref().filter(|entry| entry.record.has_legal_hold()) {
+            Some(entry) => self.legal_holds.insert(id, entry.record.partition),
+            None => self.legal_holds.remove(&id),
         };
         self.deleted.remove(&id);
         self.without_logins.remove(&id);

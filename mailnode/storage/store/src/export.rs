@@ -109,6 +109,19 @@ impl Export<'_> {
         })
     }
 
+    /// The recoverable deleted messages of a mailbox from a number on, ascending.
+    pub fn deleted<'e>(
+        &'e self,
+        mailbox: MailboxId,
+        from: u64,
+        visit: &mut ExportVisit<'_, (crate::DeletedMessage, ExportedBody<'e>)>,
+    ) -> Result<(), StoreError> {
+        crate::vault::scan(&self.view, mailbox, from, &mut |number, kept| {
+            let body = ExportedBody { export: self, id: kept.body.id, len: kept.body.len };
+            visit((kept.into_message(number, Bytes::new()), body))
+        })
+    }
+
     /// When a message was added to its folder (RFC 8514); `None` if there is no such message.
     pub fn save_date(
         &self,

@@ -368,6 +368,10 @@ pub(crate) fn purge(
     mailbox: MailboxId,
     at: Timestamp,
 ) -> Result<Applied, Stop> {
+    if crate::legal_hold::is_active(txn, mailbox)? {
+        return Err(Refusal::Conflict("the mailbox is under a legal hold".to_owned()).into());
+    }
+    crate::legal_hold::forget(txn, mailbox)?;
     txn.remove(keys::mailbox(keys::SENT, mailbox));
     if txn.level >= crate::ACCOUNTS_LEVEL {
         txn.remove(keys::mailbox(keys::REDIRECTED, mailbox));

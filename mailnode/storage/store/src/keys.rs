@@ -187,6 +187,15 @@ pub(crate) const SUCCESSION: u8 = 234;
 /// In any group: whether it is sealed (`demotion.rs`).
 pub(crate) const DEMOTION: u8 = 235;
 
+/// Mailbox: its legal hold, in its partition (`legal_hold.rs`).
+pub(crate) const LEGAL_HOLD: u8 = 242;
+/// Directory: the id of a deleted mailbox that was restored, by its identity (`lifecycle.rs`).
+pub(crate) const RESTORED_MAILBOX: u8 = 243;
+/// Directory: a change of a legal hold, by number.
+pub(crate) const HOLD_CHANGE: u8 = 244;
+/// Directory: the number of the last such change.
+pub(crate) const LAST_HOLD_CHANGE: u8 = 245;
+
 /// A slot of the table that finds shared chunks by their hash (`shared_bodies.rs`).
 pub(crate) const SHARED_BODY: u8 = 120;
 
@@ -240,6 +249,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | REPORT
             | BASE
             | SUCCESSION..=DEMOTION
+            | LEGAL_HOLD..=LAST_HOLD_CHANGE
             | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY
             | FLAG_BLOCK..=DIGEST_FAMILY

@@ -50,6 +50,7 @@ mod index;
 mod index_ahead;
 mod keys;
 mod lapsed;
+mod legal_hold;
 mod lifecycle;
 mod lists;
 mod live;
@@ -116,6 +117,7 @@ pub use flags::max_keywords;
 pub use folders::INBOX_NUMBER;
 pub use grants::Grants;
 pub use index_ahead::{IndexScope, IndexStep, MailboxSummary};
+pub use legal_hold::LegalHoldChange;
 pub use live::RECORD_OVERHEAD;
 #[cfg(feature = "simulation")]
 pub use memory::MemoryIndex;

@@ -16,7 +16,7 @@ use crate::{
     entries,
     epochs::{self, Sessions},
     error::Stop,
-    keys, references, security, sharing,
+    keys, legal_hold, references, security, sharing,
     tagged::Lossless,
     txn::Txn,
 };
@@ -32,9 +32,7 @@ pub(crate) fn put_mailbox(
     at: Timestamp,
     forwarding: Option<Lossless<Forwarding>>,
 ) -> Result<Applied, Stop> {
-    if partitions == 0 || partitions > MAX_PARTITIONS {
-        return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")).into());
-    }
+    check_partitions(partitions)?;
     if record.aliases.len() > MAX_ALIASES {
         return Err(Refusal::Invalid(format!("a mailbox may have at most {MAX_ALIASES} aliases")).into());
     }
@@ -88,7 +86,11 @@ pub(crate) fn put_mailbox(
     txn.remove(keys::text(keys::DELETED, &record.address.key()));
     let applied = Applied::Mailbox { id: record.id, partition: record.partition };
     put_forwarding(txn, record.id, forwarding);
-    put_entry(txn, StoredMailbox { record, purge_at: None });
+    let entry = StoredMailbox { record, purge_at: None };
+    if entry.record.has_legal_hold() != live.is_some_and(|old| old.record.has_legal_hold()) {
+        legal_hold::log_change(txn, &entry, at)?;
+    }
+    put_entry(txn, entry);
     Ok(applied)
 }
 
@@ -167,8 +169,64 @@ pub(crate) fn delete_mailbox(
     put_forwarding(txn, id, None);
     end_sessions(txn, id, Sessions::All)?;
     let applied = Applied::Mailbox { id, partition: record.partition };
-    put_entry(txn, StoredMailbox { record, purge_at: Some(purge_at) });
+    let mut entry = StoredMailbox { record, purge_at: Some(purge_at) };
+    if entry.record.has_legal_hold() {
+        entry.purge_at = Some(legal_hold::NEVER);
+        legal_hold::log_change(txn, &entry, at)?;
+    }
+    put_entry(txn, entry);
     Ok(applied)
+}
+
+/// Applies [`Operation::RestoreDeletedMailbox`](crate::Operation::RestoreDeletedMailbox). The mailbox is never live,
+/// so it neither receives mail nor disturbs the current holder of its address. [`Applied::Done`] if the cluster has the
+/// original, or has purged the copy.
+pub(crate) fn restore_deleted(
+    txn: &mut Txn<'_>,
+    identity: u128,
+    mut record: Lossless<MailboxRecord>,
+    partitions: u32,
+    (deleted_at, purge_at): (Timestamp, Timestamp),
+) -> Result<Applied, Stop> {
+    check_partitions(partitions)?;
+    let marker = [&[keys::RESTORED_MAILBOX][..], &identity.to_be_bytes()].concat();
+    if let Some(id) = read::<MailboxId>(txn, &marker)? {
+        let partition = stored(txn, id)?.map(|entry| entry.record.partition);
+        return Ok(partition.map_or(Applied::Done, |partition| Applied::Mailbox { id, partition }));
+    }
+    let purge_at = Some(if record.has_legal_hold() { legal_hold::NEVER } else { purge_at });
+    let last = read::<MailboxId>(txn, &keys::text(keys::DELETED, &record.address.key()))?;
+    for id in references::former_holders(txn, &record.address)?.into_iter().chain(last) {
+        if let Some(entry) = stored(txn, id)?
+            && (entry.purge_at, entry.record.holder()) == (purge_at, record.holder())
+            && entry.record.address == record.address
+        {
+            return Ok(Applied::Done);
+        }
+    }
+    let (id, partition) = (next_mailbox(txn)?, emptiest_partition(txn, partitions)?);
+    add(txn, keys::partition(partition.0), 1)?;
+    record.update(|record| {
+        (record.id, record.partition) = (id, partition);
+        // The addresses that they name may have changed hands.
+        record.shares.clear();
+        record.send_as.clear();
+    });
+    references::add_former_holder(txn, &record.address, id, deleted_at)?;
+    write(txn, marker, &id);
+    put_entry(txn, StoredMailbox { record, purge_at });
+    Ok(Applied::Mailbox { id, partition })
+}
+
+fn check_partitions(partitions: u32) -> Result<(), Refusal> {
+    if !(1..=MAX_PARTITIONS).contains(&partitions) {
+        return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")));
+    }
+    Ok(())
+}
+
+fn stored(txn: &Txn<'_>, id: MailboxId) -> Result<Option<StoredMailbox>, Stop> {
+    Ok(entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?)
 }
 
 /// Done as well when the mailbox is forgotten already: whoever purges may ask again.
@@ -206,14 +264,26 @@ fn revivable(
         references::depart(txn, &new.address, last, false, at)?;
         candidates.push(last);
     }
-    for id in candidates.into_iter().rev() {
-        if let Some(entry) = entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?
-            && entry.purge_at.is_some_and(|purge_at| at < purge_at)
-            && entry.record.address == new.address
-            && (txn.level < ACCOUNTS_LEVEL || entry.record.holder() == new.holder())
-        {
-            return Ok(Some(entry));
-        }
+    let mut kept = Vec::new();
+    for id in candidates {
+        kept.extend(stored(txn, id)?.filter(|entry| {
+            entry.purge_at.is_some_and(|purge_at| at < purge_at) && entry.record.address == new.address
+        }));
     }
-    Ok(None)
+    // A hold can be lifted only on a live mailbox, so a held one must stay revivable.
+    let Some(held) = kept.iter().rposition(|entry| entry.record.has_legal_hold()) else {
+        return Ok(kept
+            .into_iter()
+            .rfind(|entry| txn.level < ACCOUNTS_LEVEL || entry.record.holder() == new.holder()));
+    };
+    let held = kept.swap_remove(held);
+    if !new.has_legal_hold() || held.record.holder() != new.holder() {
+        let text = format!(
+            "{} belongs to a deleted mailbox under a legal hold; restore it with `quorumail mailbox undelete`, \
+             then rename it or lift the hold",
+            new.address
+        );
+        return Err(Refusal::Conflict(text).into());
+    }
+    Ok(Some(held))
 }

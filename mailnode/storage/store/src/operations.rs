@@ -53,6 +53,40 @@ pub(crate) fn execute(
         Operation::Demote { version, is_sealed, successor } => {
             crate::demotion::apply(txn, group, crate::Demotion { version, is_sealed, successor, at })
         }
+        Operation::SetLegalHold { mailbox, is_held } => crate::legal_hold::set(txn, mailbox, is_held, at),
+        Operation::RestoreDeletedMailbox {
+            identity,
+            record,
+            extension,
+            partitions,
+            deleted_at,
+            purge_at,
+        } => {
+            let record = crate::tagged::Lossless::extended(record, &extension);
+            crate::lifecycle::restore_deleted(txn, identity, record, partitions, (deleted_at, purge_at))
+        }
+        Operation::RestoreDeletedMessage {
+            identity,
+            mailbox,
+            number,
+            deleted_at,
+            folder,
+            uid,
+            internal_date,
+            flags,
+        } => {
+            let kept = crate::vault::Kept {
+                deleted_at,
+                folder: crate::folder_name::normalize(&folder)?,
+                uid,
+                internal_date,
+                flags: crate::flags::FlagSet::at_level(&flags, txn.level)?,
+                body: crate::body_table::Body { id: arrived.id, len: arrived.len },
+            };
+            crate::restore::bring_back_once(txn, crate::QueueId(identity))?;
+            crate::body_table::add(txn, &arrived);
+            crate::folders::Mailbox::open(txn, group, mailbox, at)?.restore_deleted(number, kept)
+        }
         Operation::SetStaff { desk, staff } => crate::references::set_staff(txn, desk, staff),
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {

@@ -12,14 +12,16 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Applied, BodyId, Flags, MAX_QUARANTINE_BATCH, MAX_QUARANTINED_BYTES, MAX_QUARANTINED_MESSAGES, MailboxId,
     QuarantineChange, QuarantineKey, QuarantineQuery, QuarantineReply, QuarantineState, QuarantinedMessage,
-    QueueEntry, QueueId, QueueOrigin, Quota, Refusal, Reply, StoreError,
-    body_table::{self, Arrived, Content},
+    QueueEntry, QueueId, QueueOrigin, Quota, Refusal, Reply, StoreError, Uid,
+    body_table::{self, Arrived, Body, Content},
     error::Stop,
+    flags::FlagSet,
     folder_name::INBOX,
     folders::Mailbox,
-    keys, queue, queue_origin, records,
+    keys, legal_hold, queue, queue_origin, records,
     repair::Reads,
     txn::View,
+    vault::Kept,
 };
 
 /// The value of a key of [`keys::QUARANTINED`].
@@ -243,13 +245,25 @@ impl Mailbox<'_, '_> {
         page(self.txn, &prefix, &prefix, limit)
     }
 
-    /// Removes a message together with its reference to the body.
+    /// Removes a message together with its reference to the body. Under a legal hold, both pass to the vault.
     fn drop_quarantined(
         &mut self,
         state: &mut QuarantineState,
         held: &Quarantined,
     ) -> Result<(u64, Option<QueueId>), Stop> {
-        body_table::release(self.txn, held.body)?;
+        // An undelete must not release malware.
+        if !held.message.reason.needs_administrator() && legal_hold::is_active(self.txn, self.id)? {
+            self.add_to_vault([Kept {
+                deleted_at: self.at(),
+                folder: "Quarantine".to_owned(),
+                uid: Uid(0),
+                internal_date: held.message.received,
+                flags: FlagSet::default(),
+                body: Body { id: held.body, len: held.message.size },
+            }])?;
+        } else {
+            body_table::release(self.txn, held.body)?;
+        }
         Ok(self.unlink_quarantined(state, &held.message))
     }
 

@@ -94,6 +94,30 @@ pub(crate) fn depart(
     Ok(())
 }
 
+/// Records a departure that a backup reports. References to an address that is in use keep their meaning.
+pub(crate) fn add_former_holder(
+    txn: &mut Txn<'_>,
+    address: &Address,
+    id: MailboxId,
+    at: Timestamp,
+) -> Result<(), Stop> {
+    let first = read::<MailboxId>(txn, &address_key(&address.key()))?.unwrap_or(id);
+    let mut history = history(txn, address)?.unwrap_or_else(|| History {
+        address: address.clone(),
+        first,
+        was_alias: false,
+        departures: Vec::new(),
+        bindings: BTreeMap::new(),
+    });
+    if history.departures.len() >= MAX_DEPARTURES {
+        history.departures.remove(0);
+    }
+    let position = history.departures.iter().take_while(|(_, other)| *other <= at).count();
+    history.departures.insert(position, (id, at));
+    put_history(txn, history);
+    Ok(())
+}
+
 /// The accounts that have left an address, oldest first.
 pub(crate) fn former_holders(txn: &Txn<'_>, address: &Address) -> Result<Vec<MailboxId>, Stop> {
     Ok(history(txn, address)?.into_iter().flat_map(|history| history.departures).map(|(id, _)| id).collect())

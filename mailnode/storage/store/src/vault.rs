@@ -3,7 +3,7 @@
 //! A kept message is numbered in the order in which the messages of its mailbox were deleted, and holds the reference to
 //! its body that the message had. What is kept counts towards no quota; it is bounded by a number and by bytes, beyond which
 //! the oldest goes, which is told. When its time is over is for the leader of the partition to say, by
-//! [`Op::DropDeleted`](crate::Op::DropDeleted).
+//! [`Op::DropDeleted`](crate::Op::DropDeleted). A [legal hold](crate::legal_hold) suspends the bounds and the expiry.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -17,7 +17,7 @@ use crate::{
     flags::FlagSet,
     folder_name::{self, SEPARATOR},
     folders::{Folder, Mailbox},
-    keys,
+    keys, legal_hold,
     messages::MAX_EXPUNGED,
     records::{self, Message},
     repair::Reads,
@@ -48,6 +48,21 @@ pub(crate) struct Kept {
     pub(crate) body: Body,
 }
 
+impl Kept {
+    pub(crate) fn into_message(self, number: u64, start: bytes::Bytes) -> DeletedMessage {
+        DeletedMessage {
+            number,
+            deleted_at: self.deleted_at,
+            folder: self.folder,
+            uid: self.uid,
+            internal_date: self.internal_date,
+            flags: self.flags.to_flags(),
+            size: self.body.len,
+            start,
+        }
+    }
+}
+
 /// What is kept of one mailbox. Stays when nothing is kept any more, so that no number is given twice.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VaultHead {
@@ -70,7 +85,7 @@ fn read_total<V: View>(view: &V) -> Result<Usage, StoreError> {
 }
 
 /// The kept messages of a mailbox from a number on, ascending.
-fn scan<V: View>(
+pub(crate) fn scan<V: View>(
     view: &V,
     mailbox: MailboxId,
     from: u64,
@@ -90,26 +105,47 @@ impl Mailbox<'_, '_> {
         if messages.is_empty() {
             return Ok(());
         }
+        let deleted_at = self.at();
+        self.add_to_vault(messages.iter().map(|(uid, message)| Kept {
+            deleted_at,
+            folder: folder.state.name.clone(),
+            uid: *uid,
+            internal_date: message.internal_date,
+            flags: message.flags.clone(),
+            body: message.body,
+        }))
+    }
+
+    /// Adds a message that had this number in a backup, unless the vault has the original, as after a takeover.
+    pub(crate) fn restore_deleted(mut self, number: u64, kept: Kept) -> Result<Applied, Stop> {
+        if let Some(value) = self.txn.get(&keys::kept(self.id, number))? {
+            let mut existing: Kept = records::decode(&value)?;
+            existing.body.id = kept.body.id;
+            if existing == kept {
+                return Err(Refusal::AlreadyExists("the deleted message".to_owned()).into());
+            }
+        }
+        self.add_to_vault([kept])?;
+        self.save();
+        Ok(Applied::Done)
+    }
+
+    /// The vault takes over one reference to the body of each message.
+    pub(crate) fn add_to_vault(&mut self, messages: impl IntoIterator<Item = Kept>) -> Result<(), Stop> {
         let mut head = read_head(self.txn, self.id)?;
         let mut total = read_total(self.txn)?;
-        for (uid, message) in messages {
+        for kept in messages {
             head.last += 1;
-            let kept = Kept {
-                deleted_at: self.at(),
-                folder: folder.state.name.clone(),
-                uid: *uid,
-                internal_date: message.internal_date,
-                flags: message.flags.clone(),
-                body: message.body,
-            };
             self.txn.put(keys::kept(self.id, head.last), records::encode(&kept));
-            let bytes = u64::from(message.body.len);
+            let bytes = u64::from(kept.body.len);
             (head.messages, head.bytes) = (head.messages + 1, head.bytes + bytes);
             (total.messages, total.bytes) = (total.messages + 1, total.bytes + bytes);
             head.oldest = head.oldest.or(Some(kept.deleted_at));
         }
         save(self.txn, self.id, &head, total);
-        if head.messages > MAX_KEPT_MESSAGES || head.bytes > MAX_KEPT_BYTES {
+        if (head.messages > MAX_KEPT_MESSAGES || head.bytes > MAX_KEPT_BYTES)
+            && legal_hold::get(self.txn, self.id)?.is_none()
+        {
             drop_while(self.txn, self.id, |head, _| {
                 head.messages > MAX_KEPT_MESSAGES || head.bytes > MAX_KEPT_BYTES
             })?;
@@ -183,6 +219,10 @@ impl Mailbox<'_, '_> {
 
     /// Drops what was deleted before an instant; [`Applied::More`] when it is more than one command may drop.
     pub(crate) fn drop_deleted(&mut self, before: Timestamp) -> Result<Applied, Stop> {
+        if legal_hold::blocks_expiry(self.txn, self.id, before)? {
+            return Ok(Applied::Done);
+        }
+        legal_hold::forget(self.txn, self.id)?;
         drop_while(self.txn, self.id, |_, kept| kept.deleted_at < before)
     }
 
@@ -305,16 +345,7 @@ pub(crate) fn page(
             },
         };
         octets += start.len();
-        found.push(DeletedMessage {
-            number,
-            deleted_at: kept.deleted_at,
-            folder: kept.folder,
-            uid: kept.uid,
-            internal_date: kept.internal_date,
-            flags: kept.flags.to_flags(),
-            size: kept.body.len,
-            start,
-        });
+        found.push(kept.into_message(number, start));
         let full = found.len() == limit || octets >= MAX_LISTED_OCTETS;
         Ok(if full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
@@ -340,7 +371,9 @@ impl Store {
             if records::decode::<VaultHead>(value)?.oldest.is_some_and(|oldest| oldest < before) {
                 let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("a mailbox key is too short"))?;
                 let mailbox = MailboxId(u64::from_be_bytes(*id));
-                if crate::moves::serves(&view, mailbox)? {
+                if crate::moves::serves(&view, mailbox)?
+                    && !legal_hold::blocks_expiry(&view, mailbox, before)?
+                {
                     found.push(mailbox);
                 }
             }

@@ -513,6 +513,8 @@ pub const DEFAULT_KEEP_SECONDS: u64 = 720 * 3600;
 /// For how long the mail of a mailbox is kept once its resource is gone.
 pub fn keep_seconds(mailbox: &Mailbox) -> u64 {
     match mailbox.spec.deletion_policy {
+        // The hold may not have reached the mailnodes before the deletion.
+        _ if mailbox.spec.legal_hold => u64::MAX,
         DeletionPolicy::Delete => 0,
         DeletionPolicy::Retain => mailbox.spec.grace_period.duration().as_secs(),
     }

@@ -46,6 +46,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         display_name,
         aliases,
         holder,
+        legal_hold,
         quota,
         retention,
         forwarding,
@@ -70,6 +71,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         display_name: display_name.clone().unwrap_or_default(),
         aliases: sorted(aliases),
         holder: holder.clone().unwrap_or_default(),
+        legal_hold: *legal_hold,
         quota_bytes,
         quota_messages,
         retention: retention::to_proto(retention.as_ref().or(defaults.retention.as_ref())),
@@ -104,6 +106,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         display_name,
         aliases,
         holder,
+        legal_hold,
         quota_bytes,
         quota_messages,
         retention,
@@ -129,6 +132,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         display_name: if_set(display_name),
         aliases: sorted(&aliases),
         holder: if_set(holder),
+        legal_hold,
         quota: ((quota_bytes, quota_messages) != limits(default_quota)).then(|| Quota {
             storage: if_set(quota_bytes).and_then(|bytes| bytes.to_string().parse().ok()),
             messages: if_set(u32::try_from(quota_messages).unwrap_or(u32::MAX)),
@@ -199,6 +203,7 @@ mod tests {
         address: a@x.org
         displayName: A
         holder: second
+        legalHold: true
         aliases: [b@x.org]
         quota: {storage: '1024', messages: 7}
         retention: {trash: 30d}

@@ -52,10 +52,29 @@ impl<T: Message> Lossless<T> {
 }
 
 impl Lossless<MailboxRecord> {
+    /// The record with this [extension](Self::extension), which may be empty.
+    pub fn extended(record: MailboxRecord, extension: &[u8]) -> Self {
+        let mut tagged = record.to_tagged();
+        if !extension.is_empty() {
+            write_field(EXTENSION, WireType::LengthDelimited, &mut tagged, |out| {
+                out.extend_from_slice(extension)
+            });
+        }
+        Self { value: record, tagged: Some(tagged) }
+    }
+
     /// The encoded settings that the record has no fields for, from
-    /// [`Command::encode_extended`]. The store interprets only the [holder](Self::holder).
+    /// [`Command::encode_extended`]. The store interprets only the [holder](Self::holder) and the legal hold.
     pub fn extension(&self) -> Option<&[u8]> {
         Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
+    }
+
+    /// Whether the mailbox is under a legal hold.
+    pub fn has_legal_hold(&self) -> bool {
+        /// `Mailbox.legal_hold` in `admin.proto`.
+        const LEGAL_HOLD: u32 = 56;
+        let fields = self.extension().and_then(|extension| Fields::parse(extension).ok());
+        fields.is_some_and(|fields| <bool as Field>::get(&fields, LEGAL_HOLD).unwrap_or(false))
     }
 
     /// The label that distinguishes successive holders of an address; empty if there is none.

@@ -236,6 +236,25 @@ oneofs! {
         230 => SetBase { 1 => repository, 2 => backup, 3 => index, 4 => at },
         234 => TakeOver { 1 => successor, 2 => step },
         235 => Demote { 1 => version, 2 => is_sealed, 3 => successor },
+        242 => SetLegalHold { 1 => mailbox, 2 => is_held },
+        243 => RestoreDeletedMailbox {
+            1 => identity,
+            2 => record,
+            3 => extension,
+            4 => partitions,
+            5 => deleted_at,
+            6 => purge_at,
+        },
+        244 => RestoreDeletedMessage {
+            1 => identity,
+            2 => mailbox,
+            3 => number,
+            4 => deleted_at,
+            5 => folder,
+            6 => uid,
+            7 => internal_date,
+            8 => flags,
+        },
     }
     Op {
         1 => PutDomain(record),

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The replicated tags whose keys start with a mailbox's id and move with it. Its record space moves as well.
-const MOVED_TAGS: [u8; 23] = [
+const MOVED_TAGS: [u8; 24] = [
     keys::HEAD,
     keys::FOLDER,
     keys::FOLDER_NAME,
@@ -39,6 +39,7 @@ const MOVED_TAGS: [u8; 23] = [
     keys::EMAIL_EVENT,
     keys::MOVED_OUTCOME,
     keys::REDIRECTED,
+    keys::LEGAL_HOLD,
 ];
 
 /// The mailbox whose id follows one of the [`MOVED_TAGS`].
@@ -187,6 +188,7 @@ mod tests {
                         | REPORT
                         | BASE
                         | SUCCESSION..=DEMOTION
+                        | RESTORED_MAILBOX..=LAST_HOLD_CHANGE
                         | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS
                         | SHARED_BODY
