@@ -42,6 +42,7 @@ use quorumail_admin::{
     remote::RemoteService,
     renames::RenameService,
     reports::ReportService,
+    retained::RetainedMailService,
     sharing::SharingService,
     sso::SignOnService,
     takeover::TakeoverService,
@@ -382,6 +383,8 @@ impl Node {
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(ReferenceService::server(Arc::clone(&groups)));
+        let service =
+            service.add_service(RetainedMailService::server(Arc::clone(&groups), Arc::clone(&disk)));
         let service = service.add_service(GrowthService::server(Arc::clone(&groups)));
         let service = service.add_service(RenameService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));

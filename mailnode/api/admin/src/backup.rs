@@ -400,7 +400,7 @@ fn held(entry: admin::QueueEntry, eight_bit: bool, now: Timestamp) -> Result<Que
             last_error: recipient.last_error.chars().take(1000).collect(),
         })
     });
-    Ok(QueueEntry {
+    let mut restored = QueueEntry {
         id,
         reverse_path: match entry.reverse_path.as_str() {
             "" => None,
@@ -413,7 +413,11 @@ fn held(entry: admin::QueueEntry, eight_bit: bool, now: Timestamp) -> Result<Que
         eight_bit,
         parameters: Message::from_tagged(&entry.parameters)
             .map_err(|_| Status::invalid_argument("the parameters of the entry cannot be decoded"))?,
-    })
+    };
+    if let Some(scheduled) = restored.scheduled().filter(|scheduled| *scheduled > now) {
+        restored.recipients.iter_mut().for_each(|recipient| recipient.next_attempt = scheduled);
+    }
+    Ok(restored)
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ async fn make_one(groups: &Groups, Planned { op, mut remainder, .. }: Planned) -
         return result(Code::Unavailable, not_yet("a mailbox with a holder is created", 0).message, 0);
     }
     let (op, lacks) = at_level(op, &mut remainder, level);
-    let made = propose(groups, op, &remainder.to_extension()).await;
+    let made = propose(groups, op, &remainder).await;
     match lacks {
         Some(start) if made.code() == Code::Ok => not_yet(start, made.partition),
         _ => made,
@@ -156,16 +156,27 @@ pub(crate) async fn expect(groups: &Groups, seconds: u64) -> Result<(), Status> 
     told.await.map(drop).map_err(failed)
 }
 
-async fn propose(groups: &Groups, op: Op, extension: &[u8]) -> DirectoryResult {
+async fn propose(groups: &Groups, op: Op, remainder: &MailboxSettings) -> DirectoryResult {
     let opens: Option<fn(MailboxId) -> Op> = match op {
         Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. } => Some(Op::OpenMailbox),
         Op::PutArchivedList { archive: true, .. } => Some(|id| Op::OpenArchive(ListId(id.0))),
         _ => None,
     };
     let deletes = matches!(op, Op::DeleteDomain(_) | Op::DeleteMailbox { .. } | Op::RetireList { .. });
-    match groups.propose_extended(op, extension, TIMEOUT).await {
+    match groups.propose_extended(op, &remainder.to_extension(), TIMEOUT).await {
         Ok(Applied::Mailbox { id, partition }) => match opens {
-            Some(op) => open(groups, op(id), partition).await,
+            Some(op) => {
+                if remainder.legal_hold
+                    && let Err(error) = crate::retained::place_hold(groups, id, partition).await
+                {
+                    return result(
+                        Code::Unavailable,
+                        format!("the legal hold could not be placed: {error}"),
+                        partition.0,
+                    );
+                }
+                open(groups, op(id), partition).await
+            }
             None => result(Code::Ok, String::new(), partition.0),
         },
         Ok(_) => result(Code::Ok, String::new(), 0),

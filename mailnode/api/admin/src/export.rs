@@ -16,7 +16,7 @@ use tokio::{runtime::Handle, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::{AdminService, TIMEOUT, mailbox, unreadable};
+use crate::{AdminService, TIMEOUT, export_deleted, mailbox, unreadable};
 
 /// Bytes of a body in one item.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -29,7 +29,12 @@ const STALLED: Duration = Duration::from_secs(300);
 pub(crate) type Items = Pin<Box<dyn Stream<Item = Result<ExportItem, Status>> + Send>>;
 
 pub(crate) async fn run(service: &AdminService, request: ExportMailboxRequest) -> Result<Items, Status> {
-    let (group, id) = mailbox::place(&service.groups, &request.address).await?;
+    let (group, id) = match mailbox::place(&service.groups, &request.address).await {
+        Err(status) if status.code() == tonic::Code::NotFound && includes_deleted(&request) => {
+            export_deleted::place(&service.groups, &request.address).ok_or(status)?
+        }
+        place => place?,
+    };
     let located = service.groups.query_mailbox((group, id), Query::Usage(vec![id]).encode(), TIMEOUT).await;
     let (group, _) = located.map_err(unreadable)?;
     if !service.groups.consensus.holds(group) {
@@ -49,6 +54,10 @@ pub(crate) async fn run(service: &AdminService, request: ExportMailboxRequest) -
         }
     });
     Ok(Box::pin(ReceiverStream::new(receive)))
+}
+
+fn includes_deleted(request: &ExportMailboxRequest) -> bool {
+    request.folders.iter().any(|name| name == ExportMailboxRequest::DELETED)
 }
 
 /// From a node that holds a replica: the leader, as far as it is known.
@@ -150,14 +159,26 @@ fn walk(
             "the mailbox has just moved to another partition; try again",
         )));
     }
-    let folders = chosen(export.folders(mailbox)?, &request.folders).map_err(Stop::Failed)?;
+    let (folders, mut names) = (export.folders(mailbox)?, request.folders.clone());
+    names.retain(|name| name != ExportMailboxRequest::DELETED);
+    let deleted = match includes_deleted(request) {
+        true => export_deleted::folders(&export, mailbox, &folders, &request.before)?,
+        false => Vec::new(),
+    };
+    let folders = chosen(folders, &names).map_err(Stop::Failed)?;
     let before: HashMap<_, _> =
         request.before.iter().map(|known| ((known.folder.as_str(), known.uid_validity), known.uid)).collect();
     let first = |info: &FolderInfo| {
         let known = before.get(&(info.name.as_str(), info.uid_validity.0)).copied().unwrap_or(0);
         known.checked_add(1).map(Uid)
     };
-    sender.item(Item::Totals(totals(&export, mailbox, &folders, &first)?))?;
+    let mut totals = totals(&export, mailbox, &folders, &first)?;
+    for one in &deleted {
+        totals.folders += 1;
+        totals.messages += u64::from(one.folder.messages);
+        totals.bytes += one.folder.bytes;
+    }
+    sender.item(Item::Totals(totals))?;
     for info in &folders {
         sender.item(Item::Folder(mailbox::folder_out(info)))?;
         let Some(from) = first(info) else { continue };
@@ -174,6 +195,17 @@ fn walk(
         })?;
         if let Some(stop) = stopped {
             return Err(stop);
+        }
+    }
+    // Last, so that a resumed export finds the messages that were deleted during the interruption.
+    for one in deleted {
+        sender.item(Item::Folder(one.folder))?;
+        for number in one.numbers {
+            send_message(
+                &export_deleted::message(&export, mailbox, number)?,
+                !request.without_bodies,
+                sender,
+            )?;
         }
     }
     Ok(())

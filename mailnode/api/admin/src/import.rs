@@ -63,7 +63,8 @@ pub(crate) async fn run(service: &AdminService, mut items: Streaming<ImportItem>
     };
     let (group, mailbox) = mailbox::place(&service.groups, &start.address).await?;
     let (send, receive) = mpsc::channel(ANSWERS);
-    let target = Target { groups: Arc::clone(&service.groups), group, mailbox };
+    let is_deleted = service.groups.directory().deleted_mailbox(mailbox).is_some();
+    let target = Target { groups: Arc::clone(&service.groups), group, mailbox, is_deleted };
     let import = Import {
         disk: Arc::clone(&service.disk),
         in_order: InOrder::new(target.clone()),
@@ -233,7 +234,7 @@ impl Import {
         if uids == Uids::Keep {
             take_up(&self.target, &folder, special_use).await?;
         }
-        let Target { groups, group, mailbox } = &self.target;
+        let Target { groups, group, mailbox, .. } = &self.target;
         let (mailbox, subscribed, name) = (*mailbox, folder.subscribed, folder.name.clone());
         let op = match source {
             Some(source) if import.reclaim => {
@@ -355,7 +356,7 @@ impl Coming {
 
 /// Has a folder that nobody has used become what it was in a mailbox that was lost, before its messages come.
 async fn take_up(target: &Target, was: &MailFolder, special_use: Option<SpecialUse>) -> Result<(), Status> {
-    let Target { groups, group, mailbox } = target;
+    let Target { groups, group, mailbox, .. } = target;
     let reply = groups.query(*group, &Query::Folders(*mailbox), TIMEOUT).await.map_err(unreadable)?;
     let Reply::Folders(there) = reply else {
         return Err(Status::internal("the partition returned an unexpected response"));

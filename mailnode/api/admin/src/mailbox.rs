@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumail_access::groups::Groups;
+use quorumail_access::groups::{self, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_message::Address;
 use quorumail_proto::admin::MailFolder;
@@ -36,9 +36,28 @@ pub(crate) async fn record(groups: &Groups, address: &str) -> Result<Arc<Mailbox
     record.ok_or_else(|| Status::not_found(format!("there is no mailbox {parsed}")))
 }
 
+/// Like [`record`], but also accepts `ADDRESS#ID`, by which a restore names a mailbox that may be deleted.
+pub(crate) async fn target(groups: &Groups, name: &str) -> Result<Arc<MailboxRecord>, Status> {
+    let by_id = name.rsplit_once('#').and_then(|(address, id)| Some((address, MailboxId(id.parse().ok()?))));
+    let Some((address, id)) = by_id else { return record(groups, name).await };
+    let address = parse_address(address)?;
+    if retained(groups, id).is_none() {
+        groups.directory_is_current().await.map_err(unreadable)?;
+    }
+    let record = retained(groups, id).filter(|record| record.address == address);
+    record.ok_or_else(|| Status::not_found(format!("there is no mailbox {name}")))
+}
+
+/// A mailbox that is live, or deleted and within its grace period.
+pub(crate) fn retained(groups: &Groups, id: MailboxId) -> Option<Arc<MailboxRecord>> {
+    let directory = groups.directory();
+    let deleted = directory.deleted_mailbox(id).filter(|deleted| deleted.purge_at > groups::now());
+    deleted.map(|deleted| deleted.record).or_else(|| directory.mailbox(id))
+}
+
 /// Where the mailbox with this address is, or the archive of the mailing list with this address.
 pub(crate) async fn place(groups: &Groups, address: &str) -> Result<(GroupId, MailboxId), Status> {
-    let missing = match record(groups, address).await {
+    let missing = match target(groups, address).await {
         Ok(record) => return Ok((Groups::group(record.partition), record.id)),
         Err(status) if status.code() == Code::NotFound => status,
         Err(status) => return Err(status),

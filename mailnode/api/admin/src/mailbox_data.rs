@@ -71,7 +71,7 @@ impl MailboxDataService {
             )));
         }
         self.require_level().await?;
-        let mailbox = mailbox::record(&self.groups, &request.address).await?;
+        let mailbox = mailbox::target(&self.groups, &request.address).await?;
         let folders = self.folders(&mailbox).await?;
         let data = MailboxData::new(Arc::clone(&self.groups), &mailbox);
         let marker =

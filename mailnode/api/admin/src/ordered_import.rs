@@ -28,6 +28,8 @@ pub(crate) struct Target {
     /// Its partition when the import began. [`Groups`] follows it from there.
     pub(crate) group: GroupId,
     pub(crate) mailbox: MailboxId,
+    /// Whether the import restores a mailbox that was already deleted when it began.
+    pub(crate) is_deleted: bool,
 }
 
 /// A message that waits for its UID.
@@ -67,6 +69,9 @@ impl Target {
         let directory = self.groups.directory();
         match directory.mailbox(self.mailbox) {
             Some(record) => Ok(record.quota),
+            None if self.is_deleted && crate::mailbox::retained(&self.groups, self.mailbox).is_some() => {
+                Ok(Quota::default())
+            }
             // An archive has none.
             None if directory.archived_list(ListId(self.mailbox.0)).is_some() => Ok(Quota::default()),
             None => Err(Status::not_found("the mailbox was deleted")),

@@ -177,7 +177,7 @@ impl quarantine_server::Quarantine for QuarantineService {
             return Err(Status::invalid_argument("the first piece has no message"));
         };
         let body = backup::rest_of(body, stream, |piece| piece.body).await?;
-        let mailbox = mailbox::record(&self.groups, &message.mailbox).await?;
+        let mailbox = mailbox::target(&self.groups, &message.mailbox).await?;
         let identity = <[u8; 16]>::try_from(message.identity.as_slice());
         let message = QuarantinedMessage {
             mailbox: mailbox.id,

@@ -4,7 +4,7 @@
 //!
 //! The leader of the directory does the first, in two steps that may each be repeated: the partition purges what the
 //! mailbox held, then the directory forgets the mailbox. It forgets lists as well; what these had goes with
-//! [`quorumail_lists::worker`]. The leader of a partition does the others.
+//! [`quorumail_lists::worker`]. The leader of a partition does the others, and copies legal holds from the directory.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_lists::{policy::BOUNCES_ADD_UP_MILLIS, worker::HELD_DAYS};
-use quorumail_store::{Applied, Op, Store, StoreError, SubscriberChange};
+use quorumail_store::{Applied, MailboxId, Op, Operation, PartitionId, Store, StoreError, SubscriberChange};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -39,6 +39,7 @@ pub async fn run(groups: Arc<Groups>, keep: Duration, metrics: DeletedMailMetric
     let between = (keep / 10).clamp(LOOK_AT_DELETED[0], LOOK_AT_DELETED[1]);
     let (mut next_look, mut next_bounces) = (Instant::now(), Instant::now());
     while tokio::time::timeout(LOOK, stop.cancelled()).await.is_err() {
+        copy_legal_holds(&groups).await;
         if groups.consensus.leads(DIRECTORY) {
             purge_due(&groups).await;
             forget_lists(&groups).await;
@@ -72,6 +73,31 @@ async fn due<T: Send + 'static>(
     }
 }
 
+/// Lifts holds in the partitions, and places those whose put was interrupted.
+async fn copy_legal_holds(groups: &Groups) {
+    for group in groups.partitions().filter(|group| groups.consensus.leads(*group)) {
+        let differing = due(groups, move |store| differing_holds(store, group)).await;
+        // An outdated replica of the directory must not lift a hold.
+        if differing.is_empty() || groups.directory_is_current().await.is_err() {
+            continue;
+        }
+        for mailbox in differing {
+            let is_held = groups.directory().has_legal_hold(mailbox);
+            let (id, operation) = (groups::random_command(), Operation::SetLegalHold { mailbox, is_held });
+            if let Err(error) = groups.execute(group, id, operation, Bytes::new(), TIMEOUT).await {
+                tracing::warn!(mailbox = mailbox.0, %error, "failed to update a legal hold; will retry");
+                break;
+            }
+        }
+    }
+}
+
+fn differing_holds(store: &Store, group: GroupId) -> Result<Vec<MailboxId>, StoreError> {
+    let copied = store.legal_holds(group.0)?.into_iter().collect();
+    let desired = store.directory().legal_holds(PartitionId(group.0));
+    Ok(desired.symmetric_difference(&copied).copied().take(AT_ONCE).collect())
+}
+
 /// Drops deleted messages that were kept for long enough; whether it came to an end. Nothing is proposed where there are
 /// none.
 async fn drop_deleted(groups: &Groups, keep: Duration) -> bool {
@@ -82,6 +108,10 @@ async fn drop_deleted(groups: &Groups, keep: Duration) -> bool {
         let mailboxes = due(groups, move |store| store.deleted_before(group.0, before, AT_ONCE)).await;
         all &= mailboxes.len() < AT_ONCE;
         for mailbox in mailboxes {
+            // The partition may not know of a new hold yet.
+            if groups.directory().has_legal_hold(mailbox) {
+                continue;
+            }
             if let Err(error) = in_steps(groups, group, || Op::DropDeleted { mailbox, before }).await {
                 tracing::warn!(group = group.0, %error, "failed to purge expired deleted messages; will retry");
                 break;

@@ -17,6 +17,7 @@ mod quarantine;
 mod references;
 mod renames;
 mod reports;
+mod retained;
 mod sharing;
 mod sso;
 mod standby;
@@ -452,14 +453,15 @@ impl AdminClient {
         self.deleted_mailboxes("").await
     }
 
-    /// The newest deleted mailbox that had this address and is still kept.
+    /// The newest deleted mailbox that had this address and is still kept. One under a legal hold takes precedence.
     pub async fn deleted_mailbox(&self, address: &str) -> Result<Option<admin::DeletedMailbox>, AdminError> {
         let now = Timestamp::now().as_millisecond();
         // Mailnodes of older versions tell all.
         let is_it = |one: &admin::DeletedMailbox| {
             !one.list && one.purge_at > now && one.address.eq_ignore_ascii_case(address)
         };
-        Ok(self.deleted_mailboxes(address).await?.into_iter().rfind(is_it))
+        let kept = self.deleted_mailboxes(address).await?.into_iter().filter(is_it);
+        Ok(kept.max_by_key(admin::DeletedMailbox::is_kept_indefinitely))
     }
 
     async fn deleted_mailboxes(&self, address: &str) -> Result<Vec<admin::DeletedMailbox>, AdminError> {

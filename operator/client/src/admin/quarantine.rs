@@ -12,7 +12,7 @@ use tonic::{Response, Status, transport::Channel};
 use super::{AdminClient, AdminError, MAX_ANSWER, WRITE_DEADLINE, timed};
 
 /// Bytes of a body in one piece.
-const PIECE_BYTES: usize = 512 << 10;
+pub(super) const PIECE_BYTES: usize = 512 << 10;
 /// Deadline of one attempt to send the digests of all mailboxes.
 const DIGEST_DEADLINE: Duration = Duration::from_secs(600);
 

@@ -15,7 +15,7 @@ fn references(node: &Node) -> ReferencesClient<Channel> {
     ReferencesClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER)
 }
 
-fn if_supported<T>(answer: Result<(usize, T), AdminError>) -> Result<Option<T>, AdminError> {
+pub(super) fn if_supported<T>(answer: Result<(usize, T), AdminError>) -> Result<Option<T>, AdminError> {
     match answer {
         Err(AdminError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
         answer => Ok(Some(answer?.1)),
