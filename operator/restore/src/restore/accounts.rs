@@ -127,7 +127,7 @@ async fn make_missing(
 }
 
 /// The revision of what is made of an entry of the backup with this one.
-fn revision(request: &RestoreRequest, was: &str) -> String {
+pub(super) fn revision(request: &RestoreRequest, was: &str) -> String {
     if request.keep_owners { Owner::restored(was) } else { RESTORED.to_owned() }
 }
 

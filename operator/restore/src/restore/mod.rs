@@ -16,6 +16,7 @@ mod cluster;
 mod cut;
 mod damage;
 mod data;
+mod deleted;
 mod desk;
 pub mod files;
 mod incoming;
@@ -503,8 +504,15 @@ pub async fn restore(
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, request.verify));
     }
-    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
     let accounts = directory.store().directory();
+    // A cluster that was not lost still has its deleted mail, or has purged it on purpose.
+    let with_deleted = was_lost && request.prefix.is_none() && !request.locked;
+    if with_deleted && request.accounts {
+        let source = &directory.manifest.cluster.uid;
+        parts.mailboxes.extend(deleted::create_mailboxes(admin, &accounts, source, request, &tally).await?);
+    }
+    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
+    let deleted_parts: Vec<_> = parts.mailboxes.extract_if(.., |part| part.is_deleted()).collect();
     // Its caches are of no use any more.
     drop(directory);
     // A cluster that was not lost has all records, in their latest versions.
@@ -534,6 +542,9 @@ pub async fn restore(
     if with_queue {
         queue::restore(admin, &accounts, opened.store(), &groups, &Cut::default(), request.verify, &tally)
             .await?;
+    }
+    if with_deleted {
+        Box::pin(deleted::restore(&data, &parts.mailboxes, &deleted_parts, &ahead, &tally)).await?;
     }
     Ok(tally.finish(&opened, begun, request.verify))
 }

@@ -84,7 +84,7 @@ pub async fn salvage(
         tally: &tally,
     };
     let groups: Vec<u32> = opened.loaded.reached().keys().copied().filter(|group| *group != 0).collect();
-    salvage.run(parts, &groups).await?;
+    salvage.run(parts, &groups, &fence.cluster_uid).await?;
     let store = opened.store().clone();
     let is_sealed = joined(tokio::task::spawn_blocking(move || is_sealed(&store, &groups)).await)?;
     let complete = is_sealed && opened.loaded.damage().is_empty();
@@ -136,12 +136,17 @@ struct Salvage<'a, 'p> {
 }
 
 impl Salvage<'_, '_> {
-    async fn run(self, mut parts: Parts, groups: &[u32]) -> Result<(), RestoreError> {
+    async fn run(self, mut parts: Parts, groups: &[u32], source: &str) -> Result<(), RestoreError> {
         let (admin, store, cut, tally) = (self.admin, self.store, &self.cut, self.tally);
         let mailboxes = futures::stream::iter(parts.mailboxes).map(|part| self.mailbox(part));
         let matched: Vec<Option<Part>> = mailboxes.buffer_unordered(MAILBOXES_AT_ONCE).try_collect().await?;
         let matched: Vec<Part> = matched.into_iter().flatten().collect();
         quarantine::restore(admin, store, &matched, cut, tally).await?;
+        for part in &matched {
+            if store.directory().has_legal_hold(part.mailbox) {
+                super::deleted::restore_messages(admin, store, source, part, cut, tally).await?;
+            }
+        }
         parts.lists.retain_mut(|list| {
             let address = current_address(&self.accounts, list.id.0, &list.address.key());
             if address.is_err() && list.id.0 > self.accounts.last_inherited {

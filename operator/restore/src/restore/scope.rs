@@ -95,7 +95,12 @@ impl Part {
     /// Whether its mail goes into a mailbox that it was not in.
     pub(super) fn is_another(&self) -> bool {
         let was = self.record.as_ref().map(|record| record.address.to_string());
-        was.is_some_and(|was| !was.eq_ignore_ascii_case(&self.to))
+        was.is_some_and(|was| !was.eq_ignore_ascii_case(&self.to)) && !self.is_deleted()
+    }
+
+    /// Whether it is a deleted mailbox. The mailnodes name those `ADDRESS#ID`.
+    pub(super) fn is_deleted(&self) -> bool {
+        self.to.rsplit_once('@').is_some_and(|(_, domain)| domain.contains('#'))
     }
 
     /// The name that a folder of the backup gets.
