@@ -317,7 +317,7 @@ fn mailboxes_table(mailboxes: &[DeletedMailbox], now: Timestamp) -> String {
     }
     let rows = mailboxes.iter().map(|mailbox| {
         let left = mailbox.purge_at.map(|at| output::span(at.duration_since(now).as_secs().max(0)));
-        let left = left.unwrap_or_else(|| "-".to_owned());
+        let left = left.unwrap_or_else(|| "never (legal hold)".to_owned());
         [mailbox.kind.to_owned(), mailbox.address.clone(), mailbox.partition.to_string(), left]
     });
     output::table(["KIND", "ADDRESS", "PARTITION", "PURGED IN"], rows)

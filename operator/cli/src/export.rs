@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorumail_client::admin::AdminClient;
+use quorumail_proto::admin::ExportMailboxRequest;
 use quorumail_restore::restore::files::Files;
 use quorumail_transfer::export::{self, Destination, ExportError, files::Written, server::Server};
 
@@ -26,6 +27,9 @@ pub(super) struct ExportArgs {
     /// Export only this folder; may be repeated.
     #[arg(long = "folder", value_name = "FOLDER")]
     folders: Vec<String>,
+    /// Also export the recoverable deleted messages, under the folder Recoverable. Works for a deleted mailbox too.
+    #[arg(long, conflicts_with = "folders")]
+    include_deleted: bool,
     /// Export under this folder on the remote server.
     #[arg(long, value_name = "FOLDER", conflicts_with = "files")]
     under: Option<String>,
@@ -59,8 +63,10 @@ impl From<ExportError> for Failure {
 }
 
 pub(super) async fn run(target: &Target, format: Format, args: &ExportArgs) -> Result<(), Failure> {
-    let (address, folders) = (&args.address, &args.folders);
-    let files = |files: Files| Box::new(Written::new(&files, address, folders.len() == 1));
+    let mut selection = args.folders.clone();
+    selection.extend(args.include_deleted.then(|| ExportMailboxRequest::DELETED.to_owned()));
+    let (address, folders) = (&args.address, &selection);
+    let files = |files: Files| Box::new(Written::new(&files, address, args.folders.len() == 1));
     let mut destination: Box<dyn Destination> =
         match (&args.to.to_maildir, &args.to.to_mbox, &args.to.to_imap) {
             (Some(dir), ..) => files(Files::Maildir(dir.clone())),

@@ -79,6 +79,11 @@ pub(super) async fn reuse(
             "no deleted mailbox {address} is kept; any new Mailbox with this address starts empty"
         ))
     })?;
+    if deleted.was.as_ref().is_some_and(|was| was.legal_hold) {
+        return Err(Failure::Failed(format!(
+            "the deleted mailbox {address} is under a legal hold; undelete and rename it to free the address"
+        )));
+    }
     let settings = MailboxSettings { holder: new_holder(), ..unknown(address) };
     // Under the leaver's name, the Mailbox would find the leaver's generated Secret until that is garbage-collected.
     let candidates = names(address).map(|name| format!("{name}-{}", settings.holder));

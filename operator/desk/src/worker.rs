@@ -44,6 +44,7 @@ const JOBS: &[Job] = &[
     job!("incident-mail", 3, crate::incidents::notices::mail_tick),
     job!("incident-mirror", 10, crate::incidents::mirror::tick),
     job!("incident-notices", 2, crate::incidents::notices::tick),
+    job!("legal holds", 5, crate::audit::legal_holds::tick),
     job!("monitor", 5, crate::incidents::monitor::tick),
     job!("outbox", 1, crate::outbox::tick),
     job!("registration", 3, crate::registration::tick),

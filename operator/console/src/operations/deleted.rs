@@ -41,7 +41,11 @@ pub(super) struct Account {
 
 impl Account {
     pub(super) fn new(page: &Page, deleted: DeletedMailbox) -> Self {
-        Self { address: deleted.address, is_list: deleted.list, erased: relative(page, deleted.purge_at) }
+        let erased = match deleted.is_kept_indefinitely() {
+            true => "never (legal hold)".to_owned(),
+            false => relative(page, deleted.purge_at),
+        };
+        Self { address: deleted.address, is_list: deleted.list, erased }
     }
 }
 

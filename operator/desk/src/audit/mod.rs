@@ -5,6 +5,7 @@
 
 mod csv;
 mod deferred;
+pub(crate) mod legal_holds;
 mod search;
 
 use jiff::Timestamp;
@@ -78,11 +79,10 @@ fn shortened(mut text: String, limit: usize) -> String {
 /// Adds an entry to the batch that makes the change, so that neither exists without the other. What was done to an
 /// account is stored a second time under its address, where its user's account page finds it.
 pub fn record(batch: &mut Batch, entry: Entry) {
-    let is_routine = ["login", "logout", "approval.mail", "approval.resend"]
+    let is_hidden = ["login", "logout", "approval.mail", "approval.resend", "legal-hold."]
         .iter()
         .any(|name| entry.action.starts_with(name));
-    if let Some(prefix) =
-        quorumail_types::support::account_audit_prefix(&entry.target).filter(|_| !is_routine)
+    if let Some(prefix) = quorumail_types::support::account_audit_prefix(&entry.target).filter(|_| !is_hidden)
     {
         batch.put(format!("{prefix}{}", entry.id), &entry);
     }
