@@ -197,7 +197,10 @@ impl Members {
 
     /// Each of its own namespace, cleaned, in the order in which they are applied. Those that are being deleted are none any more.
     pub fn objects(&self) -> impl Iterator<Item = Value> {
-        let cluster = std::iter::once(cleaned(&*self.cluster));
+        let mut cluster = MailCluster::clone(&self.cluster);
+        // Applied again, they would load the state of this cluster's predecessor.
+        (cluster.spec.standby, cluster.spec.recovery) = (None, None);
+        let cluster = std::iter::once(cleaned(&cluster));
         let policies = self.policies.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
         cluster.chain(self.own.objects()).chain(policies)
     }

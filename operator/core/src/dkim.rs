@@ -10,6 +10,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use quorumail_authentication::{Algorithm, SigningKey};
 use quorumail_crds::maildomain::{Dkim, DkimAlgorithm, DnsState};
+use quorumail_proto::admin;
 use rsa::pkcs8::EncodePrivateKey as _;
 use serde::{Deserialize, Serialize};
 
@@ -101,6 +102,16 @@ impl StoredKey {
             active: Some(now),
             retired: None,
         }
+    }
+
+    /// A key that the mailnodes sign with; `None` if its algorithm is unknown.
+    pub fn from_proto(key: admin::DkimKey, now: Timestamp) -> Option<Self> {
+        let algorithm = match key.algorithm() {
+            admin::dkim_key::Algorithm::Rsa => Algorithm::Rsa,
+            admin::dkim_key::Algorithm::Ed25519 => Algorithm::Ed25519,
+            admin::dkim_key::Algorithm::Unspecified => return None,
+        };
+        Some(Self::restored(&DkimKey { selector: key.selector, algorithm, private: key.private_key }, now))
     }
 
     fn signs(&self) -> bool {

@@ -5,10 +5,12 @@ use std::{sync::Arc, time::Duration};
 use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_maintenance::{archiver::Archiver, demotion};
 use quorumail_proto::admin::{
-    AccountIds, DemoteRequest, DemoteResponse, DemotionStatus, GetDemotionRequest, ListAccountIdsRequest,
+    AccountIds, DemoteRequest, DemoteResponse, DemotionStatus, DkimKey, GetDemotionRequest,
+    GetDkimKeysRequest, GetDkimKeysResponse, ListAccountIdsRequest,
+    dkim_key::Algorithm,
     takeover_server::{Takeover, TakeoverServer},
 };
-use quorumail_store::ACCOUNTS_LEVEL;
+use quorumail_store::{ACCOUNTS_LEVEL, DkimAlgorithm};
 use tonic::{Request, Response, Status};
 
 use crate::{AdminService, failed};
@@ -85,6 +87,33 @@ impl Takeover for TakeoverService {
         let mailboxes = directory.mailboxes().into_iter().map(|record| (record.id.0, record.address.key()));
         let lists = directory.lists().into_iter().map(|record| (record.id.0, record.address.key()));
         let last_inherited = succession.map_or(0, |succession| succession.last_mailbox);
-        Ok(Response::new(AccountIds { addresses: mailboxes.chain(lists).collect(), last_inherited }))
+        let holders = directory.mailboxes().into_iter().filter_map(|record| {
+            let holder =
+                quorumail_proto::MailboxSettings::from_extension(&directory.extension(record.id)).holder;
+            (!holder.is_empty()).then(|| (record.address.key(), holder))
+        });
+        let (addresses, holders) = (mailboxes.chain(lists).collect(), holders.collect());
+        Ok(Response::new(AccountIds { addresses, last_inherited, holders }))
+    }
+
+    async fn get_dkim_keys(
+        &self,
+        request: Request<GetDkimKeysRequest>,
+    ) -> Result<Response<GetDkimKeysResponse>, Status> {
+        self.groups.directory_is_current().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let domain = request.into_inner().domain.parse::<quorumail_message::Domain>().ok();
+        let keys = domain.and_then(|domain| self.groups.directory().dkim_keys(&domain)).unwrap_or_default();
+        let keys = keys.iter().map(|key| {
+            let algorithm = match key.algorithm {
+                DkimAlgorithm::Rsa => Algorithm::Rsa,
+                DkimAlgorithm::Ed25519 => Algorithm::Ed25519,
+            };
+            DkimKey {
+                selector: key.selector.clone(),
+                algorithm: algorithm.into(),
+                private_key: key.private.to_vec(),
+            }
+        });
+        Ok(Response::new(GetDkimKeysResponse { keys: keys.collect() }))
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorumail_proto::admin::{
-    AccountIds, DemoteRequest, DemotionStatus, GetDemotionRequest, ListAccountIdsRequest,
-    takeover_client::TakeoverClient,
+    AccountIds, DemoteRequest, DemotionStatus, DkimKey, GetDemotionRequest, GetDkimKeysRequest,
+    ListAccountIdsRequest, takeover_client::TakeoverClient,
 };
 
 use super::{AdminClient, AdminError, MAX_ANSWER, timed};
@@ -29,6 +29,16 @@ impl AdminClient {
             async move { node.get_demotion(timed(GetDemotionRequest {}, deadline)).await }
         });
         Ok(answer.await?.1)
+    }
+
+    /// The keys that a domain signs with. Secret.
+    pub async fn dkim_keys(&self, domain: &str) -> Result<Vec<DkimKey>, AdminError> {
+        let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
+            let mut node = TakeoverClient::new(node.channel.clone());
+            let request = timed(GetDkimKeysRequest { domain: domain.to_owned() }, deadline);
+            async move { node.get_dkim_keys(request).await }
+        });
+        Ok(answer.await?.1.keys)
     }
 
     /// The addresses of the live mailboxes and lists, by id.
