@@ -316,7 +316,7 @@ impl Node {
         tokio::spawn(sizer.follow_volume(Arc::clone(&disk), groups.consensus.clone(), rest.clone()));
         tokio::spawn(archiver.clone().run(rest.clone()));
         let auth = Authenticator::new(Arc::clone(&groups)).with_cached_logins(sizing.cached_logins);
-        let auth = Arc::new(auth.with_sso(config.sso.as_ref()));
+        let auth = Arc::new(auth.with_sso(config.sso.as_ref()).with_rehearsal(standby.is_rehearsal()));
         tokio::spawn(Arc::clone(&auth).run(rest.clone()));
         let passwords =
             Arc::new(Passwords::new(Arc::clone(&groups), Arc::clone(&auth), config.hostname.clone()));
@@ -606,7 +606,10 @@ impl Mail {
         let (groups, metrics) = (Arc::clone(&self.groups), self.metrics.deleted_mail.clone());
         tasks.spawn(janitor::run(groups, self.config.deleted_mail.keep, metrics, stop.clone()));
         let (groups, care) = (Arc::clone(&self.groups), self.metrics.mailbox_care.clone());
-        tasks.spawn(retention::run(Arc::clone(&groups), care.clone(), stop.clone()));
+        // A rehearsal's mail is compared with the backup.
+        if !self.is_rehearsal {
+            tasks.spawn(retention::run(Arc::clone(&groups), care.clone(), stop.clone()));
+        }
         tasks.spawn(welcome::run(Arc::clone(&groups), Arc::clone(&self.config), stop.clone()));
         tasks.spawn(quota::run(groups, self.config.hostname.clone(), care, stop.clone()));
         let watchers = Arc::clone(&self.watchers);
@@ -634,9 +637,8 @@ impl Mail {
         }
         let worker = self.routing.apply(worker).with_tls_observer(self.metrics.outbound_tls.clone());
         let until = stop.clone();
-        if !self.is_rehearsal {
-            tasks.spawn(async move { worker.run(until).await });
-        }
+        let worker = worker.with_local_only(self.is_rehearsal);
+        tasks.spawn(async move { worker.run(until).await });
         tasks.spawn(quorumail_lists::worker::run(Arc::clone(&self.lists), watchers.queue(), stop.clone()));
         let pipeline = Pipeline {
             groups: Arc::clone(&self.groups),

@@ -84,6 +84,7 @@ pub struct Authenticator {
     revocations: Revocations,
     codes: second_factor::Codes,
     sso: Option<sso::SingleSignOn>,
+    is_rehearsal: bool,
 }
 
 /// The cause of a failure. The mail log shows it; the client gets only a [`Failure`].
@@ -166,6 +167,7 @@ impl Authenticator {
             revocations: Revocations::default(),
             codes: second_factor::Codes::default(),
             sso: None,
+            is_rehearsal: false,
         }
     }
 
@@ -173,6 +175,13 @@ impl Authenticator {
     #[must_use]
     pub fn with_cached_logins(mut self, mailboxes: usize) -> Self {
         self.cache = Mutex::new(LoginCache::new(mailboxes));
+        self
+    }
+
+    /// A rehearsal admits only its probe, whose domain is under `.invalid`: a backup has passwords that were revoked since.
+    #[must_use]
+    pub fn with_rehearsal(mut self, is_rehearsal: bool) -> Self {
+        self.is_rehearsal = is_rehearsal;
         self
     }
 
@@ -466,6 +475,9 @@ impl Authenticator {
     pub fn credential(&self, name: Option<&Address>) -> Option<Credential> {
         let directory = self.groups.directory();
         let (record, password) = directory.login_with_password(name?)?;
+        if self.is_rehearsal && !record.address.domain().as_str().ends_with(".invalid") {
+            return None;
+        }
         Some(Credential { security: directory.security(record.id), record, password })
     }
 

@@ -44,6 +44,7 @@ type InWork = Arc<Mutex<HashMap<ClassId, HashSet<QueueId>>>>;
 pub struct Worker {
     context: Arc<Context>,
     in_work: InWork,
+    is_local_only: bool,
 }
 
 impl Worker {
@@ -68,7 +69,13 @@ impl Worker {
             relay_bounce_sender: None,
             delay_warning: None,
         };
-        Self { context: Arc::new(context), in_work: InWork::default() }
+        Self { context: Arc::new(context), in_work: InWork::default(), is_local_only: false }
+    }
+
+    /// Leaves remote recipients in the queue.
+    pub fn with_local_only(mut self, is_local_only: bool) -> Self {
+        self.is_local_only = is_local_only;
+        self
     }
 
     /// Warns the sender of a message that is still undelivered after `delay`. Zero, the default, sends no warnings.
@@ -130,7 +137,8 @@ impl Worker {
             let all = |partition: &PartitionId| {
                 [Lane::Local, Lane::FirstAttempts, Lane::Retries].map(|lane| (*partition, lane))
             };
-            let wanted: HashSet<_> = led.borrow_and_update().iter().flat_map(all).collect();
+            let mut wanted: HashSet<_> = led.borrow_and_update().iter().flat_map(all).collect();
+            wanted.retain(|(_, lane)| !self.is_local_only || *lane == Lane::Local);
             lanes.retain(|lane, (lost, task)| {
                 if !wanted.contains(lane) {
                     lost.cancel();

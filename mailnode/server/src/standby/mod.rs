@@ -89,7 +89,7 @@ impl Standby {
         Ok(Arc::new(standby))
     }
 
-    /// Whether the node must not deliver what its queues hold.
+    /// Whether the node must neither send mail nor let users in.
     pub(crate) fn is_rehearsal(&self) -> bool {
         self.state().is_rehearsal
     }

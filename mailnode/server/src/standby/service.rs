@@ -10,7 +10,7 @@ use quorumail_proto::admin::{
 };
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, service::Routes};
 
 use super::{Stage, Standby};
 
@@ -72,7 +72,12 @@ pub(crate) fn listen(
     }
     let callers =
         channels::incoming(duplicate(admin)?, Arc::clone(tls), &[Role::Node, Role::Operator], stop.clone());
-    let service = channels::server().add_service(StandbyService::server(standby));
+    // Clients take UNIMPLEMENTED for an older version, and would not try an active node.
+    let others = axum::Router::<()>::new().fallback(|| async {
+        Status::unavailable("the node is a standby, and has not taken over").into_http::<axum::body::Body>()
+    });
+    let routes = Routes::from(others).add_service(StandbyService::server(standby));
+    let service = channels::server().add_routes(routes);
     crate::node::spawn("standby", service.serve_with_incoming_shutdown(callers, stop.cancelled_owned()));
     Ok(guard)
 }
