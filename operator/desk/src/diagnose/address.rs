@@ -79,7 +79,7 @@ impl AddressFacts {
         let (incoming, outgoing, of_mailbox, deleted) =
             tokio::join!(in_time(admin.trace(to)), in_time(admin.trace(from)), of_mailbox, deleted);
         (facts.usage, facts.held_by_limit, facts.quarantined) = of_mailbox.unwrap_or_default();
-        facts.kept_until = deleted.and_then(|deleted| units::instant(deleted.purge_at));
+        facts.kept_until = deleted.map(|deleted| units::instant(deleted.purge_at).unwrap_or(Timestamp::MAX));
         let events = |messages: Vec<Message>| messages.into_iter().flat_map(|message| message.events);
         // A message for several recipients also has events that concern only the others.
         let concerns = |event: &Event| {
@@ -162,9 +162,10 @@ pub(super) fn findings(
         found.extend(of_trace(facts));
         return found;
     };
-    let deleted = facts
-        .kept_until
-        .map(|until| format!("; it was deleted, and its mail is kept until {}", until.strftime("%F")));
+    let deleted = facts.kept_until.map(|until| match until == Timestamp::MAX {
+        true => "; it was deleted, and its mail is kept indefinitely".to_owned(),
+        false => format!("; it was deleted, and its mail is kept until {}", until.strftime("%F")),
+    });
     let deleted = deleted.unwrap_or_default();
     match kind {
         Kind::Unspecified | Kind::Invalid => {
