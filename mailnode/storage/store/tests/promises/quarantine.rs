@@ -18,7 +18,7 @@ fn change(change: QuarantineChange) -> Op {
     Op::Quarantine { mailbox: MAILBOX, change }
 }
 
-fn hold_change(identity: u128, reason: QuarantineReason) -> QuarantineChange {
+pub fn hold_change(identity: u128, reason: QuarantineReason) -> QuarantineChange {
     let message = QuarantinedMessage {
         mailbox: MailboxId(0),
         number: 0,
