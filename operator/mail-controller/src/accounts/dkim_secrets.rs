@@ -42,7 +42,7 @@ fn is_bound_wrongly(domain: &MailDomain, owner: Option<&str>) -> bool {
     }
 }
 
-fn secret(domain: &MailDomain, text: String) -> Secret {
+pub(super) fn secret(domain: &MailDomain, text: String) -> Secret {
     Secret {
         metadata: ObjectMeta {
             name: Some(dkim_secret_name(domain)),

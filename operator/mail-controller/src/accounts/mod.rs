@@ -7,6 +7,7 @@ mod approvals;
 pub mod dkim_secrets;
 mod finalizers;
 mod in_flight;
+mod inherited;
 pub mod secrets;
 mod statuses;
 mod tombstones;

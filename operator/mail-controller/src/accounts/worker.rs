@@ -18,6 +18,7 @@ use quorumail_core::{
     directory::{self, BATCH, Credential, HASHERS, Orphans, Step, batches, diff, with_hasher},
     dkim::{self, StoredKey},
     names::Key,
+    standby::accounts_paused,
     tenancy::Tenancy,
     verification::verify,
 };
@@ -36,7 +37,7 @@ use super::{
     CONCURRENCY, DEBOUNCE,
     approvals::{Inputs, hold_unapproved},
     finalizers::Marks,
-    is_looked_after,
+    inherited, is_looked_after,
     secrets::Secrets,
     statuses::{Round, Statuses},
     tombstones::{self, Departed},
@@ -171,10 +172,18 @@ impl Worker {
         };
         let mut members = members(&self.context, &cluster);
         self.statuses.forget_outsiders(&members);
+        if let Some(why) = accounts_paused(&cluster.spec) {
+            self.statuses.unreachable(&members, why).await.map_err(unwritten)?;
+            return Ok(Progress::All);
+        }
         if self.listing.as_ref().is_none_or(|(at, _)| at.elapsed() >= RESYNC) {
             // What was refused is tried again.
             self.statuses.refused.clear();
             self.marks = Marks::default();
+        }
+        if cluster.spec.source().is_some() {
+            let (connection, listing) = self.listing_or_report(&cluster, &members).await?;
+            inherited::create_secrets(&self.context, &connection.admin, &members, &listing).await?;
         }
         let unmarked = self.marks.give(&self.context.client, &members, MAX_STEPS).await;
         let unmarked = unmarked.map_err(api("add the finalizer"))?;
@@ -184,15 +193,7 @@ impl Worker {
         departed.retain(|one| !one.may_be_wanted(&self.context.stores.unreadable));
         let credentials = self.credentials(&members).await?;
         let keys = self.keys(&members).await?;
-        let (connection, listing) = match self.listing(&cluster, &members).await {
-            Ok(known) => known,
-            Err(error) => {
-                let text =
-                    format!("waiting for the mailnodes of MailCluster {}: {error}", cluster.name_any());
-                self.statuses.unreachable(&members, text).await.map_err(unwritten)?;
-                return Err(error);
-            }
-        };
+        let (connection, listing) = self.listing_or_report(&cluster, &members).await?;
         let unreadable = &self.context.stores.unreadable;
         let sees_all =
             unreadable.within::<Mailbox>(|namespace| members.tenancy.allows_namespace(namespace)).is_empty();
@@ -332,6 +333,20 @@ impl Worker {
         };
         let read = futures::stream::iter(all).map(read).buffer_unordered(CONCURRENCY);
         read.try_collect().await.map_err(api("read and write Secrets with DKIM keys"))
+    }
+
+    /// As [`Self::listing`], and reports a failure in the statuses.
+    async fn listing_or_report(
+        &mut self,
+        cluster: &MailCluster,
+        members: &Members,
+    ) -> Result<(Arc<Connection>, Listing), SyncError> {
+        let listed = self.listing(cluster, members).await;
+        if let Err(error) = &listed {
+            let text = format!("waiting for the mailnodes of MailCluster {}: {error}", cluster.name_any());
+            self.statuses.unreachable(members, text).await.map_err(unwritten)?;
+        }
+        listed
     }
 
     /// What the mailnodes hold: asked for when it was not for [`RESYNC`], or after an error.
