@@ -150,7 +150,9 @@ fn of_clusters(clusters: &[Arc<MailCluster>]) -> (BTreeMap<OfCluster, i64>, BTre
         for (state, count) in [("wanted", cluster.spec.nodes), ("ready", status.ready_nodes)] {
             nodes.insert([namespace.clone(), name.clone(), state.to_owned()], i64::from(count));
         }
-        ready.insert([namespace, name], i64::from(is_ready));
+        if !cluster.spec.is_standby() {
+            ready.insert([namespace, name], i64::from(is_ready));
+        }
     }
     (ready, nodes)
 }

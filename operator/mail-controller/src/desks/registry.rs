@@ -95,6 +95,12 @@ impl Builder {
                 .stores
                 .cluster_of(&desk.namespace().unwrap_or_default(), desk.spec.cluster_ref.as_ref())
             {
+                // Its desk would open an incident, and notify staff of an outage.
+                Ok(cluster) if cluster.spec.is_standby() => {
+                    let text = format!("MailCluster {} is a standby", cluster.name_any());
+                    let why = Observed::no(kind::READY, reason::CLUSTER_NOT_READY, text);
+                    snapshot.assessments.push((desk, Assessment::refused(why)));
+                }
                 Ok(cluster) => drop(clusters.insert(key(&*cluster), cluster)),
                 Err(why) => snapshot.assessments.push((desk, Assessment::refused(why))),
             }

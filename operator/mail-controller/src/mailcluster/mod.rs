@@ -10,9 +10,12 @@ pub mod issuance;
 pub mod network;
 pub mod objects;
 pub mod pod;
+pub mod repositories;
 pub mod rollout;
 mod sealing_key;
 mod service;
+mod standby;
+mod standby_status;
 pub mod status;
 pub mod update;
 pub mod volumes;
@@ -56,14 +59,16 @@ use quorumail_crds::{
     condition::{Observed, find, kind, reason},
     is_paused,
 };
-use quorumail_proto::admin::ClusterStatus;
+use quorumail_proto::admin::{ClusterStatus, StandbyPhase};
 use serde::Serialize;
 
+pub use self::standby::has_finished;
 use self::{
     certificates::Stored,
     disruption::Drains,
     objects::{CONFIG_FILE, Objects, Surroundings},
     rollout::Rollout,
+    standby::ObservedStandby,
     status::Observation,
     update::{PodSeen, Step},
     volumes::{Before, Volumes},
@@ -213,11 +218,13 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
             before.nodes(u64::from(cluster.spec.nodes))
         }
     };
-    let cluster = &growth::resolved(cluster, initial_partitions);
+    let mut standby = ObservedStandby::read(cluster, context).await?;
+    let cluster = &growth::resolved(cluster, initial_partitions.or(standby.source_partitions()));
     let (known, known_zones) = newest(kept, told_status);
     // The first list is changed only once a mailnode answers: of volumes that are taken over, they know which list they follow.
     let next = match (known.generation, told_status) {
         (1, None) => known,
+        _ if standby.is_unfinished => known,
         _ => known.next(u64::from(cluster.spec.nodes), told_status),
     };
     let pods = pods(cluster, context).await?;
@@ -226,8 +233,18 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     let places = anti_affinity::places(cluster, &pods);
     let found = zones::of_mailnodes(next.running, &places, &hosts, &known_zones);
     let found = zones::with_hosts(found, &places, &known_zones, anti_affinity::lasts(cluster, now));
-    let (shape, zones) = zones::told((known, &known_zones), next, found, told_status);
+    let (shape, zones) =
+        zones::told((known, &known_zones), next, found, told_status.filter(|_| !standby.is_unfinished));
     let mut rollout = Rollout::read(cluster, context).await?;
+    if let Some(client) = client.as_deref().filter(|_| rollout.is_founded(cluster)) {
+        standby.ask(cluster, client, shape.running, told.is_ok()).await;
+    }
+    if let Some(promoted) = standby.summary.as_ref().and_then(|summary| summary.promoted_at)
+        && rollout.notes.stable.is_none()
+    {
+        // The time that the pods spent unready as a standby does not count against the progress deadline.
+        rollout.notes.resumed = Some(promoted.as_second());
+    }
     let ending = rollout.existing.is_none().then(|| rollout::waits_for(&pods, now)).flatten();
     let surroundings = Surroundings {
         configs: rollout.configs(map.as_ref(), &pods),
@@ -237,7 +254,7 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         pull_policy: context.settings.image_pull_policy.clone(),
         operator_namespace: context.settings.namespace.clone(),
         relay_username,
-        drains: Drains::of(told_status),
+        drains: if standby.is_closed { Drains::Unready } else { Drains::of(told_status) },
     };
     let mut objects = objects::build(cluster, &certificates, &surroundings);
     if context.settings.assigned_user_ids
@@ -245,8 +262,13 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     {
         user_ids::leave_to_platform(&mut spec.template);
     }
+    if standby.is_mounted
+        && let Some(spec) = &mut objects.nodes.spec
+    {
+        repositories::mount(cluster, &mut spec.template);
+    }
     // Without what it refers to the mailnodes could not start; those that run are left running, and serve mail.
-    let problem = problem.or(unfit).or(issuance.problem).or(ending);
+    let problem = problem.or(unfit).or(issuance.problem).or(ending).or(standby.blocker(cluster));
     let is_blocked = problem.is_some();
     let is_founded = rollout.is_founded(cluster);
     let mut seen = Observation::new(problem, is_founded);
@@ -268,6 +290,14 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         }
         let (applied, service) = apply(cluster, context, &objects, &mut rollout).await?;
         seen.service = service;
+        if standby.is_closed {
+            if let Some(ordinal) = standby.outdated_pod(&applied, &pods) {
+                rollout::restart(cluster, context, &pods, ordinal).await?;
+            }
+            seen.nodes = Some(applied);
+            seen.volumes = Volumes::grow(cluster, context, (&shape, &zones)).await?;
+            return Ok(());
+        }
         if let Some(client) = &client {
             tell_nodes(cluster, (&shape, &zones), client, told_status).await;
         }
@@ -278,7 +308,9 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         seen.step = Some(step?);
         seen.volumes = Volumes::grow(cluster, context, (&shape, &zones)).await?;
         // After the claims have recorded the number: a MailCluster that takes them over must not have fewer.
-        if let (Some(client), Some(told)) = (&client, told_status) {
+        if let (Some(client), Some(told)) = (&client, told_status)
+            && !standby.is_unfinished
+        {
             growth::request(cluster, client, told).await;
         }
         if seen.step == Some(Step::Idle) && rollout.outgrown(&objects.nodes) {
@@ -325,9 +357,12 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     let under_way = match &seen.step {
         Some(Step::Wait { reason, .. }) => (*reason == reason::ROLLING_OUT).then_some(POLL_UPDATE),
         Some(Step::Replace { .. } | Step::RollBack(_) | Step::Settled) => Some(POLL_UPDATE),
+        None if standby.is_closed && !is_blocked && !cluster.spec.is_standby() => Some(POLL_UPDATE),
+        None if standby.phase() == Some(StandbyPhase::Following) => Some(POLL),
         Some(Step::Idle | Step::Stuck(_)) | None => None,
     };
     let mut status = status::status(cluster, &seen, now);
+    standby_status::amend(&mut status, cluster, &seen, &standby, now);
     status.conditions.extend(context.dns.reverse_condition(cluster, now));
     let ready = status.conditions.iter().any(|c| c.type_ == kind::READY && c.status == "True");
     let is_growing = status.conditions.iter().any(|c| c.reason == reason::ADDING_PARTITIONS);

@@ -47,7 +47,7 @@ const TERMINATION_SECONDS: i64 = 60;
 /// Servers that do not know this way of waiting (before Kubernetes 1.30) leave it out.
 const LINGER_SECONDS: i64 = 3;
 /// Secrets are readable for the group only.
-const SECRET_MODE: i32 = 0o440;
+pub(super) const SECRET_MODE: i32 = 0o440;
 
 /// What of the configuration a mailnode reads only when it starts: all but the list of nodes.
 pub fn hash(config: &MailnodeConfig) -> String {

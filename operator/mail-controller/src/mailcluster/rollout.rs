@@ -501,6 +501,16 @@ async fn would_go(
     Taken::of(answer).map_err(failed("remove Pod", name))
 }
 
+/// Deletes a pod that serves no mail.
+pub(super) async fn restart(
+    cluster: &MailCluster,
+    context: &Context,
+    pods: &[Pod],
+    ordinal: u64,
+) -> Result<(), Error> {
+    take_away(cluster, context, pods, ordinal, false).await.map(drop)
+}
+
 /// Takes a pod away: exactly the one that was looked at. One that serves is evicted, so that the PodDisruptionBudget counts it
 /// together with those that somebody drains.
 async fn take_away(

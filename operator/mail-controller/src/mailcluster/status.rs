@@ -255,13 +255,13 @@ pub fn outage(cluster: &MailCluster, told: &ClusterStatus) -> Option<Observed> {
 }
 
 /// Why pods are not ready, to be added to a text.
-fn unready(seen: &Observation) -> String {
+pub(super) fn unready(seen: &Observation) -> String {
     let whys: Vec<String> = seen.unready.iter().map(|(pod, why)| format!("; pod {pod}: {why}")).collect();
     whys.concat()
 }
 
 /// The status that the mailnodes have reported.
-fn reported(seen: &Observation) -> Option<&ClusterStatus> {
+pub(super) fn reported(seen: &Observation) -> Option<&ClusterStatus> {
     seen.told.as_ref()?.as_ref().ok()
 }
 

@@ -1,0 +1,72 @@
+//! The Secret `<mc>-mounted-repositories`, as this controller reads it. The backup controller writes it, because only
+//! that one can open a repository.
+
+use k8s_openapi::api::core::v1::{
+    ConfigMapProjection, PodTemplateSpec, ProjectedVolumeSource, Secret, SecretProjection, VolumeProjection,
+};
+use kube::{Api, ResourceExt as _};
+use quorumail_crds::MailCluster;
+use serde::{Deserialize, Serialize};
+
+use super::{Error, failed, pod::SECRET_MODE};
+use crate::runtime::context::Context;
+
+/// The key of the [`MountState`] in the Secret.
+pub const STATE_KEY: &str = "state.json";
+
+/// The result of preparing the Secret.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct MountState {
+    /// The MailCluster's `metadata.uid`. The Secret may be left over from an earlier one of the same name.
+    pub owner: Option<String>,
+    /// The source's initial number of partitions, while the Secret has `standby.yaml`.
+    pub source_partitions: Option<u32>,
+    /// Why the Secret does not match the spec: a reason and a message.
+    pub problem: Option<(String, String)>,
+}
+
+impl MountState {
+    /// Returns `None` if the operator did not write this Secret.
+    pub fn of(secret: &Secret) -> Option<Self> {
+        serde_json::from_slice(&secret.data.as_ref()?.get(STATE_KEY)?.0).ok()
+    }
+}
+
+/// The name of the Secret.
+pub fn secret_name(cluster: &MailCluster) -> String {
+    format!("{}-mounted-repositories", cluster.name_any())
+}
+
+/// Whether the spec needs a repository, or an earlier spec did: mail may still be only there.
+pub fn is_mounted(cluster: &MailCluster, context: &Context) -> bool {
+    let secret = (cluster.namespace().unwrap_or_default(), secret_name(cluster));
+    cluster.spec.source().is_some()
+        || cluster.spec.cold_storage.is_some()
+        || context.stores.secret_version(&secret).is_some()
+}
+
+/// The state for this MailCluster; `None` until the backup controller has written it.
+pub(super) async fn read(cluster: &MailCluster, context: &Context) -> Result<Option<MountState>, Error> {
+    let name = secret_name(cluster);
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
+    let secret = api.get_opt(&name).await.map_err(failed("read Secret", &name))?;
+    Ok(secret.as_ref().and_then(MountState::of).filter(|state| state.owner == cluster.metadata.uid))
+}
+
+/// Projects the Secret beside the configuration file. It is not optional: without it, a standby would found an empty
+/// cluster.
+pub(super) fn mount(cluster: &MailCluster, template: &mut PodTemplateSpec) {
+    for volume in template.spec.iter_mut().flat_map(|pod| pod.volumes.iter_mut().flatten()) {
+        let Some(config) = volume.config_map.take() else { continue };
+        let config_map = Some(ConfigMapProjection { name: config.name, ..Default::default() });
+        let secret = Some(SecretProjection { name: secret_name(cluster), ..Default::default() });
+        let projected = volume.projected.insert(ProjectedVolumeSource::default());
+        projected.default_mode = Some(SECRET_MODE);
+        projected.sources = Some(vec![
+            VolumeProjection { config_map, ..Default::default() },
+            VolumeProjection { secret, ..Default::default() },
+        ]);
+    }
+}

@@ -1,0 +1,124 @@
+//! Observes a MailCluster with mounted repositories, promotes a standby, and decides how its pods are updated.
+
+use k8s_openapi::{
+    api::{apps::v1::StatefulSet, core::v1::Pod},
+    apimachinery::pkg::apis::meta::v1::Condition,
+};
+use kube::ResourceExt as _;
+use quorumail_core::{remote_bodies::RemoteSummary, standby::StandbySummary};
+use quorumail_crds::{
+    MailCluster,
+    condition::{Observed, find, kind, reason},
+};
+use quorumail_proto::admin::StandbyPhase;
+
+use super::{
+    Error,
+    repositories::{self, MountState},
+    update::REVISION_LABEL,
+};
+use crate::runtime::{clients::Connection, context::Context};
+
+/// The default describes a cluster without mounted repositories.
+#[derive(Debug, Default)]
+pub(super) struct ObservedStandby {
+    pub(super) is_mounted: bool,
+    pub(super) mount: Option<MountState>,
+    /// Some node has not taken over yet, so the nodes and partitions must not change.
+    pub(super) is_unfinished: bool,
+    /// No node has taken over yet, so no mail is served.
+    pub(super) is_closed: bool,
+    pub(super) summary: Option<StandbySummary>,
+    pub(super) remote: Option<RemoteSummary>,
+}
+
+/// The condition Standby, if it says that the cluster has opened.
+pub(super) fn opened(cluster: &MailCluster) -> Option<&Condition> {
+    find(&cluster.status.as_ref()?.conditions, kind::STANDBY).filter(|standby| standby.status == "False")
+}
+
+/// Whether every node of a standby or a recovery has become an ordinary mailnode. This is permanent.
+pub fn has_finished(cluster: &MailCluster) -> bool {
+    opened(cluster).is_some_and(|standby| standby.reason != reason::NODES_NOT_READY)
+}
+
+impl ObservedStandby {
+    /// Reads the Secret.
+    pub(super) async fn read(cluster: &MailCluster, context: &Context) -> Result<Self, Error> {
+        if !repositories::is_mounted(cluster, context) {
+            return Ok(Self::default());
+        }
+        Ok(Self::new(cluster, repositories::read(cluster, context).await?))
+    }
+
+    pub(super) fn new(cluster: &MailCluster, mount: Option<MountState>) -> Self {
+        let is_configured = mount.as_ref().is_some_and(|mount| mount.source_partitions.is_some());
+        let is_unfinished = (is_configured || cluster.spec.source().is_some()) && !has_finished(cluster);
+        let is_closed = is_unfinished && opened(cluster).is_none();
+        Self { is_mounted: true, mount, is_unfinished, is_closed, summary: None, remote: None }
+    }
+
+    pub(super) fn source_partitions(&self) -> Option<u32> {
+        self.mount.as_ref()?.source_partitions
+    }
+
+    /// Why no pod may be created yet.
+    pub(super) fn blocker(&self, cluster: &MailCluster) -> Option<Observed> {
+        let lacks_source = self.is_closed && self.source_partitions().is_none();
+        (lacks_source || (self.is_mounted && self.mount.is_none())).then(|| {
+            let secret = repositories::secret_name(cluster);
+            let text = format!("opening the backup repository and writing Secret {secret}");
+            Observed::no(kind::READY, reason::PENDING, text)
+        })
+    }
+
+    /// Requests the promotion if the spec does, and asks the `running` nodes. `is_active`: one serves the admin API.
+    pub(super) async fn ask(
+        &mut self,
+        cluster: &MailCluster,
+        client: &Connection,
+        running: u64,
+        is_active: bool,
+    ) {
+        let running = usize::try_from(running).unwrap_or(usize::MAX);
+        if self.is_unfinished {
+            let mut responses = match &cluster.spec.standby {
+                Some(spec) if spec.promote && !is_active => {
+                    client.admin.promote_standby(spec.new_uid_validity).await
+                }
+                _ => client.admin.standby_statuses().await,
+            };
+            responses.truncate(running);
+            self.summary = StandbySummary::of(&responses);
+            self.is_closed &= !is_active && self.phase() != Some(StandbyPhase::Active);
+        }
+        if self.is_mounted && is_active {
+            let mut responses = client.admin.remote_statuses().await;
+            responses.truncate(running);
+            self.remote = Some(RemoteSummary::of(&responses));
+        }
+    }
+
+    pub(super) fn phase(&self) -> Option<StandbyPhase> {
+        self.summary.as_ref().map(|summary| summary.phase)
+    }
+
+    pub(super) fn responds(&self, node: usize) -> bool {
+        self.summary.as_ref().is_some_and(|summary| !summary.missing.contains(&node))
+    }
+
+    /// The next pod of a closed cluster to replace; such pods are never Ready. One that responds is replaced only while
+    /// all do, so a bad update leaves a majority that can be promoted.
+    pub(super) fn outdated_pod(&self, set: &StatefulSet, pods: &[Pod]) -> Option<u64> {
+        let status =
+            set.status.as_ref().filter(|status| status.observed_generation >= set.metadata.generation)?;
+        let revision = status.update_revision.as_ref()?;
+        let is_running = |pod: &Pod| pod.metadata.deletion_timestamp.is_none();
+        let all_respond = pods.iter().all(is_running)
+            && self.summary.as_ref().is_some_and(|summary| summary.missing.is_empty());
+        let outdated =
+            pods.iter().filter(|pod| is_running(pod) && pod.labels().get(REVISION_LABEL) != Some(revision));
+        let ordinals = outdated.filter_map(|pod| pod.name_any().rsplit_once('-')?.1.parse::<usize>().ok());
+        ordinals.filter(|node| all_respond || !self.responds(*node)).max()?.try_into().ok()
+    }
+}
