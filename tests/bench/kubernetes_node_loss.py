@@ -3,16 +3,18 @@
     QUORUMAIL_BIN=target/release python3 tests/bench/kubernetes_node_loss.py [--losses 10]
 
 On the three nodes of the local cluster of the end-to-end tests. For each partition there is a writer, with a mailbox that lives in it; they
-send small messages over SMTP to the two pods that stay, by their own addresses: how soon a Service or a load balancer sends clients away
-from a lost node is up to Kubernetes and not measured here. In turn each node is lost as by a power cut, with its kubelet and all its pods
+send small messages over SMTP to the two pods that stay, by their own addresses. Another client connects through the Service
+every 20 ms, which shows how long that routes to the lost pod. In turn each node is lost as by a power cut, with its kubelet and all its pods
 (kill -9). The gap of a loss is the longest time between two acknowledgements of any writer around it: no longer was any partition
 without a leader that takes mail. Meanwhile `quorumail status` is asked once, and how long it took is told as well."""
 
 import argparse
 import json
+import socket
 import sys
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e"))
@@ -56,6 +58,26 @@ def is_whole(cluster):
     return all(leads(pod["status"]["podIP"]) >= PARTITIONS // 4 for pod in mailnodes(cluster))
 
 
+def misrouted_seconds(address: str, seconds: int = 25) -> float:
+    """The time from the first to the last new connection that gets no greeting."""
+
+    def failed_at() -> float | None:
+        start = time.monotonic()
+        try:
+            with socket.create_connection(mail.split(address), timeout=2) as connection:
+                return None if connection.recv(512).startswith(b"220") else start
+        except OSError:
+            return start
+
+    with ThreadPoolExecutor(100) as pool:
+        attempts = []
+        for _ in range(seconds * 50):
+            attempts.append(pool.submit(failed_at))
+            time.sleep(0.02)
+    failures = [start for attempt in attempts if (start := attempt.result())]
+    return max(failures, default=0) - min(failures, default=0)
+
+
 def lose(cluster, number, recipients):
     """Loses the node of a pod; the longest gap of any partition, in milliseconds."""
     pods = {pod["metadata"]["name"]: pod for pod in mailnodes(cluster)}
@@ -65,6 +87,7 @@ def lose(cluster, number, recipients):
     writers = [Writer(recipient, servers, first) for first, recipient in enumerate(recipients)]
     for writer in writers:
         writer.start()
+    misrouted = ThreadPoolExecutor(1).submit(misrouted_seconds, cluster.address("service/mail", 25, NAMESPACE))
     time.sleep(SETTLE)
     at = time.monotonic()
     try:
@@ -83,6 +106,7 @@ def lose(cluster, number, recipients):
         took = time.monotonic() - begun
         assert "is unreachable" in told, told
         print(f"  {node} with {victim}: gap {longest:.0f} ms, {failed} refused; `quorumail status` took {took:.2f} s", file=sys.stderr, flush=True)
+        print(f"  the Service routed to it for {misrouted.result():.1f} s", file=sys.stderr, flush=True)
     finally:
         cluster.start_node(node)
     mail.wait_for(lambda: is_whole(cluster), within=300, every=1, what="all replicas on all nodes")

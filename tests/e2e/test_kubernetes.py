@@ -552,9 +552,18 @@ def test_acknowledged_mail_survives_loss_of_a_node(service):
     if not isinstance(service, kubernetes.Local):
         pytest.skip("only the local cluster can lose a node")
     partition = service.get("-n", NAMESPACE, "mailbox", "alice")["status"]["partition"]
-    node = service.get("-n", NAMESPACE, "pod", leader_pod(service, partition))["spec"]["nodeName"]
+    victim = leader_pod(service, partition)
+    node = service.get("-n", NAMESPACE, "pod", victim)["spec"]["nodeName"]
+    operators = service.get("pods", "--all-namespaces", "-l", "app.kubernetes.io/component=operator")["items"]
+
+    def lose():
+        service.lose_node(node)
+        mail.wait_for(lambda: service.condition("pod", victim)["status"] == "False", within=90, what="an unready pod")
+        if any(pod["spec"].get("nodeName") != node for pod in operators):
+            assert service.condition("pod", victim).get("reason") == "MailnodeUnreachable", "Kubernetes noticed first"
+
     try:
-        ledger = watch_mail(service, lambda: service.lose_node(node))
+        ledger = watch_mail(service, lose)
         assert ledger.most_refusals() <= 3, f"a message was refused {ledger.most_refusals()} times: {ledger.reasons}"
 
         def told():
@@ -566,6 +575,14 @@ def test_acknowledged_mail_survives_loss_of_a_node(service):
         service.start_node(node)
     mail.wait_for(lambda: service.get("-n", NAMESPACE, "mailcluster", "mail")["status"]["partitions"]["underReplicated"] == 0,
                   within=180, every=1, what="full replication after the node's return")
+
+
+def test_a_healthy_pod_that_was_marked_unreachable_is_made_ready_by_its_kubelet(service):
+    mark = {"status": {"conditions": [{"type": "Ready", "status": "False", "reason": "MailnodeUnreachable"}]}}
+    marked = service.kubectl("-n", NAMESPACE, "patch", "pod", "mail-0", "--subresource=status", "-o", "json",
+                             "-p", json.dumps(mark))
+    assert "MailnodeUnreachable" in marked
+    service.wait("Ready", "pod/mail-0", within=60)
 
 
 def change(service, spec):

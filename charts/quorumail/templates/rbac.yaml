@@ -101,6 +101,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
+  # A mailnode on a lost Kubernetes node is marked as not ready, so that Services stop routing to it.
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
   # The DNS records of MailDomains, for external-dns if it is installed.
   - apiGroups: [externaldns.k8s.io]
     resources: [dnsendpoints]

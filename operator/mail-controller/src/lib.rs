@@ -3,11 +3,13 @@
 //! [`runtime`] holds what all controllers share and imports none of them. [`mailcluster`] reconciles the mailnodes, and
 //! [`accounts`] MailDomains, Mailboxes and MailingLists. [`dns`], [`probes`] and [`resource_metrics`] are background
 //! loops. The `operator` program starts them all once it holds the Lease. [`desks`] reconciles SupportDesks and serves
-//! the console, the latter also in a standby. Backups and restores are in `quorumail-backup-controller`.
+//! the console, the latter also in a standby, like [`lost_pods`].
+//! Backups and restores are in `quorumail-backup-controller`.
 
 pub mod accounts;
 pub mod desks;
 pub mod dns;
+pub mod lost_pods;
 pub mod mailcluster;
 pub mod probes;
 pub mod resource_metrics;

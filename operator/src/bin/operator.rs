@@ -14,7 +14,7 @@ use clap::Parser as _;
 use quorumail_controller::{
     accounts, desks,
     dns::{block_lists, reverse, watch},
-    mailcluster, probes, resource_metrics, runs,
+    lost_pods, mailcluster, probes, resource_metrics, runs,
     runtime::{
         applied::Applied,
         clients::Clients,
@@ -66,6 +66,7 @@ async fn main() -> anyhow::Result<()> {
         }
         _ = stop.wait_for(|stop| *stop) => return Ok(()),
     }
+    tokio::spawn(lost_pods::run(client.clone(), stores.clone(), settings.watch_namespace.clone()));
     if !settings.no_leader_election {
         tracing::info!(identity, lease, "waiting for the Lease");
         tokio::select! {

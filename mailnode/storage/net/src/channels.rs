@@ -222,8 +222,12 @@ fn accept(
             let (tls, send, on_stream) = (Arc::clone(&tls), send.clone(), on_stream.clone());
             let config = if on_stream.is_some() { tls.peer_server() } else { tls.server() };
             tokio::spawn(async move {
-                let shaken =
-                    tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream, config, allowed)).await;
+                let deadline = tokio::time::Instant::now() + HANDSHAKE_TIMEOUT;
+                // The operator checks that the pod is reachable by connecting and closing.
+                if let Ok(Ok(0)) = tokio::time::timeout_at(deadline, stream.peek(&mut [0])).await {
+                    return;
+                }
+                let shaken = tokio::time::timeout_at(deadline, handshake(stream, config, allowed)).await;
                 drop(permit);
                 match shaken {
                     Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(PEER_STREAM_PROTOCOL) => {
