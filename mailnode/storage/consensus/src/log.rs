@@ -20,6 +20,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use quorumail_journal::mutation::{self, Mutation};
 use quorumail_journal::{Journal, Position, Record, StreamId};
+use tokio::time::Instant;
 
 use crate::machine::GroupId;
 use crate::record::{self, Base, Decoded};
@@ -33,6 +34,8 @@ const BATCH_ENTRIES: u64 = 1024;
 /// Above this many bytes waiting for the disk, appends of the group are held back so that memory stays bounded.
 const MAX_JOURNAL_BACKLOG: u64 = 128 << 20;
 const BACKLOG_PAUSE: Duration = Duration::from_millis(1);
+/// A committed entry leaves the cache after this time, by which a healthy group has replicated and applied it.
+const CACHE_TIME: Duration = Duration::from_millis(500);
 
 tokio::task_local! {
     /// Whether entries that this task was about to send to another replica had been purged. The engine purges nothing
@@ -60,8 +63,8 @@ pub(crate) struct Contents {
     /// Log index of `slots[0]`.
     first: u64,
     slots: VecDeque<Slot>,
-    /// The newest entries: the last of them is the last of `slots`.
-    cache: VecDeque<Entry>,
+    /// The newest entries, with their time of arrival: the last of them is the last of `slots`.
+    cache: VecDeque<(Entry, Instant)>,
     cache_bytes: u64,
     oldest: Option<u64>,
 }
@@ -123,7 +126,7 @@ impl Contents {
         let keep_until = last.map_or(0, |id| id.index + 1);
         while self.next() > keep_until.max(self.first) {
             self.slots.pop_back().expect("the log is not empty while next is beyond first");
-            if let Some(entry) = self.cache.pop_back() {
+            if let Some((entry, _)) = self.cache.pop_back() {
                 self.cache_bytes -= cached_size(&entry);
             }
         }
@@ -144,9 +147,19 @@ impl Contents {
         }
     }
 
+    fn expire_cache(&mut self, now: Instant) {
+        while let Some((entry, arrived)) = self.cache.front()
+            && Some(entry.log_id) <= self.committed
+            && *arrived + CACHE_TIME <= now
+        {
+            self.cache_bytes -= cached_size(entry);
+            self.cache.pop_front();
+        }
+    }
+
     fn shrink_cache(&mut self, limit: u64) {
         while self.cache.len() > self.slots.len() || self.cache_bytes > limit {
-            let Some(entry) = self.cache.pop_front() else { break };
+            let Some((entry, _)) = self.cache.pop_front() else { break };
             self.cache_bytes -= cached_size(&entry);
         }
     }
@@ -459,7 +472,7 @@ impl GroupLog {
                 break;
             }
             found.push(match index.checked_sub(cached_from) {
-                Some(cached) => Found::Cached(contents.cache[cached as usize].clone()),
+                Some(cached) => Found::Cached(contents.cache[cached as usize].0.clone()),
                 None => Found::OnDisk(log_id(slot.term, index), slot.position),
             });
         }
@@ -624,10 +637,12 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             callback.io_completed(Ok(()));
         });
         assert_eq!(positions.len(), entries.len(), "the journal gives one position a record");
+        let now = Instant::now();
+        contents.expire_cache(now);
         for (entry, position) in entries.into_iter().zip(positions) {
             contents.push(entry.log_id, position).map_err(io::Error::other)?;
             contents.cache_bytes += cached_size(&entry);
-            contents.cache.push_back(entry);
+            contents.cache.push_back((entry, now));
         }
         let limit = self.0.cache_limit.load(Ordering::Relaxed);
         contents.shrink_cache(limit);
@@ -679,6 +694,21 @@ mod tests {
             contents.push(log_id(1, index), position(10)).unwrap();
         }
         contents
+    }
+
+    #[test]
+    fn only_committed_entries_expire_from_the_cache() {
+        let (mut contents, start) = (filled(3), Instant::now());
+        for index in 0..3 {
+            let entry = Entry { log_id: log_id(1, index), payload: crate::types::Payload::Blank };
+            contents.cache_bytes += cached_size(&entry);
+            contents.cache.push_back((entry, start));
+        }
+        contents.committed = Some(log_id(1, 1));
+        contents.expire_cache(start + CACHE_TIME / 2);
+        assert_eq!(contents.cache.len(), 3);
+        contents.expire_cache(start + CACHE_TIME);
+        assert_eq!((contents.cache.len(), contents.cache_bytes), (1, cached_size(&contents.cache[0].0)));
     }
 
     #[tokio::test]
