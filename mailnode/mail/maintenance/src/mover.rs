@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use quorumail_access::{
     disk::Disk,
@@ -12,7 +13,7 @@ use quorumail_consensus::GroupId;
 use quorumail_mover::{Cluster, Event, Settings};
 use quorumail_store::{
     Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MovePhase, MoveQuery, MoveRecord,
-    MoveReply, Op, Outcome, PartitionId, Refusal, Residence, ResidenceState, Timestamp, Usage,
+    MoveReply, Op, Outcome, PartitionId, Refusal, Reply, Residence, ResidenceState, Store, Timestamp, Usage,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +21,8 @@ use crate::metrics::MoveMetrics;
 
 /// For a request, a cancellation, and a read of the progress.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Bodies that are read at a time from another node or from the bucket.
+const CONCURRENT_QUERIES: usize = 24;
 /// How often the unfinished moves are counted for their metric.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -139,6 +142,29 @@ impl Cluster for LocalNode {
 
     async fn query(&self, group: u32, query: Bytes, within: Duration) -> Result<Bytes, String> {
         self.groups.query_bytes(GroupId(group), query, within).await.map_err(|error| error.to_string())
+    }
+
+    async fn query_all(
+        &self,
+        group: u32,
+        queries: Vec<Bytes>,
+        within: Duration,
+    ) -> Result<Vec<Bytes>, String> {
+        let asked = queries.clone();
+        let read = move |store: &Store| -> Result<Vec<Bytes>, _> {
+            asked.into_iter().map(|query| store.try_query_bytes(group, query)).collect()
+        };
+        let local = self.groups.read_local(GroupId(group), within, read).await;
+        match local.map_err(|error| error.to_string())? {
+            Some(Ok(replies)) if replies.iter().all(|reply| Reply::remote_miss_in(reply).is_none()) => {
+                Ok(replies)
+            }
+            // The replica is on another node, or it must fetch bodies.
+            _ => {
+                let replies = stream::iter(queries).map(|query| self.query(group, query, within));
+                replies.buffered(CONCURRENT_QUERIES).try_collect().await
+            }
+        }
     }
 
     fn directory(&self) -> Directory {

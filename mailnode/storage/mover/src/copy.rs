@@ -19,7 +19,7 @@ use crate::{
 /// Most bytes of a body in one command, and of the smaller bodies that are copied at a time.
 const CHUNK_BYTES: u32 = 1 << 20;
 /// Most bodies that are copied at a time.
-const BATCH_BODIES: usize = 24;
+const BATCH_BODIES: usize = 128;
 /// Most changed keys that are left to be copied during a freeze.
 const FROZEN_CHANGES: u64 = 1000;
 /// Most bytes of bodies in a round that is exempt from the rate limit.
@@ -205,13 +205,13 @@ impl<C: Cluster> Driver<'_, C> {
         if is_paced {
             self.pace.admit(total_bytes(batch) + batch.len() as u64 * COMMAND_COST).await;
         }
-        let mut reads = Vec::with_capacity(batch.len());
-        for &(body, len) in batch {
-            reads.push(self.read_body(body, 0..len));
-        }
-        let contents = try_join_all(reads).await?;
+        let source = self.record.from.0;
+        let reads = batch.iter().map(|&(body, len)| BodyQuery::Read(body, 0..len).encode()).collect();
+        let replies = self.cluster.query_all(source, reads, STEP_TIMEOUT).await;
+        let replies = replies.map_err(|error| unavailable(source, &error))?;
         let mut writes = Vec::with_capacity(batch.len());
-        for (&(body, _), content) in batch.iter().zip(contents) {
+        for (&(body, len), reply) in batch.iter().zip(replies) {
+            let content = content_of(&reply, len as usize)?;
             writes.push(self.propose(self.record.to.0, self.op(MoveStep::Body(body)), content));
         }
         let outcomes = try_join_all(writes).await?;
@@ -250,13 +250,7 @@ impl<C: Cluster> Driver<'_, C> {
     async fn read_body(&self, body: BodyId, range: Range<u32>) -> Result<Bytes, Failure> {
         let len = range.len();
         let reply = self.query_bytes(self.record.from, BodyQuery::Read(body, range).encode()).await?;
-        let reason = match BodyReply::decode(&reply) {
-            Some(BodyReply::Range(content)) if content.len() == len => return Ok(content),
-            Some(BodyReply::Unreadable(reason)) => format!("a message cannot be read: {reason}"),
-            // The page no longer names it when it is read again.
-            _ => "a message was purged while it was being copied".to_owned(),
-        };
-        Err(Failure::Transient(reason))
+        content_of(&reply, len)
     }
 
     async fn query(&self, partition: PartitionId, query: MoveQuery) -> Result<MoveReply, Failure> {
@@ -267,6 +261,16 @@ impl<C: Cluster> Driver<'_, C> {
         let reply = self.cluster.query(partition.0, query, STEP_TIMEOUT).await;
         reply.map_err(|error| unavailable(partition.0, &error))
     }
+}
+
+fn content_of(reply: &Bytes, len: usize) -> Result<Bytes, Failure> {
+    let reason = match BodyReply::decode(reply) {
+        Some(BodyReply::Range(content)) if content.len() == len => return Ok(content),
+        Some(BodyReply::Unreadable(reason)) => format!("a message cannot be read: {reason}"),
+        // The page no longer names it when it is read again.
+        _ => "a message was purged while it was being copied".to_owned(),
+    };
+    Err(Failure::Transient(reason))
 }
 
 /// How many of the first bodies are copied together; at least one.

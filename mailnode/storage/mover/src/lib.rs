@@ -44,6 +44,16 @@ pub trait Cluster: Sync {
         within: Duration,
     ) -> impl Future<Output = Result<Bytes, String>> + Send;
 
+    /// The replies to several queries, in order. They may share one confirmation that the replica is current.
+    fn query_all(
+        &self,
+        group: u32,
+        queries: Vec<Bytes>,
+        within: Duration,
+    ) -> impl Future<Output = Result<Vec<Bytes>, String>> + Send {
+        futures::future::try_join_all(queries.into_iter().map(move |query| self.query(group, query, within)))
+    }
+
     /// This node's replica of the directory. It may lag.
     fn directory(&self) -> Directory;
 
@@ -95,7 +105,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             concurrency: 2,
-            bytes_per_second: 16 << 20,
+            bytes_per_second: 64 << 20,
             page_records: 1000,
             freeze_timeout: Duration::from_millis(700),
             stall_timeout: Duration::from_secs(120),
