@@ -88,7 +88,7 @@ def fill(dev, mib):
     return sum(count for count, _ in counts), sum(total for _, total in counts)
 
 
-def take_in(dev, directory, mib, length):
+def take_in(dev, directory, mib, length, content=None):
     """Takes in messages of one length until there is so much, through mbox files: one by one over IMAP it would take hours."""
     counts = []
 
@@ -97,8 +97,9 @@ def take_in(dev, directory, mib, length):
         with open(mbox, "wb") as file:
             for message in range(wanted):
                 date = time.strftime("%a %b %e %H:%M:%S %Y", time.gmtime(1_600_000_000 + message))
-                head = f"From MAILER-DAEMON {date}\nFrom: bench@example.org\nSubject: message {message}\n\n"
-                file.write(head.encode() + base64.encodebytes(chance.randbytes(length * 2 // 3)) + b"\n")
+                head = f"From MAILER-DAEMON {date}\nFrom: bench@example.org\nSubject: message {message}\n"
+                encoded = base64.encodebytes(chance.randbytes(length * 2 // 3))
+                file.write(head.encode() + (content(chance, encoded) if content else b"\n" + encoded) + b"\n")
         command = ["-o", "json", "mailbox", "import", "--from-mbox", str(mbox), f"{name}@example.org"]
         done = subprocess.run([str(BIN / "quorumail"), "--dev", str(dev.directory / "data"), *command], capture_output=True, text=True,
                               timeout=7200)

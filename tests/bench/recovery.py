@@ -7,6 +7,7 @@ have succeeded. It needs about eight times `--mib` of disk."""
 
 import argparse
 import contextlib
+import random
 import shutil
 import socket
 import statistics
@@ -18,6 +19,7 @@ from pathlib import Path
 
 from backup import NAMES, PASSWORD, peak, smtp, take_in
 from bench import load
+from workday_clients import Corpus
 
 from dev import people
 from gate import Gate
@@ -28,6 +30,8 @@ from sites import COLD, Site, Sites, seconds
 DELAY_SECONDS = 0.02
 TIMEOUT = 3600
 MESSAGE_BYTES = 100 << 10
+# About 10 KiB of a cold message are text, which is indexed.
+TEXT_LINES = 136
 USER = f"{NAMES[0]}@example.org"
 # The SMTP load, in messages per second, and the number and the seconds of the windows whose p99 is taken.
 RATE, WINDOWS, WINDOW_SECONDS = 100, 7, 2
@@ -126,6 +130,18 @@ def recovery(mib: int) -> None:
         show("  recovery relative to it", large / show("logical restore, s", time_to_service(site, start)), 0.2)
 
 
+def replay(mib: int, max_lag: int) -> None:
+    with running() as (sites, primary):
+        primary.start_archive(max_lag)
+        sites.bucket.backup(primary, within=TIMEOUT)
+        messages, size = take_in(primary, sites.directory, mib, MESSAGE_BYTES)
+        primary.wait_archived()
+        remove(primary)
+        start = time.monotonic()
+        site = sites.recovery()
+        show(f"recovery that replays {messages:,} messages, {size >> 20:,} MiB, s", time_to_service(site, start))
+
+
 def promote(messages: int, max_lag: int) -> float:
     with running() as (sites, primary):
         messages, _ = take_in(primary, sites.directory, max(1, round(messages / 1024)), 1024)
@@ -169,9 +185,17 @@ def p99_during_outage(site: Site) -> float:
 
 
 def cold_storage(mib: int) -> None:
+    lines = Corpus().lines
+
+    def with_attachment(rng: random.Random, encoded: bytes) -> bytes:
+        text = "\n".join(rng.choices(lines, k=TEXT_LINES))
+        head = "Content-Type: application/octet-stream\nContent-Transfer-Encoding: base64"
+        start = f"Content-Type: multipart/mixed; boundary=part\n\n--part\n\n{text}\n--part\n{head}\n\n"
+        return start.encode() + encoded + b"--part--\n"
+
     with running() as (sites, site):
         empty, empty_node = volumes(site), allocated(site, "node-2/data")
-        messages, cold = take_in(site, sites.directory, mib * 9 // 10, MESSAGE_BYTES)
+        messages, cold = take_in(site, sites.directory, mib * 9 // 10, MESSAGE_BYTES, with_attachment)
         sites.bucket.backup(site, within=TIMEOUT)
         load("folder", "--target", site.node(0)["imap"], "--user", USER, "--password", PASSWORD,
              "--fill", messages // 9, "--connections", 1, "--size", cold // messages, "--read", 10)
@@ -185,8 +209,9 @@ def cold_storage(mib: int) -> None:
             time.sleep(SETTLE_SECONDS)
         show(f"  with {cold / total:.0%} cold", (now - empty) / total, 1)
         journals = allocated(site, "node-*/data/journal")
-        show("    without the journals", (now - 2 * journals) / total)
-        show("    journal of a node, with up to 1 GiB of Raft log, MiB", journals / len(site.nodes) / 2**20)
+        live = sum(site.metrics("journal_live_bytes"))
+        show("    counting only the live bytes of the journals", (now - 2 * (journals - live)) / total, 1)
+        show("    Raft log and spare segments of a node, MiB", (journals - live) / len(site.nodes) / 2**20)
         show_memory(site)
 
         site.stop()
@@ -200,7 +225,7 @@ def cold_storage(mib: int) -> None:
 
 
 def main() -> None:
-    parts = ["recovery", "promotion", "cold"]
+    parts = ["recovery", "replay", "promotion", "cold"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)
     parser.add_argument("--mib", type=int, default=2048, help="mail for the recovery and for cold storage")
@@ -209,6 +234,8 @@ def main() -> None:
     options = parser.parse_args()
     if "recovery" in options.only:
         recovery(options.mib)
+    if "replay" in options.only:
+        replay(options.mib // 4, options.max_lag)
     if "promotion" in options.only:
         small, large = (promote(count, options.max_lag) for count in (options.messages // 10, options.messages))
         show("  time relative to a tenth of the messages", large / small, 1.5)

@@ -24,6 +24,8 @@ const RECOUNT_FACTOR: u32 = 100;
 const LOSS_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 /// Bytes that are fetched and synced together.
 const BATCH_BYTES: u64 = 4 << 20;
+/// The same while the node's replicas change: the journal's syncs wait behind that of a batch.
+const BUSY_BATCH_BYTES: u64 = 1 << 20;
 /// While the node's replicas change, a batch is followed by a pause this many times as long.
 const BUSY_PAUSE_FACTOR: u32 = 3;
 /// Bounds that pause, because a batch may have waited out an outage.
@@ -166,8 +168,11 @@ impl CopyBack {
 
     /// The groups take turns, so that all users get their recent mail first.
     async fn copy_all(&self, scope: &Scope, mut pending: VecDeque<(u32, BodyId)>) {
+        let mut changes = self.store.subscribe();
         while let Some((group, below)) = pending.pop_front() {
-            match self.copy_batch(scope, group, below).await {
+            let limit = if changes.is_empty() { BATCH_BYTES } else { BUSY_BATCH_BYTES };
+            changes = changes.resubscribe();
+            match self.copy_batch(scope, group, below, limit).await {
                 Ok(next) => {
                     self.report(None);
                     pending.extend(next.map(|next| (group, next)));
@@ -182,8 +187,14 @@ impl CopyBack {
     }
 
     /// Returns where the group's next batch starts.
-    async fn copy_batch(&self, scope: &Scope, group: u32, below: BodyId) -> Result<Option<BodyId>, Problem> {
-        let Some((base, mut page)) = self.page(group, below, BATCH_BYTES).await? else { return Ok(None) };
+    async fn copy_batch(
+        &self,
+        scope: &Scope,
+        group: u32,
+        below: BodyId,
+        limit: u64,
+    ) -> Result<Option<BodyId>, Problem> {
+        let Some((base, mut page)) = self.page(group, below, limit).await? else { return Ok(None) };
         remove_cold(&mut page, &base, scope.cold_after, groups::now());
         if page.bodies.is_empty() {
             return Ok(page.next);
