@@ -75,7 +75,7 @@ pub(crate) struct Fresh {
 }
 
 /// The key of a message's digests is this, followed by its UID.
-fn prefix(mailbox: MailboxId, folder: FolderId, family: u8) -> Vec<u8> {
+pub(crate) fn prefix(mailbox: MailboxId, folder: FolderId, family: u8) -> Vec<u8> {
     match family {
         0 => keys::folder(keys::DIGESTS, mailbox, folder),
         family => [keys::folder(keys::DIGEST_FAMILY, mailbox, folder), vec![family]].concat(),
@@ -89,7 +89,7 @@ pub(crate) fn key(mailbox: MailboxId, folder: FolderId, family: u8, uid: Uid) ->
 }
 
 /// The kinds and digests in a value: a version, then a list. Nothing of another version.
-fn entries(value: &[u8], version: u8) -> impl Iterator<Item = (u8, &[u8])> {
+pub(crate) fn entries(value: &[u8], version: u8) -> impl Iterator<Item = (u8, &[u8])> {
     let list =
         postcard::take_from_bytes::<(u8, usize)>(value).ok().filter(|((found, _), _)| *found == version);
     let mut rest = list.map(|(_, rest)| rest).unwrap_or_default();

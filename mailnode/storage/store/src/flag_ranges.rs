@@ -106,7 +106,9 @@ impl Mailbox<'_, '_> {
         }
         let wanted = FlagSet::new(flags)?;
         let mut folder = self.folder(folder)?;
-        let (mut messages, mut cost) = (Vec::new(), 0);
+        let span: usize = ranges.iter().map(|range| (range.last.0 - range.first.0) as usize + 1).sum();
+        let expected = span.min(folder.state.messages as usize).min(COMMAND_COST / MESSAGE_COST);
+        let (mut messages, mut cost) = (Vec::with_capacity(expected), 0);
         let next = MessageReader::new(&*self.txn, self.id, folder.id).in_ranges(ranges, |uid, message| {
             if cost >= COMMAND_COST {
                 return false;

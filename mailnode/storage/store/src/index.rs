@@ -8,6 +8,7 @@ use std::{
     borrow::Cow,
     ops::Range,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use fjall::{Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
@@ -15,7 +16,12 @@ use parking_lot::{Mutex, RwLock};
 
 #[cfg(feature = "simulation")]
 use crate::memory::{self, MemoryIndex};
-use crate::{StoreError, recovery, write_back::WriteBack};
+use crate::{
+    StoreError,
+    index_cache::{self, Column, IndexCache},
+    keys, recovery,
+    write_back::WriteBack,
+};
 
 /// A value of the index: bytes that are cheap to clone.
 pub(crate) type Value = UserValue;
@@ -41,7 +47,9 @@ struct Disk {
     ///
     /// A snapshot that fjall takes while a batch is committed may hold a part of it, and get the rest while it is read: the end of a
     /// flush or a compaction makes all sequence numbers before its own visible, also that of a batch which is still being inserted.
-    latest: RwLock<fjall::Snapshot>,
+    /// With the number of that batch.
+    latest: RwLock<(fjall::Snapshot, u64)>,
+    cache: Arc<IndexCache>,
     write_back: WriteBack,
 }
 
@@ -50,10 +58,12 @@ struct Disk {
 pub(crate) struct Batch(pub(crate) Vec<(Vec<u8>, Option<Value>)>);
 
 /// The index as it was at one instant.
+#[derive(Clone)]
 pub(crate) struct Snapshot<'a>(SnapshotForm<'a>);
 
+#[derive(Clone)]
 enum SnapshotForm<'a> {
-    Disk(Cow<'a, Keyspace>, fjall::Snapshot),
+    Disk(Cow<'a, Keyspace>, (fjall::Snapshot, u64), Arc<IndexCache>),
     #[cfg(feature = "simulation")]
     Memory(memory::Snapshot),
 }
@@ -80,12 +90,22 @@ impl Batch {
 impl Index {
     /// Opens or creates the form on disk.
     pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
-        let recovery::Opened { database, keyspace, checkpoint } = recovery::open(dir, cache_bytes)?;
+        let cache = Arc::new(IndexCache::new(cache_bytes / 2));
+        let recovery::Opened { database, keyspace, checkpoint } = recovery::open(dir, cache_bytes / 2)?;
         let checkpoint = Mutex::new(checkpoint);
         let write_back = WriteBack::start(dir.to_owned()).map_err(fjall::Error::from)?;
-        let (committing, latest) = (Mutex::default(), RwLock::new(database.snapshot()));
+        let (committing, latest) = (Mutex::default(), RwLock::new((database.snapshot(), 0)));
         let dir = dir.to_owned();
-        Ok(Self(Form::Disk(Disk { database, keyspace, dir, checkpoint, committing, latest, write_back })))
+        Ok(Self(Form::Disk(Disk {
+            database,
+            keyspace,
+            dir,
+            checkpoint,
+            committing,
+            latest,
+            cache,
+            write_back,
+        })))
     }
 
     /// Opens the form in memory as the last crash left it.
@@ -96,7 +116,7 @@ impl Index {
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            Form::Disk(disk) => Ok(disk.keyspace.get(key)?),
+            Form::Disk(disk) => disk.cache.record(key, || disk.keyspace.get(key)),
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Ok(memory.get(key)),
         }
@@ -104,7 +124,7 @@ impl Index {
 
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
-            Form::Disk(disk) => Iter(IterForm::Disk(disk.latest().range(&disk.keyspace, range))),
+            Form::Disk(disk) => Iter(IterForm::Disk(disk.latest().0.range(&disk.keyspace, range))),
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Iter(IterForm::Memory(memory.snapshot().range(range))),
         }
@@ -112,7 +132,11 @@ impl Index {
 
     pub(crate) fn snapshot(&self) -> Snapshot<'_> {
         match &self.0 {
-            Form::Disk(disk) => Snapshot(SnapshotForm::Disk(Cow::Borrowed(&disk.keyspace), disk.latest())),
+            Form::Disk(disk) => Snapshot(SnapshotForm::Disk(
+                Cow::Borrowed(&disk.keyspace),
+                disk.latest(),
+                Arc::clone(&disk.cache),
+            )),
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Snapshot(SnapshotForm::Memory(memory.snapshot())),
         }
@@ -139,23 +163,32 @@ impl Index {
 impl Disk {
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         let mut writes = self.database.batch();
+        let (mut stamps, mut records) = (Vec::new(), Vec::new());
         for (key, value) in batch.0 {
-            match value {
-                Some(value) => writes.insert(&self.keyspace, key, value),
-                None => writes.remove(&self.keyspace, key),
+            stamps.extend(self.cache.stamp_of(&key));
+            match &value {
+                Some(value) => writes.insert(&self.keyspace, key.as_slice(), value.clone()),
+                None => writes.remove(&self.keyspace, key.as_slice()),
+            }
+            if index_cache::is_cached_record(&key) {
+                records.push((key, value));
             }
         }
-        {
+        let number = {
             let _turn = self.committing.lock();
-            writes.commit()?;
+            let number = self.cache.write(&stamps, || writes.commit())?;
             let latest = self.database.snapshot();
-            *self.latest.write() = latest;
+            *self.latest.write() = (latest, number);
+            number
+        };
+        for (key, value) in records {
+            self.cache.keep_record(key, value.as_deref(), number);
         }
         self.write_back.committed();
         Ok(())
     }
 
-    fn latest(&self) -> fjall::Snapshot {
+    fn latest(&self) -> (fjall::Snapshot, u64) {
         self.latest.read().clone()
     }
 
@@ -171,10 +204,32 @@ impl Disk {
 }
 
 impl Snapshot<'_> {
+    /// The values of the keys that consist of `prefix` and one more byte. Their kind must have columns.
+    pub(crate) fn column(&self, prefix: &[u8]) -> Result<Arc<Column>, StoreError> {
+        let read = || {
+            let mut column = Column::default();
+            for pair in self.range(prefix.to_vec()..keys::after(prefix)) {
+                let (key, value) = pair?;
+                let [last_byte] = key[prefix.len()..] else {
+                    return Err(StoreError::Damaged("a message key has the wrong length"));
+                };
+                if !column.push(last_byte, &value) {
+                    break;
+                }
+            }
+            Ok(column)
+        };
+        match &self.0 {
+            SnapshotForm::Disk(_, (_, seen), cache) => cache.column(prefix, *seen, read),
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(_) => read().map(Arc::new),
+        }
+    }
+
     pub(crate) fn into_owned(self) -> Snapshot<'static> {
         Snapshot(match self.0 {
-            SnapshotForm::Disk(keyspace, snapshot) => {
-                SnapshotForm::Disk(Cow::Owned(keyspace.into_owned()), snapshot)
+            SnapshotForm::Disk(keyspace, snapshot, cache) => {
+                SnapshotForm::Disk(Cow::Owned(keyspace.into_owned()), snapshot, cache)
             }
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(snapshot) => SnapshotForm::Memory(snapshot),
@@ -183,7 +238,7 @@ impl Snapshot<'_> {
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, snapshot) => Ok(snapshot.get(&**keyspace, key)?),
+            SnapshotForm::Disk(keyspace, (snapshot, _), _) => Ok(snapshot.get(&**keyspace, key)?),
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(snapshot) => Ok(snapshot.get(key)),
         }
@@ -191,7 +246,7 @@ impl Snapshot<'_> {
 
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, snapshot) => {
+            SnapshotForm::Disk(keyspace, (snapshot, _), _) => {
                 Iter(IterForm::Disk(snapshot.range(&**keyspace, range)))
             }
             #[cfg(feature = "simulation")]

@@ -21,7 +21,7 @@ const STEP_MESSAGES: usize = 128;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IndexScope {
-    /// The digests that a list of messages needs.
+    /// The digests that a list of messages needs, and the text index of large folders.
     Listing,
     /// All digests, the text index and the email index, for the bodies up to this log index.
     Complete(u64),
@@ -100,6 +100,9 @@ impl Store {
         let address = FolderAddress { folder: folder.id, ..from };
         let step = match (self.digest_ahead(&view, address, &folder, scope)?, scope) {
             (IndexStep::Done, IndexScope::Complete(up_to)) => self.index_text_ahead(address, up_to)?,
+            (IndexStep::Done, IndexScope::Listing) if self.maintain_search_index(address)? => {
+                IndexStep::Continue(folder.id)
+            }
             (step, _) => step,
         };
         Ok(if step == IndexStep::Done { IndexStep::Continue(FolderId(folder.id.0 + 1)) } else { step })

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+pub(crate) use crate::columns::uid_of;
 use crate::{
     FolderId, MailboxId, StoreError, Uid, UidRange,
     flag_blocks::Overlay,
@@ -13,18 +14,14 @@ use crate::{
 /// From this many UIDs on, a scan is cheaper than point reads.
 const SCANNED_RUN: usize = 4;
 /// Largest difference between neighbouring UIDs of one scan.
-const SCANNED_GAP: u32 = 8;
+const SCANNED_GAP: u32 = 16;
 
 /// Whether a visitor wants more.
 pub(crate) type Flow = Result<ControlFlow<()>, StoreError>;
 
-pub(crate) fn uid_of(key: &[u8]) -> Result<Uid, StoreError> {
-    keys::last_uid(key).ok_or(StoreError::Damaged("a message key is too short"))
-}
-
 /// Visits the values of the keys that consist of `prefix` and a UID, in the order of `uids`.
 pub(crate) fn lookup(
-    view: &impl View,
+    view: &(impl View + ?Sized),
     prefix: &[u8],
     uids: &[Uid],
     mut visit: impl FnMut(Uid, Option<&[u8]>) -> Flow,
@@ -34,8 +31,7 @@ pub(crate) fn lookup(
     for mut run in uids.chunk_by(|a, b| a < b && b.0 - a.0 <= SCANNED_GAP) {
         let scanned = run.len() >= SCANNED_RUN;
         if scanned {
-            view.scan(prefix, &key_of(run[0]), &mut |key, value| {
-                let found = uid_of(key)?;
+            view.scan_uids(prefix, run[0].0..=run[run.len() - 1].0, &mut |found, value| {
                 while let Some((&uid, rest)) = run.split_first()
                     && uid <= found
                     && flow.is_continue()
@@ -132,7 +128,10 @@ impl<'v, V: View> MessageReader<'v, V> {
                 })
             };
             if first != last {
-                self.scan(first, &mut visit)?;
+                let (view, place, overlay) = (self.view, self.place, &mut self.overlay);
+                view.scan_uids(&self.prefix, first.0..=last.0, &mut |uid, value| {
+                    visit(uid, decode(view, overlay, place, uid, value)?)
+                })?;
             } else if let Some(message) = self.get(first)? {
                 let _ = visit(first, message)?;
             }

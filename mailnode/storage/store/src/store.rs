@@ -352,8 +352,12 @@ impl Store {
             let answer = || self.search_or_miss(group, &query).map(crate::SearchQuery::encode_reply);
             return self.answer_if_served(group, query.mailbox, answer);
         }
-        if let Some(query) = crate::emails::EmailQuery::decode(&query) {
-            let answer = || Ok(crate::emails::EmailQuery::encode_reply(&self.emails_or_miss(group, &query)?));
+        if let Some(query) = crate::DigestRowsQuery::decode(&query) {
+            return self.answer_if_served(group, query.mailbox, || self.digest_rows(group, &query));
+        }
+        if let Some((query, provisional)) = crate::emails::EmailQuery::decode(&query) {
+            let reply = || self.emails_or_miss(group, &query, provisional);
+            let answer = || Ok(crate::emails::EmailQuery::encode_reply(&reply()?));
             return self.answer_if_served(group, query.mailbox, answer);
         }
         if let Some(query) = crate::OriginQuery::decode(&query) {

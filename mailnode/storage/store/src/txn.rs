@@ -1,12 +1,17 @@
 //! Reading and writing one group's keys. A [`Txn`] gathers the writes of a batch of commands: later commands see those
 //! of earlier ones, a refused command's are taken back, and all reach the index in one atomic batch.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::BTreeMap,
+    ops::{ControlFlow, RangeInclusive},
+};
 
 use crate::{
     KNOWN_LEVELS, MailboxId, StoreError,
+    columns::{self, VisitUid, uid_of},
     directory::DirectoryChange,
     index::{Batch, Index, Iter, Snapshot, Value},
+    index_cache::has_columns,
     keys::{after, in_space, is_local},
     live::LiveChange,
     queue::QueueChange,
@@ -16,6 +21,9 @@ use crate::{
 /// Called with keys (without the space) and values.
 pub(crate) type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, StoreError> + 'v;
 
+/// From this many UIDs on, a scan reads columns.
+const COLUMNS_FROM: u32 = 48;
+
 /// What can be read from: a snapshot, or a batch under way.
 pub(crate) trait View {
     /// The value of a key.
@@ -23,6 +31,32 @@ pub(crate) trait View {
 
     /// Visits the keys from `from` on that start with `prefix`, ascending.
     fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError>;
+
+    /// A snapshot and the space in it in which the keys with this prefix are the same as here.
+    fn snapshot_for(&self, _prefix: &[u8]) -> Option<(Snapshot<'_>, u32)> {
+        None
+    }
+
+    /// Visits the keys that consist of `prefix` and one of `uids`, ascending.
+    fn scan_uids(
+        &self,
+        prefix: &[u8],
+        uids: RangeInclusive<u32>,
+        visit: &mut VisitUid<'_>,
+    ) -> Result<(), StoreError> {
+        let (first, last) = (*uids.start(), *uids.end());
+        if last.saturating_sub(first) >= COLUMNS_FROM
+            && has_columns(prefix[0])
+            && let Some((snapshot, space)) = self.snapshot_for(prefix)
+        {
+            return columns::scan(&snapshot, &in_space(space, prefix), uids, visit);
+        }
+        self.scan(prefix, &[prefix, &first.to_be_bytes()].concat(), &mut |key, value| {
+            let uid = uid_of(key)?;
+            let ends = uid.0 > last || visit(uid, value)?.is_break() || uid.0 == last;
+            Ok(if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })
+    }
 
     /// The keys that start with `prefix`.
     fn keys(&self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
@@ -62,7 +96,26 @@ impl SnapshotView<'_> {
     }
 }
 
+impl View for BTreeMap<Vec<u8>, Value> {
+    fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
+        Ok(BTreeMap::get(self, key).cloned())
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        for (key, value) in self.range(from.to_vec()..after(prefix)) {
+            if visit(key, value)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
 impl View for SnapshotView<'_> {
+    fn snapshot_for(&self, _: &[u8]) -> Option<(Snapshot<'_>, u32)> {
+        Some((self.snapshot.clone(), self.space))
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         self.snapshot.get(&in_space(self.space, key))
     }
@@ -159,6 +212,11 @@ impl<'a> Txn<'a> {
         self.undo.push((key, before));
     }
 
+    /// The written values, instead of committing them.
+    pub(crate) fn into_map(self) -> BTreeMap<Vec<u8>, Value> {
+        self.writes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+    }
+
     /// The writes as one batch of the index, and what the world learns once it is committed.
     pub(crate) fn into_batch(self) -> (Batch, Effects) {
         let writes = self.writes.into_iter().map(|(key, value)| (in_space(self.space, &key), value));
@@ -167,6 +225,11 @@ impl<'a> Txn<'a> {
 }
 
 impl View for Txn<'_> {
+    fn snapshot_for(&self, prefix: &[u8]) -> Option<(Snapshot<'_>, u32)> {
+        let is_unchanged = self.writes.range(prefix.to_vec()..after(prefix)).next().is_none();
+        is_unchanged.then(|| (self.index.snapshot(), self.space))
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match self.writes.get(key) {
             Some(value) => Ok(value.clone()),

@@ -1,6 +1,8 @@
-//! Text search in a folder, with the full-text index of a replica of its partition.
+//! Searching and sorting a folder, with the full-text index and the digests of a replica of its partition.
 
-use quorumail_store::SearchQuery;
+use bytes::Bytes;
+use quorumail_consensus::GroupId;
+use quorumail_store::{DigestRows, DigestRowsQuery, MailboxId, SearchQuery, Uid};
 use quorumail_text::{TextHits, TextKey};
 use roaring::RoaringBitmap;
 
@@ -27,11 +29,28 @@ impl Mailbox {
             keys: keys.to_vec(),
             uids: uids.clone(),
         };
-        let reply = self.groups.query_mailbox((located.group, located.mailbox), query.encode(), READ_TIMEOUT);
-        let (_, reply) = reply.await.map_err(|error| {
-            tracing::warn!(group = located.group.0, %error, "a search could not be completed");
+        let reply = self.query_index((located.group, located.mailbox), query.encode()).await?;
+        Ok(query.into_hits(&reply))
+    }
+
+    /// One stored digest for any number of the first of `uids`. [`Mailbox::messages`] computes the missing ones.
+    pub async fn digest_rows(
+        &self,
+        folder: FolderKey,
+        uids: Vec<Uid>,
+        kind: Option<u8>,
+    ) -> Result<DigestRows, MailboxError> {
+        self.record()?;
+        let located = self.locate_key(folder, Rights::READ).await?;
+        let query = DigestRowsQuery { mailbox: located.mailbox, folder: located.folder, uids, kind };
+        Ok(DigestRows::from_reply(&self.query_index((located.group, located.mailbox), query.encode()).await?))
+    }
+
+    async fn query_index(&self, home: (GroupId, MailboxId), query: Bytes) -> Result<Bytes, MailboxError> {
+        let (_, reply) = self.groups.query_mailbox(home, query, READ_TIMEOUT).await.map_err(|error| {
+            tracing::warn!(group = home.0.0, %error, "a search could not be completed");
             MailboxError::Unavailable
         })?;
-        Ok(query.into_hits(&reply))
+        Ok(reply)
     }
 }

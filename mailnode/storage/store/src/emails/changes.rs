@@ -15,9 +15,7 @@ use super::{
     reader::Reader,
     state::{Point, State},
 };
-use crate::{
-    BodyId, FolderId, StoreError, Uid, answers, email_history::EventKey, folders, records, txn::View,
-};
+use crate::{BodyId, FolderId, StoreError, Uid, answers, email_history::EventKey, folders, records};
 
 /// Changed messages that are read at a time.
 const PAGE: usize = 4096;

@@ -24,13 +24,13 @@ pub(super) fn id_of(bytes: &[u8]) -> Result<ObjectId, StoreError> {
     bytes.last_chunk::<16>().map(|id| ObjectId(*id)).ok_or(StoreError::Damaged("an email id is too short"))
 }
 
-pub(super) fn load<T: DeserializeOwned>(view: &impl View, key: &[u8]) -> Result<Option<T>, StoreError> {
+pub(super) fn load<T: DeserializeOwned>(view: &dyn View, key: &[u8]) -> Result<Option<T>, StoreError> {
     view.get(key)?.map(|value| records::decode(&value)).transpose()
 }
 
 /// The values of all keys that consist of `prefix` and a folder.
 pub(super) fn by_folder<T: DeserializeOwned>(
-    view: &impl View,
+    view: &dyn View,
     prefix: &[u8],
 ) -> Result<BTreeMap<FolderId, T>, StoreError> {
     let mut found = BTreeMap::new();

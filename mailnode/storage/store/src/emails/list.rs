@@ -57,7 +57,7 @@ pub(super) fn remove(txn: &mut Txn<'_>, list: &[u8], entry: &Entry) -> Result<()
 
 /// Visits the positions and ids from position `from` on, while `visit` returns true.
 pub(super) fn visit(
-    view: &impl View,
+    view: &dyn View,
     list: &[u8],
     from: u64,
     visit: &mut dyn FnMut(u64, ObjectId) -> bool,

@@ -2,7 +2,8 @@
 //!
 //! The index is derived data of one replica. Applying a command never updates it, and no fingerprint contains it.
 //! Its keys lie in the group's space, so a snapshot replaces it; only that of a group with a base brings another. A
-//! query first brings it up to date in a bounded step, and is answered only from an index that is current.
+//! query first brings it up to date in a bounded step, and is answered only from an index that is current, or
+//! from a [preview].
 
 mod changes;
 mod filter;
@@ -11,6 +12,7 @@ mod issued;
 mod layout;
 mod links;
 mod list;
+mod preview;
 mod query;
 mod reader;
 mod search;
@@ -28,8 +30,8 @@ use parking_lot::Mutex;
 pub use self::{
     filter::{Comparator, Filter, MAX_THREAD_KEYWORDS, Search, SortBy, TextMatches, UidSet},
     query::{
-        Answer, Changes, Counts, EmailQuery, EmailReply, Failure, FoundEmail, Kind, ObjectId, Page,
-        QueryChanges, Request, Window,
+        Answer, Changes, Counts, EmailQuery, EmailReply, Failure, FoundEmail, Kind, ObjectId,
+        PROVISIONAL_PREFIX, Page, QueryChanges, Request, Window,
     },
 };
 pub(crate) use self::{
@@ -65,6 +67,7 @@ pub(crate) struct EmailLocks {
     sorting: Mutex<()>,
     /// The space and mailbox of each [`IndexImport`]. Entered under the mailbox's writer lock.
     importing: Mutex<BTreeSet<(u32, MailboxId)>>,
+    previews: preview::Previews,
 }
 
 /// Why a query ends without an answer.
@@ -88,12 +91,18 @@ impl From<StoreError> for Abort {
 impl Store {
     /// Answers a query about a mailbox's emails, as they are now. Blocks for a bounded time.
     pub fn query_emails(&self, group: u32, query: &EmailQuery) -> EmailReply {
-        self.emails_or_miss(group, query).unwrap_or_else(|miss| Err(Failure::Unreadable(miss.to_string())))
+        self.emails_or_miss(group, query, false)
+            .unwrap_or_else(|miss| Err(Failure::Unreadable(miss.to_string())))
     }
 
     /// The error is a remote miss.
-    pub(crate) fn emails_or_miss(&self, group: u32, query: &EmailQuery) -> Result<EmailReply, StoreError> {
-        match self.try_query_emails(group, query) {
+    pub(crate) fn emails_or_miss(
+        &self,
+        group: u32,
+        query: &EmailQuery,
+        provisional: bool,
+    ) -> Result<EmailReply, StoreError> {
+        match self.try_query_emails(group, query, provisional) {
             Ok(answer) => Ok(Ok(answer)),
             Err(Abort::Failure(failure)) => Ok(Err(failure)),
             Err(Abort::Store(error)) if error.is_remote_miss() => Err(error),
@@ -145,7 +154,12 @@ impl Store {
         Ok(None)
     }
 
-    fn try_query_emails(&self, group: u32, query: &EmailQuery) -> Result<(String, Answer), Abort> {
+    fn try_query_emails(
+        &self,
+        group: u32,
+        query: &EmailQuery,
+        provisional: bool,
+    ) -> Result<(String, Answer), Abort> {
         let mailbox = query.mailbox;
         let view = self.served_view(group, mailbox)?;
         let reader = Reader::new(self, &view, &view, query)?;
@@ -155,6 +169,9 @@ impl Store {
         };
         if is_ready || query.request == Request::State {
             return reader.answer(&query.request);
+        }
+        if provisional && let Some(answer) = self.answer_provisionally(group, query)? {
+            return Ok(answer);
         }
         if self.is_importing_emails(view.space, mailbox) {
             // The caller retries at once.

@@ -12,6 +12,10 @@ use crate::{Flags, FolderId, MailboxId, Timestamp, Uid, records};
 
 /// First byte of a query and of its reply.
 const FORMAT: u8 = 160;
+/// First byte of a query that accepts a provisional answer.
+const PROVISIONAL_FORMAT: u8 = 161;
+/// Precedes the state of a provisional answer, so that no changes are calculated from it.
+pub const PROVISIONAL_PREFIX: &str = "provisional-";
 
 /// What an [`ObjectId`] names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -218,8 +222,16 @@ impl EmailQuery {
         records::encode(&(FORMAT, self)).into()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+    /// Like [`EmailQuery::encode`], but while much of the mailbox is unindexed, the answer may cover only the newest
+    /// messages; see [`PROVISIONAL_PREFIX`]. An older node fails with [`Failure::Unreadable`].
+    pub fn encode_provisional(&self) -> Bytes {
+        records::encode(&(PROVISIONAL_FORMAT, self)).into()
+    }
+
+    /// The query, and whether it accepts a provisional answer.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, bool)> {
+        let [format @ (FORMAT | PROVISIONAL_FORMAT), query @ ..] = bytes else { return None };
+        Some((postcard::from_bytes(query).ok()?, *format == PROVISIONAL_FORMAT))
     }
 
     pub(crate) fn encode_reply(reply: &EmailReply) -> Bytes {

@@ -23,7 +23,7 @@ pub(super) struct Reader<'a> {
     /// Holds the replicated state.
     pub(super) view: &'a SnapshotView<'a>,
     /// Holds the index of that state.
-    pub(super) index: &'a SnapshotView<'a>,
+    pub(super) index: &'a dyn View,
     pub(super) signer: Signer,
     pub(super) now: Point,
     /// The history is complete after this MODSEQ.
@@ -36,7 +36,7 @@ impl<'a> Reader<'a> {
     pub(super) fn new(
         store: &'a Store,
         view: &'a SnapshotView<'a>,
-        index: &'a SnapshotView<'a>,
+        index: &'a dyn View,
         query: &EmailQuery,
     ) -> Result<Self, Abort> {
         let mailbox = query.mailbox;

@@ -45,7 +45,7 @@ impl Results {
     /// Visits the positions and ids from position `from` on, while `visit` returns true.
     fn visit(
         &self,
-        index: &impl View,
+        index: &dyn View,
         from: u64,
         visit: &mut dyn FnMut(u64, ObjectId) -> bool,
     ) -> Result<(), StoreError> {
@@ -61,6 +61,16 @@ impl Results {
             }
         }
         Ok(())
+    }
+}
+
+impl Search {
+    /// The folder, if the search is for all of it, newest first.
+    pub(super) fn listed_folder(&self) -> Option<FolderId> {
+        let mut conditions = Vec::new();
+        self.filter.conjuncts(&mut conditions);
+        let [Filter::InFolder(folder)] = conditions.as_slice() else { return None };
+        self.is_newest_first().then_some(*folder)
     }
 }
 
@@ -136,19 +146,17 @@ impl Reader<'_> {
     }
 
     fn results(&self, search: &Search) -> Result<Results, Abort> {
-        let mut conditions = Vec::new();
-        search.filter.conjuncts(&mut conditions);
-        if let [Filter::InFolder(folder)] = conditions.as_slice()
-            && search.is_newest_first()
-        {
-            let counts = self.visible_counts(*folder)?;
+        if let Some(folder) = search.listed_folder() {
+            let counts = self.visible_counts(folder)?;
             let (table, total) = if search.collapse_threads {
                 (Table::Newest, counts.threads)
             } else {
                 (Table::Emails, counts.emails)
             };
-            return Ok(Results::Listed(self.keys.folder(table, *folder), total.into()));
+            return Ok(Results::Listed(self.keys.folder(table, folder), total.into()));
         }
+        let mut conditions = Vec::new();
+        search.filter.conjuncts(&mut conditions);
         let mut matcher = Matcher::new(search);
         let candidates = self.narrowest(search, &conditions)?;
         let reads = match &candidates {

@@ -295,7 +295,8 @@ impl<'a> Update<'a> {
         reads: Reads<'_>,
     ) -> Result<bool, StoreError> {
         let Message { body, internal_date: received, flags, .. } = message;
-        let Some((id, email)) = self.identify(body, received, reads)? else { return Ok(false) };
+        let found = identify(self.view, &self.txn, self.mailbox, (body, received), reads)?;
+        let Some((id, email)) = found else { return Ok(false) };
         let copies = email.places.iter().filter(|place| place.folder == folder).count();
         if copies >= MAX_FOLDER_COPIES || email.places.len() >= MAX_COPIES {
             return Ok(false);
@@ -316,59 +317,11 @@ impl<'a> Update<'a> {
         links::change(&mut self.txn, self.keys, id, email, |email| email.places[at].flags = message.flags)
     }
 
-    /// The email that a message belongs to, without places if it is new. `None` if the body is gone or corrupt.
-    fn identify(
-        &self,
-        body: Body,
-        received: Timestamp,
-        reads: Reads<'_>,
-    ) -> Result<Option<(ObjectId, Email)>, StoreError> {
-        if let Some(id) = self.txn.get(&self.keys.body(body.id, received))? {
-            let id = id_of(&id)?;
-            return Ok(Some((id, self.email(id)?)));
-        }
-        if body_table::find(self.view, body.id)?.is_none() {
-            return Ok(None);
-        }
-        let _turn = (body.len > LARGE_READ).then(|| LARGE_READS.lock());
-        let octets = match body_table::read(self.view, &reads, body.id, None)? {
-            Ok(octets) => octets,
-            Err(reason) => {
-                if reads.repair.is_some() {
-                    tracing::warn!(
-                        group = self.group,
-                        reason,
-                        "a message is left out of JMAP until it is repaired"
-                    );
-                }
-                return Ok(None);
-            }
-        };
-        let id = Kind::Email.parse(&email_id(&octets, received.0));
-        let ids = id.zip(Kind::Thread.parse(&thread_id(&octets)));
-        let (id, thread) = ids.expect("ids are a letter and 32 hexadecimal digits");
-        let thread = threads::joined(self.view, self.mailbox, &octets)?.unwrap_or(thread);
-        let email = load(&self.txn, &self.keys.object(Table::Email, id))?.unwrap_or_else(|| Email {
-            thread,
-            received,
-            sequence: 0,
-            size: body.len,
-            summary: Summary::of(&octets),
-            places: Vec::new(),
-        });
-        Ok(Some((id, email)))
-    }
-
-    fn email(&self, id: ObjectId) -> Result<Email, StoreError> {
-        load(&self.txn, &self.keys.object(Table::Email, id))?
-            .ok_or(StoreError::Damaged("an indexed email is missing"))
-    }
-
     /// The email of an indexed message, and the position of the message among its places.
     fn email_at(&self, folder: FolderId, uid: Uid) -> Result<(ObjectId, Email, usize), StoreError> {
         let damaged = || StoreError::Damaged("an indexed message has no email");
         let id = id_of(&self.txn.get(&self.keys.place(folder, uid))?.ok_or_else(damaged)?)?;
-        let email = self.email(id)?;
+        let email = indexed_email(&self.txn, self.keys, id)?;
         let at = email.places.iter().position(|place| (place.folder, place.uid) == (folder, uid));
         Ok((id, email, at.ok_or_else(damaged)?))
     }
@@ -388,8 +341,8 @@ impl<'a> Update<'a> {
                 return Ok(ControlFlow::Break(()));
             }
             let Event { entered, body, received } = records::decode(value)?;
-            let Some(email) = self.unless_missed(self.identify(body, received, reads), std::iter::empty())?
-            else {
+            let found = identify(view, &self.txn, self.mailbox, (body, received), reads);
+            let Some(email) = self.unless_missed(found, std::iter::empty())? else {
                 done = false;
                 return Ok(ControlFlow::Break(()));
             };
@@ -452,7 +405,7 @@ impl<'a> Update<'a> {
 
     /// Moves an email to the thread that it was joined to, if any.
     fn rethread(&mut self, id: ObjectId) -> Result<(), StoreError> {
-        let email = self.email(id)?;
+        let email = indexed_email(&self.txn, self.keys, id)?;
         let place = email.places.first().ok_or(StoreError::Damaged("an indexed email has no message"))?;
         let reads = self.store.reads(self.group);
         // The error has the index rebuilt, which skips the message until it is repaired.
@@ -573,4 +526,53 @@ impl<'a> Update<'a> {
         self.txn.put(self.keys.folder(Table::Progress, folder), records::encode(&*progress));
         self.txn.put(self.keys.folder(Table::Uids, folder), records::encode(&*uids));
     }
+}
+
+/// The email that a message belongs to, without places if it is new. `None` if the body is gone or corrupt.
+pub(super) fn identify(
+    view: &SnapshotView<'_>,
+    index: &dyn View,
+    mailbox: MailboxId,
+    (body, received): (Body, Timestamp),
+    reads: Reads<'_>,
+) -> Result<Option<(ObjectId, Email)>, StoreError> {
+    let keys = Keys(mailbox);
+    if let Some(id) = index.get(&keys.body(body.id, received))? {
+        let id = id_of(&id)?;
+        return Ok(Some((id, indexed_email(index, keys, id)?)));
+    }
+    if body_table::find(view, body.id)?.is_none() {
+        return Ok(None);
+    }
+    let _turn = (body.len > LARGE_READ).then(|| LARGE_READS.lock());
+    let octets = match body_table::read(view, &reads, body.id, None)? {
+        Ok(octets) => octets,
+        Err(reason) => {
+            if reads.repair.is_some() {
+                tracing::warn!(
+                    mailbox = mailbox.0,
+                    reason,
+                    "a message is left out of JMAP until it is repaired"
+                );
+            }
+            return Ok(None);
+        }
+    };
+    let id = Kind::Email.parse(&email_id(&octets, received.0));
+    let ids = id.zip(Kind::Thread.parse(&thread_id(&octets)));
+    let (id, thread) = ids.expect("ids are a letter and 32 hexadecimal digits");
+    let thread = threads::joined(view, mailbox, &octets)?.unwrap_or(thread);
+    let email = load(index, &keys.object(Table::Email, id))?.unwrap_or_else(|| Email {
+        thread,
+        received,
+        sequence: 0,
+        size: body.len,
+        summary: Summary::of(&octets),
+        places: Vec::new(),
+    });
+    Ok(Some((id, email)))
+}
+
+fn indexed_email(index: &dyn View, keys: Keys, id: ObjectId) -> Result<Email, StoreError> {
+    load(index, &keys.object(Table::Email, id))?.ok_or(StoreError::Damaged("an indexed email is missing"))
 }

@@ -115,3 +115,28 @@ fn a_kind_that_nobody_can_compute_is_an_error_and_no_panic() {
     let query = Query::Messages { mailbox: MAILBOX, folder, uids, octets, digests, max_bytes: 1 };
     assert!(matches!(node.store.query(GROUP, &query), Reply::Unreadable(_)));
 }
+
+#[test]
+fn rows_end_before_a_message_that_is_gone_or_lacks_the_digest() {
+    let (_dir, mut node, capitals) = node();
+    let uids: Vec<u32> =
+        (1..=100).map(|uid| node.append("INBOX", format!("m{uid}\n").as_bytes()).0).collect();
+    let rows = |node: &Node, kind| {
+        let uids = uids.iter().copied().map(Uid).collect();
+        let query = DigestRowsQuery { mailbox: MAILBOX, folder: INBOX_NUMBER, uids, kind };
+        let rows = DigestRows::from_reply(&node.store.query_bytes(GROUP, query.encode()));
+        rows.iter().map(|(date, size, digest)| (date, size, digest.to_vec())).collect::<Vec<_>>()
+    };
+    let row = |meta: MessageMeta| (meta.internal_date, meta.size, format!("M{}", meta.uid.0).into_bytes());
+    let expected: Vec<_> = node.messages(INBOX_NUMBER).into_iter().map(row).collect();
+    assert_eq!((rows(&node, Some(HEAD)).len(), rows(&node, None).len()), (0, 100));
+
+    ask(&node, INBOX_NUMBER, &uids[..80], &[HEAD]);
+    assert_eq!(rows(&node, Some(HEAD)), expected[..80]);
+
+    node.run(copy(INBOX_NUMBER, &[Uid(61)], "Archive", true, NO_QUOTA)).unwrap();
+    assert_eq!((rows(&node, Some(HEAD)), rows(&node, None).len()), (expected[..60].to_vec(), 60));
+
+    capitals.version.store(2, Ordering::Relaxed);
+    assert_eq!(rows(&node, Some(HEAD)), []);
+}

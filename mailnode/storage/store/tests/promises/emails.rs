@@ -309,3 +309,42 @@ fn a_guest_is_told_once_of_mail_that_is_brought_back_into_several_folders() {
     let later = deliver(&mut node, "INBOX", 3, 3);
     assert_eq!(all_changes(&node, &guest, Kind::Email, &after, 9).unwrap().created, [later]);
 }
+
+#[test]
+fn the_newest_page_is_served_provisionally_until_the_index_is_built() {
+    let mut node = started();
+    // Newest first, as some imports store them.
+    let ids: Vec<_> = (1..=1100).rev().map(|number| deliver(&mut node, "INBOX", number, number)).collect();
+    let provisional = |node: &Node, folders: Visible, request| {
+        let query = EmailQuery { mailbox: MAILBOX, viewer: MAILBOX, folders, request };
+        EmailQuery::decode_reply(&node.store.query_bytes(GROUP, query.encode_provisional()))
+    };
+    let first_page = |node: &Node, folders| {
+        let filter = Filter::InFolder(INBOX_NUMBER);
+        let search = Search { filter, sort: Vec::new(), collapse_threads: true, texts: Vec::new() };
+        match provisional(node, folders, Request::Query(search, Window { limit: 3, ..Window::default() })) {
+            Ok((state, Answer::Query(page))) => (state, page.ids),
+            other => panic!("{other:?}"),
+        }
+    };
+    let (early, page) = first_page(&node, None);
+    assert!(early.starts_with(PROVISIONAL_PREFIX));
+    assert_eq!(page, ids[..3]);
+
+    let guest = Some(BTreeSet::new());
+    assert_eq!(first_page(&node, guest.clone()).1, []);
+    assert_eq!(provisional(&node, guest, Request::Counts).unwrap().1, Answer::Counts([].into()));
+
+    destroy(&mut node, &[Uid(1)]);
+    node.run(store_flags(INBOX_NUMBER, &[Uid(2)], StoreFlags::Add, &["\\Seen"])).unwrap();
+    assert_eq!(first_page(&node, None).1, ids[1..4]);
+    let requests = [Request::Locate(vec![ids[1]]), Request::Counts];
+    let answers = requests.clone().map(|request| provisional(&node, None, request).unwrap().1);
+    // An older email is not reported as missing.
+    assert_eq!(provisional(&node, None, Request::Locate(vec![ids[500]])), Err(Failure::Busy));
+
+    settle(&node);
+    assert_eq!(requests.map(|request| ask(&node, &None, request).unwrap().1), answers);
+    assert_eq!(first_page(&node, None), (state(&node, &None), ids[1..4].to_vec()));
+    assert_eq!(changes(&node, &None, Kind::Email, &early, 9), Err(Failure::CannotCalculateChanges));
+}

@@ -16,8 +16,8 @@ use std::{
 use bytes::Bytes;
 use quorumail_consensus::GroupId;
 pub use quorumail_store::emails::{
-    Changes, Comparator, Counts, Filter, Kind, MAX_THREAD_KEYWORDS, ObjectId, Page, QueryChanges, Search,
-    SortBy, Window,
+    Changes, Comparator, Counts, Filter, Kind, MAX_THREAD_KEYWORDS, ObjectId, PROVISIONAL_PREFIX, Page,
+    QueryChanges, Search, SortBy, Window,
 };
 use quorumail_store::{
     Flag, Flags, FolderId, MAILBOX_DATA_LEVEL, MailboxId, Op, Rights, Timestamp, Uid,
@@ -42,6 +42,7 @@ pub struct Emails<'m> {
     owner: MailboxId,
     /// The folders that a guest may read; `None` for the owner.
     shared: Option<BTreeMap<FolderId, FolderKey>>,
+    provisional: bool,
 }
 
 /// An email, and the messages that it stands for.
@@ -116,7 +117,7 @@ impl Mailbox {
     /// The emails of the user's own account, which costs no query, or those that another user shares.
     pub async fn emails(&self, owner: MailboxId) -> Result<Emails<'_>, MailboxError> {
         if owner == self.id {
-            return Ok(Emails { mailbox: self, group: self.group, owner, shared: None });
+            return Ok(Emails { mailbox: self, group: self.group, owner, shared: None, provisional: false });
         }
         self.refresh_directory().await?;
         let (record, grants) = self.grants_in(owner)?;
@@ -128,11 +129,18 @@ impl Mailbox {
                 shared.insert(id, home.shown(folder).id);
             }
         }
-        Ok(Emails { mailbox: self, group: home.group, owner, shared: Some(shared) })
+        Ok(Emails { mailbox: self, group: home.group, owner, shared: Some(shared), provisional: false })
     }
 }
 
 impl Emails<'_> {
+    /// Whether answers may cover only the newest messages while the index is being built. The states of such answers
+    /// begin with [`PROVISIONAL_PREFIX`].
+    #[must_use]
+    pub fn provisional(self, provisional: bool) -> Self {
+        Self { provisional, ..self }
+    }
+
     /// The state of emails and threads, which is the same on all nodes. It does not wait for the index.
     pub async fn state(&self) -> Result<String, MailboxError> {
         Ok(self.read(Request::State).await?.0)
@@ -245,11 +253,13 @@ impl Emails<'_> {
             return Err(MailboxError::Unavailable.into());
         }
         let folders = self.shared.as_ref().map(|shared| shared.keys().copied().collect());
-        let query = EmailQuery { mailbox: owner, viewer: mailbox.id, folders, request }.encode();
+        let query = EmailQuery { mailbox: owner, viewer: mailbox.id, folders, request };
+        let mut provisional = self.provisional;
         let deadline = Instant::now() + INDEX_TIMEOUT;
         while Instant::now() < deadline {
             mailbox.record()?;
-            let reply = mailbox.groups.query_mailbox((group, owner), query.clone(), READ_TIMEOUT).await;
+            let query = if provisional { query.encode_provisional() } else { query.encode() };
+            let reply = mailbox.groups.query_mailbox((group, owner), query, READ_TIMEOUT).await;
             let (_, reply) = reply.map_err(|error| {
                 tracing::warn!(group = group.0, %error, "an email query could not be completed");
                 MailboxError::Unavailable
@@ -265,6 +275,8 @@ impl Emails<'_> {
                 Err(Failure::CannotCalculateChanges) => return Err(EmailsError::CannotCalculateChanges),
                 Err(Failure::TooManyChanges) => return Err(EmailsError::TooManyChanges),
                 Err(Failure::AnchorNotFound) => return Err(EmailsError::AnchorNotFound),
+                // The node may be of an older release.
+                Err(Failure::Unreadable(_)) if provisional => provisional = false,
                 Err(Failure::Unreadable(reason)) => {
                     tracing::warn!(group = group.0, reason, "an email query could not be answered");
                     break;
