@@ -2,6 +2,7 @@
 
 mod acl;
 mod append;
+mod digest_rows;
 mod digests;
 mod flag_ranges;
 mod folder_state;
@@ -210,6 +211,10 @@ impl Mailbox for OpenMailbox {
     }
 
     fn flag_ranges(&self) -> Option<&dyn quorumail_imap::FlagRanges> {
+        if self.0.has_data_level() { Some(self) } else { None }
+    }
+
+    fn digest_rows(&self) -> Option<&dyn quorumail_imap::DigestRows> {
         if self.0.has_data_level() { Some(self) } else { None }
     }
 

@@ -122,7 +122,9 @@ fn push_header(header: &[u8], out: &mut String) {
 /// or white space inside it follows in its plain form, on a line of its own.
 pub fn searchable_field(whole: &[u8]) -> String {
     let (name, value) = whole.split_at(memchr::memchr(b':', whole).map_or(0, |colon| colon + 1));
-    let folded = fold(&decode_header(value));
+    let plain = str::from_utf8(value.trim_ascii()).ok();
+    let plain = plain.filter(|text| text.bytes().all(|octet| matches!(octet, b' '..=b'~') && octet != b'='));
+    let folded = plain.map_or_else(|| fold(&decode_header(value)), str::to_ascii_lowercase);
     let mut text = match squeeze(&folded) {
         Cow::Borrowed(_) => folded,
         Cow::Owned(squeezed) => squeezed,

@@ -64,13 +64,30 @@ impl TextKey {
     /// Whether a message with this raw header matches; `None` if that takes its `text` and none is given.
     pub fn matches(&self, header: &[u8], text: Option<&Searchable>) -> Option<bool> {
         match &self.scope {
-            Scope::Field(name) => Some(mime::fields(header).any(|(found, whole)| {
-                found.eq_ignore_ascii_case(name.as_bytes()) && searchable_field(whole).contains(&self.needle)
-            })),
+            Scope::Field(name) => Some(
+                fields_named(header, name.as_bytes())
+                    .any(|whole| searchable_field(whole).contains(&self.needle)),
+            ),
             Scope::Body => text.map(|text| text.body_contains(&self.needle)),
             Scope::Text => text.map(|text| text.contains(&self.needle)),
         }
     }
+}
+
+/// Parses only the lines that begin with the name.
+fn fields_named<'a>(header: &'a [u8], name: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+    let starts = std::iter::once(0).chain(memchr::memchr_iter(b'\n', header).map(|end| end + 1));
+    starts.filter_map(move |start| {
+        let line = &header[start..];
+        line.get(..name.len()).filter(|found| {
+            found.first().is_some_and(u8::is_ascii_graphic) && found.eq_ignore_ascii_case(name)
+        })?;
+        // Ends the field, so that a malformed line does not have the rest of the header parsed.
+        let mut ends = memchr::memchr_iter(b'\n', line).map(|end| end + 1);
+        let end = ends.find(|end| !matches!(line.get(*end), Some(b' ' | b'\t'))).unwrap_or(line.len());
+        let (found, whole) = mime::fields(&line[..end]).next()?;
+        (found.len() == name.len()).then_some(whole)
+    })
 }
 
 /// One step of a search for several keys among a set of UIDs. A UID in neither `undecided` nor `remaining` is decided
@@ -99,5 +116,19 @@ impl TextHits {
         }
         self.undecided |= next.undecided;
         self.remaining = next.remaining;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_found_by_name_as_a_full_parse_finds_them() {
+        let header = b"To: a\r\n to: b\r\nTO : c\nTo-Do: d\r\nto\r\nX: e\r\nto\r\n : f\r\n: g\r\nto:h";
+        for name in ["to", "to-do", "t", "x", "", " to", "to:", "to "].map(str::as_bytes) {
+            let parsed = mime::fields(header).filter(|(found, _)| found.eq_ignore_ascii_case(name));
+            assert!(fields_named(header, name).eq(parsed.map(|(_, whole)| whole)), "{name:?}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 
 mod acl;
 mod append;
+mod digest_rows;
 mod flag_ranges;
 mod folder_state;
 mod metadata;
@@ -25,6 +26,7 @@ use quorumail_memory::Budget;
 
 pub use self::acl::{ALL_RIGHTS, Acl, USERS_NAMESPACE};
 pub use self::append::{AppendTransaction, Appending, NewMessage};
+pub use self::digest_rows::{DigestRows, Rows};
 pub use self::flag_ranges::{FlagRanges, FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges};
 pub use self::folder_state::{FolderCounts, FolderMarks, FolderState};
 pub use self::metadata::Metadata;
@@ -308,6 +310,10 @@ pub trait Mailbox: Send + Sync + 'static {
     /// Whether [`Digest::Header`] and [`Digest::Parts`] are cheaper than reading the message.
     fn caches_layout(&self) -> bool {
         false
+    }
+    /// Stored digests in bulk. By default not available.
+    fn digest_rows(&self) -> Option<&dyn DigestRows> {
+        None
     }
     /// Flags by UID ranges. By default not available.
     fn flag_ranges(&self) -> Option<&dyn FlagRanges> {

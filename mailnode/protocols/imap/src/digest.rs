@@ -8,7 +8,7 @@ pub const DIGEST_VERSION: u8 = 2;
 /// Octets of a message that mostly hold its header.
 const HEADER_PREFIX: u32 = 16 * 1024;
 /// [`Digest::Header`] is cut after this many octets.
-const MAX_HEADER: usize = 60 * 1024;
+pub(crate) const MAX_HEADER: usize = 60 * 1024;
 /// A preview comes from this many first octets of a message, unless they have no text.
 const PREVIEW_PREFIX: u32 = 128 * 1024;
 

@@ -47,7 +47,7 @@ pub use backend::{
     Backend, Body, Changes, Failure, FlagChange, Flags, Folder, Found, LoginFailure, Mailbox, Message,
     Millis, Octets, SHARED_NAMESPACE, Selection, Since, SpecialUse, Stored, TextSearch,
 };
-pub use backend::{FolderCounts, FolderMarks, FolderState};
+pub use backend::{DigestRows, FolderCounts, FolderMarks, FolderState, Rows};
 pub use config::{Config, Limits, TlsSource};
 pub use digest::{DIGEST_VERSION, Digest};
 pub use observer::{Closed, Event, Limit, Observer, Status, Unobserved};

@@ -99,15 +99,31 @@ impl Table {
             let at = row * self.order.len() + column;
             &self.values[self.offsets[at]..self.offsets[at + 1]]
         };
-        let mut rows: Vec<usize> = (0..self.numbers.len()).collect();
-        rows.sort_by(|a, b| {
-            let compare = |(column, criterion): (usize, &SortCriterion)| {
-                let ordering = value(*a, column).cmp(value(*b, column));
-                if criterion.reverse { ordering.reverse() } else { ordering }
-            };
-            self.order.iter().enumerate().map(compare).find(|found| found.is_ne()).unwrap_or(Ordering::Equal)
-        });
-        rows.into_iter().map(|row| self.numbers[row]).collect()
+        // Most comparisons are decided by the first bytes of the first value.
+        let start = |row: usize| {
+            let Some(first) = self.order.first() else { return 0 };
+            let (value, mut bytes) = (value(row, 0), [0; 8]);
+            let len = value.len().min(bytes.len());
+            bytes[..len].copy_from_slice(&value[..len]);
+            if first.reverse { !u64::from_be_bytes(bytes) } else { u64::from_be_bytes(bytes) }
+        };
+        let mut rows: Vec<(u64, usize)> = (0..self.numbers.len()).map(|row| (start(row), row)).collect();
+        rows.sort_by_key(|(start, _)| *start);
+        for tied in rows.chunk_by_mut(|a, b| a.0 == b.0) {
+            tied.sort_by(|(_, a), (_, b)| {
+                let compare = |(column, criterion): (usize, &SortCriterion)| {
+                    let ordering = value(*a, column).cmp(value(*b, column));
+                    if criterion.reverse { ordering.reverse() } else { ordering }
+                };
+                self.order
+                    .iter()
+                    .enumerate()
+                    .map(compare)
+                    .find(|found| found.is_ne())
+                    .unwrap_or(Ordering::Equal)
+            });
+        }
+        rows.into_iter().map(|(_, row)| self.numbers[row]).collect()
     }
 }
 

@@ -9,10 +9,12 @@ use roaring::RoaringBitmap;
 use super::{
     Session, Shared, Stop, ask,
     fetching::{Read, Reading, Wanted},
+    rows::{self, Row},
 };
 use crate::{
     Digest, Failure, Found, Mailbox, Millis,
     command::SearchKey,
+    digest::MAX_HEADER,
     fetch::Need,
     mime,
     search::{self, Context, Plan, Subject},
@@ -29,6 +31,8 @@ const YIELD_AFTER: usize = 20_000;
 const OCTETS_PER_TEST: usize = 16;
 /// Work on a single message from which it is done off the async threads.
 const OFFLOAD_FROM: usize = 50_000;
+/// Most tests that are evaluated on a batch of stored headers, during which the search cannot yield.
+const MAX_ROW_TESTS: usize = 16;
 /// Save dates that are asked for at once.
 const DATES_AT_ONCE: usize = 1000;
 /// Copies of a message that a search holds: as stored, without its transfer encoding, in UTF-8, and folded.
@@ -123,6 +127,9 @@ impl Matcher<'_> {
         if self.plan.needs_list || self.plan.needs_hash || self.plan.needs_thread_id {
             open = self.read(Stage::List, open).await?;
         }
+        if self.plan.needs_header && !self.plan.needs_list && self.plan.size <= MAX_ROW_TESTS {
+            open = self.decide_by_stored_headers(open).await?;
+        }
         if self.plan.needs_header {
             open = self.read(Stage::Header, open).await?;
         }
@@ -144,6 +151,29 @@ impl Matcher<'_> {
             }
         }
         open
+    }
+
+    /// Returns the messages that are still undecided.
+    async fn decide_by_stored_headers(&mut self, numbers: Runs) -> Result<Runs, Failure> {
+        let (numbers, mut open) = (Vec::from_iter(numbers.iter()), Runs::default());
+        let mut rest = numbers.as_slice();
+        while !rest.is_empty() {
+            let take = |Row { message, digest, .. }: Row<'_>| {
+                // A very long header is stored only in part.
+                let header = (digest.len() < MAX_HEADER).then_some(digest);
+                let recent = self.plan.needs_recent && self.view.is_recent(message.uid);
+                match self.plan.matches(&Subject { header, ..self.known.subject(message, recent) }) {
+                    Some(false) => {}
+                    Some(true) => self.found.push(message.number),
+                    None => open.push(message.number, message.number),
+                }
+                Ok(())
+            };
+            let missing =
+                rows::read(&self.shared, self.mailbox, self.view, &mut rest, Some(Digest::Header), take);
+            missing.await?.iter().for_each(|&number| open.push(number, number));
+        }
+        Ok(open)
     }
 
     fn is_recent(&self, wanted: Wanted) -> bool {

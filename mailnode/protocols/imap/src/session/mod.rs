@@ -25,6 +25,7 @@ mod notify_events;
 mod qresync;
 mod quota;
 mod recent;
+mod rows;
 mod search;
 mod selecting;
 mod sort;

@@ -8,13 +8,14 @@ use quorumail_text::Forest;
 use super::{
     Done, Reply, Session, Stop,
     fetching::{Read, Reading},
+    rows::{self, Row},
 };
 use crate::{
-    Closed, Digest, Failure, Found, Mailbox,
+    Closed, Digest, Failure, Mailbox,
     command::{SearchReturn, Sort, Thread, ThreadAlgorithm},
     fetch::Need,
     ordering::{self, Table},
-    response::put,
+    response::{self, put},
     search,
     sequence::Runs,
 };
@@ -66,9 +67,9 @@ impl Session {
         let (numbers, _) = self.run_search(&mailbox, &thread.search).await?;
         let _memory = self.reserve_for(&numbers, THREAD_BYTES).await?;
         let (mut names, mut posts) = (Vec::with_capacity(numbers.len()), Vec::with_capacity(numbers.len()));
-        self.read_keys(&mailbox, numbers, vec![Digest::ThreadKeys], |number, found| {
-            posts.push(ordering::post(found.digests.first()?, found.message.internal_date)?);
-            names.push(if thread.search.uid { found.message.uid } else { number });
+        self.read_keys(&mailbox, &numbers, Some(Digest::ThreadKeys), |row| {
+            posts.push(ordering::post(row.digest, row.internal_date)?);
+            names.push(if thread.search.uid { row.message.uid } else { row.message.number });
             Some(())
         })
         .await?;
@@ -90,10 +91,9 @@ impl Session {
         let (numbers, highest) = self.run_search(mailbox, &sort.search).await?;
         let _memory = self.reserve_for(&numbers, SORT_BYTES).await?;
         let mut table = Table::new(sort.order.clone());
-        let digests = if table.needs_digest() { vec![Digest::SortKeys] } else { Vec::new() };
-        self.read_keys(mailbox, numbers, digests, |number, found| {
-            let digest = found.digests.first().map(|digest| &digest[..]).unwrap_or_default();
-            table.push(number, found.message.internal_date, found.message.size, digest)
+        let digest = table.needs_digest().then_some(Digest::SortKeys);
+        self.read_keys(mailbox, &numbers, digest, |row| {
+            table.push(row.message.number, row.internal_date, row.size, row.digest)
         })
         .await?;
         let sorted =
@@ -110,33 +110,41 @@ impl Session {
     async fn read_keys(
         &mut self,
         mailbox: &Arc<dyn Mailbox>,
-        numbers: Vec<u32>,
-        digests: Vec<Digest>,
-        mut take: impl FnMut(u32, &Found) -> Option<()> + Send,
+        mut numbers: &[u32],
+        digest: Option<Digest>,
+        mut take: impl FnMut(Row<'_>) -> Option<()> + Send,
     ) -> Result<(), Stop> {
-        let (shared, folder) = (self.shared.clone(), self.selected().folder.id);
-        let mut reading =
-            Reading::new(shared, mailbox.clone(), folder, Need::Nothing, numbers.into_iter().collect())
-                .with(digests);
-        loop {
-            reading.refill(self.selected());
-            let batch = reading.next().await?;
-            if batch.messages.is_empty() {
-                return Ok(());
-            }
-            for (wanted, read) in &batch.messages {
-                if !matches!(read, Read::Gone) {
-                    read.found().and_then(|found| take(wanted.number, found)).ok_or(Failure::Unreadable)?;
+        let (shared, view) = (self.shared.clone(), &*self.selected());
+        let mut take = |row: Row<'_>| take(row).ok_or(Failure::Unreadable);
+        while !numbers.is_empty() {
+            let missing = rows::read(&shared, mailbox, view, &mut numbers, digest, &mut take).await?;
+            let missing = missing.iter().copied().collect();
+            let mut reading =
+                Reading::new(shared.clone(), mailbox.clone(), view.folder.id, Need::Nothing, missing)
+                    .with(digest.into_iter().collect());
+            loop {
+                reading.refill(view);
+                let batch = reading.next().await?;
+                if batch.messages.is_empty() {
+                    break;
+                }
+                for (message, read) in batch.messages.iter().filter(|(_, read)| !matches!(read, Read::Gone)) {
+                    let found = read.found().ok_or(Failure::Unreadable)?;
+                    let (internal_date, size) = (found.message.internal_date, found.message.size);
+                    let digest = found.digests.first().map(|digest| &digest[..]).unwrap_or_default();
+                    take(Row { message: *message, internal_date, size, digest })?;
                 }
             }
         }
+        Ok(())
     }
 
     async fn write_sorted(&mut self, names: &[u32], highest: Option<u64>) -> Result<(), Closed> {
         self.connection.out.put(b"* SORT");
         for some in names.chunks(1000) {
             for name in some {
-                put!(&mut self.connection.out, " {name}");
+                self.connection.out.put(b" ");
+                response::number(&mut self.connection.out, (*name).into());
             }
             self.connection.flush_when_full().await?;
         }
