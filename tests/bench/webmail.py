@@ -1,8 +1,8 @@
 """The time until an inbox's first page is in the browser: the webmail beside Roundcube on Dovecot, in one Chromium.
 
 The clock runs from the start of the navigation until ten rows exist. The user is signed in, and the browser's cache is
-off, so each load fetches all scripts and styles. The first load also builds the servers' indexes and caches; the goals
-apply to the median of the others. Roundcube runs on PHP's own web server without TLS, with its default settings."""
+off, so each load fetches all scripts and styles. The first load comes before the servers have indexed the mail, and the
+others after. Roundcube runs on PHP's own web server without TLS, with its default settings."""
 
 import argparse
 import json
@@ -52,6 +52,7 @@ def measure(browser: User, url: str, messages: int, repeats: int) -> dict[str, f
         shown = browser.driver.execute_script("return window.firstPage")
         assert shown["subject"] == f"Report {messages}", shown
         times.append(shown["ms"])
+        browser.wait("return !document.body.innerText.includes('Loading older mail')")
     kib = browser.driver.execute_script(BYTES) / 1024
     return {"first_ms": times[0], "again_ms": statistics.median(times[1:]), "kib": kib}
 
@@ -113,6 +114,8 @@ def report(ours: Figures, theirs: Figures, large: int) -> None:
     goals = [(f"time at {large:,} / time at {SMALL}", time / ours[SMALL]["again_ms"], MAX_GROWTH)]
     if theirs:
         goals.append((f"time at {large:,} / Roundcube's", time / theirs[large]["again_ms"], MAX_SHARE_OF_ROUNDCUBE))
+        first = ours[large]["first_ms"] / theirs[large]["first_ms"]
+        goals.append(("the same for the first load", first, MAX_SHARE_OF_ROUNDCUBE))
     goals.append(("KiB of the first load", ours[large]["kib"], MAX_KIB))
     print()
     for title, value, goal in goals:

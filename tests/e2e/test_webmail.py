@@ -374,6 +374,33 @@ def test_shared_mailboxes_offer_what_the_rights_allow(dev, page):
         eventually(lambda: stored(team, "Archive") == ["For the team"])
 
 
+def test_the_newest_mail_of_a_large_import_is_usable_before_it_is_indexed(dev, page):
+    page.open("about:blank")
+    client = jmap.connect(dev, TEAM, PASSWORD)
+    imported = client.call("Mailbox/set", create={"new": {"name": "Imported"}})["created"]["new"]["id"]
+    samples.append_many(dev.node(2)["imaps"], TEAM, "Imported", 5000)
+
+    def provisional(name, **arguments):
+        calls = [[name, {"accountId": client.account, **arguments}, "0"]]
+        response = client.post({"using": jmap.ALL, "methodCalls": calls, "provisional": True})
+        return response.json()["methodResponses"][0][1]
+
+    query = {"filter": {"inMailbox": imported}, "limit": 2, "calculateTotal": True}
+    early = provisional("Email/query", **query)
+    assert early["queryState"].startswith("provisional-")
+    newest = early["ids"][0]
+    assert newest in provisional("Email/set", update={newest: {"keywords/$seen": True}})["updated"]
+    assert b"Subject: Report 5000" in client.download(newest).body
+    assert provisional("Email/get", ids=[newest], properties=["keywords"])["list"][0]["keywords"] == {"$seen": True}
+
+    page.open("/mail/")
+    page.open_folder("Imported", TEAM)
+    page.open_conversation("Report 4999")
+    complete = client.call("Email/query", **query)
+    assert (complete["ids"], complete["total"]) == (early["ids"], 5000)
+    page.wait_for_text("5,000 conversations")
+
+
 def test_a_long_list_renders_few_rows_keeps_its_place_and_is_changed_as_a_whole(dev, page, imap, folder):
     folder("Reports")
     samples.append_many(dev.node(2)["imaps"], ALICE, "Reports", 600)

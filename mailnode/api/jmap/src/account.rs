@@ -20,6 +20,8 @@ pub(crate) struct Account {
     pub(crate) owner: Arc<MailboxRecord>,
     /// Those with the lookup right, sorted by name. Not all are readable.
     pub(crate) folders: Vec<AccountFolder>,
+    /// Whether [`Account::emails`] gives provisional answers while the index is being built.
+    pub(crate) provisional: bool,
 }
 
 /// A folder of an [`Account`].
@@ -59,7 +61,9 @@ pub(crate) const ROLES: [(&str, SpecialUse); 5] = [
 impl Account {
     /// For routes outside the API; methods use `Call::account`. Run it in a `read_scope` to save quorum rounds.
     pub(crate) async fn open(jmap: &Arc<Jmap>, user: &User, id: &str) -> Result<Self, MethodError> {
-        Self::read(jmap, user, &jmap.open_mailbox(user).await?, id).await
+        let account = Self::read(jmap, user, &jmap.open_mailbox(user).await?, id).await?;
+        // To read an email, any one of its messages is enough.
+        Ok(Self { provisional: true, ..account })
     }
 
     pub(crate) async fn read(
@@ -74,7 +78,11 @@ impl Account {
             other => other?,
         };
         let (jmap, mailbox, user) = (Arc::clone(jmap), Arc::clone(mailbox), Arc::clone(&user.account));
-        Ok(Self { jmap, id: id.to_owned(), mailbox, user, owner, folders })
+        Ok(Self { jmap, id: id.to_owned(), mailbox, user, owner, folders, provisional: false })
+    }
+
+    pub(crate) async fn emails(&self) -> Result<quorumail_access::emails::Emails<'_>, MailboxError> {
+        Ok(self.mailbox.emails(self.owner.id).await?.provisional(self.provisional))
     }
 
     /// Reads the folders again, after a change.

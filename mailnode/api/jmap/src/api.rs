@@ -49,6 +49,9 @@ struct Request {
     using: Vec<String>,
     method_calls: Vec<(String, Object, String)>,
     created_ids: Option<BTreeMap<String, String>>,
+    /// Our extension; see `docs/reference/jmap.md`.
+    #[serde(default)]
+    provisional: Value,
 }
 
 pub(crate) async fn post(
@@ -135,7 +138,7 @@ fn parse(text: &[u8]) -> Result<Request, Problem> {
 }
 
 async fn run(jmap: &Arc<Jmap>, user: &User, request: Request) -> Result<Output, Problem> {
-    let Request { using, method_calls, created_ids } = request;
+    let Request { using, method_calls, created_ids, provisional } = request;
     let returns_ids = created_ids.is_some();
     let mut call = Call {
         jmap,
@@ -144,6 +147,7 @@ async fn run(jmap: &Arc<Jmap>, user: &User, request: Request) -> Result<Output, 
         created_ids: created_ids.unwrap_or_default(),
         implicit: Vec::new(),
         response_bytes_left: jmap.max_size_response(),
+        provisional: provisional == true && using.iter().any(|used| used == methods::WEBMAIL),
     };
     let referenced: HashSet<String> = method_calls
         .iter()

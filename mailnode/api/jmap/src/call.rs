@@ -20,12 +20,15 @@ pub(crate) struct Call<'a> {
     pub(crate) implicit: Vec<(&'static str, MethodResult)>,
     /// Bytes that the responses of this request may still take.
     pub(crate) response_bytes_left: usize,
+    /// Whether the request accepts provisional answers.
+    pub(crate) provisional: bool,
 }
 
 impl Call<'_> {
     /// An account with its current folders. Fails with `accountNotFound` unless the user has access to it.
     pub(crate) async fn account(&self, id: &str) -> Result<Account, MethodError> {
-        Account::read(self.jmap, self.user, &self.mailbox, id).await
+        let account = Account::read(self.jmap, self.user, &self.mailbox, id).await?;
+        Ok(Account { provisional: self.provisional, ..account })
     }
 
     /// For methods that only the user's own account has. Costs no query for that account.

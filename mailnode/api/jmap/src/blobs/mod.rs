@@ -38,7 +38,7 @@ pub(crate) async fn find(account: &Account, blob_id: &str) -> Result<Option<Blob
         let found = account.mailbox.upload(upload).await?;
         return Ok(found.map(|(body, stored_size)| Blob { body, stored_size, place: None, part }));
     }
-    let emails = account.mailbox.emails(account.owner.id).await?;
+    let emails = account.emails().await?;
     let (_, mut found) = emails.locate(&[id]).await?;
     let Some(email) = found.pop().flatten() else { return Ok(None) };
     for place in email.places {

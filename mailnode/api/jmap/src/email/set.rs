@@ -25,7 +25,9 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
 
 /// Also serves the implicit calls of `Email/copy` and `EmailSubmission/set`.
 pub(crate) async fn apply(call: &mut Call<'_>, args: SetArgs) -> MethodResult {
-    let account = call.account(&args.account_id).await?;
+    let mut account = call.account(&args.account_id).await?;
+    // These need all messages of an email.
+    account.provisional &= args.create.is_empty() && args.destroy.is_empty();
     let response = args.begin(&stored::state(&account).await?)?;
     let conditions = account.mailbox.if_email_state(account.owner.id, args.if_in_state.as_deref());
     conditional::run(conditions, Box::pin(change(call, &account, args, response))).await

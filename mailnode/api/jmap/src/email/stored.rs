@@ -23,7 +23,7 @@ pub(super) const HEADER_DIGEST_BYTES: usize = 60 << 10;
 pub(super) const MAX_ATTEMPTS: usize = 4;
 
 pub(super) async fn state(account: &Account) -> Result<String, MailboxError> {
-    account.mailbox.emails(account.owner.id).await?.state().await
+    account.emails().await?.state().await
 }
 
 /// The state, and the emails in the order of `ids`.
@@ -31,7 +31,7 @@ pub(super) async fn locate(
     account: &Account,
     ids: &[String],
 ) -> Result<(String, Vec<Option<Email>>), MailboxError> {
-    account.mailbox.emails(account.owner.id).await?.locate(ids).await
+    account.emails().await?.locate(ids).await
 }
 
 pub(crate) async fn find(account: &Account, id: &str) -> Result<Option<Email>, MailboxError> {

@@ -46,7 +46,7 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
     let nodes: Vec<&Node> =
         tree.nodes.values().filter(|node| ids.as_ref().is_none_or(|ids| ids.contains(&node.id))).collect();
     let counts = if !nodes.is_empty() && COUNTS.iter().any(|name| args.wants(name)) {
-        account.mailbox.emails(account.owner.id).await?.counts().await?
+        account.emails().await?.counts().await?
     } else {
         HashMap::new()
     };

@@ -141,7 +141,7 @@ async fn changes(call: &Call<'_>, args: Args, kind: Kind) -> MethodResult {
 }
 
 async fn emails_of(account: &Account) -> Result<Emails<'_>, MethodError> {
-    Ok(account.mailbox.emails(account.owner.id).await?)
+    Ok(account.emails().await?)
 }
 
 fn format_all(kind: Kind, ids: Vec<ObjectId>) -> Vec<String> {

@@ -114,7 +114,8 @@ function emptyDraft({ identities }, { identity, from, text } = {}) {
  */
 async function readSource(accountId, id, mayTruncate) {
   const bodies = { fetchHTMLBodyValues: true, maxBodyValueBytes: mayTruncate ? MAX_QUOTED_BYTES : 0 };
-  const { list: [email] } = await call("Email/get", { accountId, ids: [id], properties: PROPERTIES, ...bodies });
+  const args = { accountId, ids: [id], properties: PROPERTIES, ...bodies };
+  const { list: [email] } = await call("Email/get", args, { provisional: true });
   if (!email) throw new JmapError("notFound", t("compose.gone"));
   return { ...email, envelopeRecipients: email[ORIGINAL_TO] ?? [] };
 }

@@ -40,6 +40,7 @@ export class JmapError extends Error {
  * @typedef {object} Options
  * @property {boolean} [retry] Whether to repeat the request until a node answers (the default). Turn this off for a
  *   request that must not run twice: after a temporary error it may or may not have been carried out.
+ * @property {boolean} [provisional] Accepts answers that cover only the newest mail while the server builds its index.
  * @property {AbortSignal} [signal] Ends the request and its retries.
  */
 
@@ -160,7 +161,7 @@ export function ownAccountId() {
 export function request(calls, options = {}) {
   const { apiUrl, capabilities } = currentSession();
   const methodCalls = calls.map(([name, args], index) => [name, args, String(index)]);
-  const body = JSON.stringify({ using: Object.keys(capabilities), methodCalls });
+  const body = JSON.stringify({ using: Object.keys(capabilities), methodCalls, provisional: options.provisional });
   return withRetries(async () => {
     /** @type {{methodResponses: [string, any, string][], sessionState: string}} */
     const { methodResponses, sessionState } = await fetchJson(apiUrl, body, options.signal);

@@ -102,13 +102,13 @@ export function batches(items) {
  * @param {"Email" | "Thread"} type
  * @param {Id} accountId
  * @param {Id[]} ids
- * @param {{properties?: string[], signal?: AbortSignal}} [options]
+ * @param {{properties?: string[], signal?: AbortSignal, provisional?: boolean}} [options]
  * @returns {Promise<any[]>}
  */
-export async function fetchAll(type, accountId, ids, { properties, signal } = {}) {
+export async function fetchAll(type, accountId, ids, { properties, ...options } = {}) {
   const list = [];
   for (const batch of batches(ids)) {
-    list.push(...(await call(`${type}/get`, { accountId, ids: batch, properties }, { signal })).list);
+    list.push(...(await call(`${type}/get`, { accountId, ids: batch, properties }, options)).list);
   }
   return list;
 }

@@ -172,7 +172,7 @@ async function send(accountId, changes, done) {
   for (let attempt = 0, open = changes; open.length > 0; attempt++) {
     const update = Object.fromEntries(open.filter(([, patch]) => patch !== "destroy"));
     const destroy = open.filter(([, patch]) => patch === "destroy").map(([id]) => id);
-    const response = await call("Email/set", { accountId, update, destroy });
+    const response = await call("Email/set", { accountId, update, destroy }, { provisional: true });
     const refused = { ...response.notUpdated, ...response.notDestroyed };
     done.push(...open.filter(([id]) => !refused[id]));
     checkSet(response, ["notFound", "serverUnavailable"]);

@@ -80,7 +80,7 @@ export async function loadFolders(accountId, state) {
   const load = async () => {
     while (account.outdated) {
       account.outdated = false;
-      const response = await call("Mailbox/get", { accountId });
+      const response = await call("Mailbox/get", { accountId }, { provisional: true });
       account.state = response.state;
       folders.set({ ...folders.value, [accountId]: arrange(accountId, response.list) });
     }

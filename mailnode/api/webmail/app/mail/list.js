@@ -42,6 +42,7 @@ export class MessageList {
   #outdated = true;
   #loading = false;
   #closed = new AbortController();
+  #options = { signal: this.#closed.signal, provisional: true };
 
   /** @param {Query} query */
   constructor(query) {
@@ -68,6 +69,11 @@ export class MessageList {
     this.#outdated = true;
     this.error = null;
     void this.#load();
+  }
+
+  /** Whether it has only the newest rows, because the server is still indexing the account. */
+  get isProvisional() {
+    return this.state.startsWith("provisional-");
   }
 
   get isComplete() {
@@ -154,7 +160,7 @@ export class MessageList {
     ];
     if (byThread) calls.push(["Thread/get", { accountId, "#ids": resultOf(1, "Email/get", "/list/*/threadId") }]);
     else if (isSearch) calls.push(["SearchSnippet/get", { accountId, filter, "#emailIds": ids }]);
-    const [result, emails, extra] = await afterWrites(() => request(calls, { signal: this.#closed.signal }));
+    const [result, emails, extra] = await afterWrites(() => request(calls, this.#options));
 
     storeEmails(accountId, emails.list);
     if (byThread) storeThreads(accountId, extra.list);
@@ -194,7 +200,7 @@ export class MessageList {
     const { accountId } = this.query;
     const ids = threads.flatMap(({ emailIds }) => (emailIds.length > 1 ? emailIds.slice(-MAX_THREAD_EMAILS) : []));
     if (ids.length === 0) return;
-    const options = { properties: [...STATE_PROPERTIES, "from", "hasAttachment"], signal: this.#closed.signal };
+    const options = { properties: [...STATE_PROPERTIES, "from", "hasAttachment"], ...this.#options };
     storeEmails(accountId, await afterWrites(() => fetchAll("Email", accountId, ids, options)));
     notify();
   }

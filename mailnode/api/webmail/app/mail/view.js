@@ -7,7 +7,7 @@
 /** @import { Query } from "./list.js" */
 
 import { openComposer } from "../compose/open.js";
-import { currentSession, ownAccountId, session } from "../jmap/client.js";
+import { JmapError, backOff, call, currentSession, ownAccountId, session } from "../jmap/client.js";
 import { listRoute, navigate, route } from "../route.js";
 import { settings } from "../settings.js";
 import { Store } from "../store.js";
@@ -94,11 +94,35 @@ function pruneSelection() {
   if (kept.length < keys.size) selection.set({ keys: new Set(kept), all });
 }
 
+/** @type {Set<Id>} the accounts whose index is awaited */
+const indexing = new Set();
+
+/** Completes a provisional list. A query that accepts no provisional answer has the index built at full speed. */
+async function completeList() {
+  const { accountId, list } = view.value;
+  if (!list?.isProvisional || list.error || indexing.has(accountId)) return;
+  indexing.add(accountId);
+  // Lets the requests for the first page go first.
+  await backOff(1);
+  for (let attempt = 0; ; attempt++) {
+    try {
+      await call("Email/query", { accountId, filter: list.query.filter, limit: 1 }, { retry: false });
+      break;
+    } catch (error) {
+      if (!(error instanceof JmapError && error.temporary)) break;
+      await backOff(attempt);
+    }
+  }
+  indexing.delete(accountId);
+  refresh(accountId);
+}
+
 /** Keeps `view` up to date from now on. */
 export function startView() {
   const update = () => view.set(computeView());
   for (const store of [route, folders, settings, session]) store.subscribe(update);
   revision.subscribe(pruneSelection);
+  for (const store of [revision, view]) store.subscribe(completeList);
   update();
 }
 

@@ -74,6 +74,7 @@ export default {
 
   "list.conversations": { one: "{count} conversation", other: "{count} conversations" },
   "list.messages": { one: "{count} message", other: "{count} messages" },
+  "list.indexing": "Loading older mail…",
   "list.selected": "{count} selected",
   "list.select": "Select {subject}",
   "list.selectAll": "Select all",

@@ -38,14 +38,15 @@ const MIN_FOLDED = 3;
 async function loadThread(accountId, threadId, emailId, signal) {
   const [expected = []] = batches(getThread(accountId, threadId) ?? (emailId ? [emailId] : []));
   const isKnown = expected.every((id) => getEmail(accountId, id)?.blobId);
+  const options = { signal, provisional: true };
   const { threads, emails } = await afterWrites(async () => {
     const [{ list: threads }, { list: emails }] = await request([
       ["Thread/get", { accountId, ids: [threadId] }],
       ["Email/get", { accountId, ids: expected, properties: isKnown ? STATE_PROPERTIES : DETAIL_PROPERTIES }],
-    ], { signal });
+    ], options);
     /** @type {Id[]} */
     const others = (threads[0]?.emailIds ?? []).filter((/** @type {Id} */ id) => !expected.includes(id));
-    emails.push(...(await fetchAll("Email", accountId, others, { properties: DETAIL_PROPERTIES, signal })));
+    emails.push(...(await fetchAll("Email", accountId, others, { properties: DETAIL_PROPERTIES, ...options })));
     return { threads, emails };
   });
   storeEmails(accountId, emails);

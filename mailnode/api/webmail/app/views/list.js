@@ -48,6 +48,7 @@ export function ListPane() {
   });
   const summary = () => {
     if (count > 0) return t("list.selected", { count });
+    if (list?.isProvisional) return t("list.indexing");
     return total > 0 && t(list?.query.byThread ? "list.conversations" : "list.messages", { count: total });
   };
   const showUnread = () => navigate({ ...listRoute(), search: `in:"${folder?.path}" is:unread` });

@@ -3,7 +3,7 @@
 
 use quorumail_access::mailbox::{
     Edit, Edits, FolderKey, MailboxError, Rights,
-    emails::{Email, Place},
+    emails::{Email, PROVISIONAL_PREFIX, Place},
 };
 use quorumail_store::Uid;
 
@@ -35,6 +35,7 @@ pub(super) async fn run(account: &Account, changes: Batch) -> Vec<(String, Resul
             outcomes.extend(ids.into_iter().map(|id| (id, Err(SetError::from(MailboxError::Unavailable)))));
             continue;
         };
+        let state = state.trim_start_matches(PROVISIONAL_PREFIX).to_owned();
         let (mut edits, mut planned, mut later) = (Edits::new(state), Batch::new(), Batch::new());
         for ((id, change), email) in batch.into_iter().zip(emails) {
             if edits.size() >= MESSAGES_AT_ONCE {
