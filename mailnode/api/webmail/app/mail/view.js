@@ -240,6 +240,8 @@ export function toggleRow(index, extend = false) {
 export function selectAll() {
   const { list } = view.value;
   if (!list?.total) return;
-  const keys = list.isComplete ? list.ids.flatMap((_, index) => list.keyAt(index) ?? []) : [];
-  selection.set({ keys: new Set(keys), all: !list.isComplete });
+  // The total of a provisional list would understate what a change of all rows affects.
+  const all = !list.isComplete && !list.isProvisional;
+  const keys = all ? [] : list.ids.flatMap((_, offset) => list.keyAt(list.start + offset) ?? []);
+  selection.set({ keys: new Set(keys), all });
 }
