@@ -551,6 +551,14 @@ def test_acknowledged_mail_survives_kill_of_the_leading_pod(service):
 def test_acknowledged_mail_survives_loss_of_a_node(service):
     if not isinstance(service, kubernetes.Local):
         pytest.skip("only the local cluster can lose a node")
+
+    def all_serve():
+        for pod in pods(service):
+            urllib.request.urlopen(f"http://{service.address(f'pod/{pod}', 8080)}/readyz", timeout=10).close()
+        return ready_pods(service) == 3
+
+    # A MailCluster is Ready with two of three pods, and a pod that was killed twice restarts only after a back-off.
+    mail.wait_for(all_serve, within=120, every=0.5, what="three ready pods")
     partition = service.get("-n", NAMESPACE, "mailbox", "alice")["status"]["partition"]
     victim = leader_pod(service, partition)
     node = service.get("-n", NAMESPACE, "pod", victim)["spec"]["nodeName"]
