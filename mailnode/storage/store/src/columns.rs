@@ -1,4 +1,4 @@
-//! Scans the keys of a range of UIDs through the [columns](crate::index_cache) of the index.
+//! Scans the keys of a range of UIDs, or the emails of a mailbox, through the [columns](crate::index_cache) of the index.
 
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -46,6 +46,32 @@ pub(crate) fn scan(
             // A gap may be millions of UIDs wide.
             let Some(pair) = snapshot.range(key_of(next)..keys::after(prefix)).next() else { break };
             next = uid_of(&pair?.0)?.0;
+        }
+    }
+    Ok(())
+}
+
+/// Visits the keys that consist of `prefix`, which includes the space, and an email id.
+pub(crate) fn scan_emails(
+    snapshot: &Snapshot<'_>,
+    prefix: &[u8],
+    mut visit: impl FnMut([u8; 16], &[u8]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let too_short = || StoreError::Damaged("an email id is too short");
+    for first in 0..=u8::MAX {
+        let (bucket, mut id) = ([prefix, &[first]].concat(), [first; 16]);
+        let column = snapshot.column(&bucket)?;
+        for (second, value) in column.iter() {
+            let (rest, value) = value.split_first_chunk::<14>().ok_or_else(too_short)?;
+            id[1] = second;
+            id[2..].copy_from_slice(rest);
+            visit(id, value)?;
+        }
+        if column.truncated_after().is_some() {
+            for pair in snapshot.range([prefix, &id, &[0]].concat()..keys::after(&bucket)) {
+                let (key, value) = pair?;
+                visit(*key.last_chunk().ok_or_else(too_short)?, &value)?;
+            }
         }
     }
     Ok(())
@@ -104,6 +130,30 @@ mod tests {
                     prop_assert_eq!(scanned(snapshot, uids), expected);
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_scan_of_emails_follows_changes_and_continues_after_a_full_column() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), crate::DEFAULT_INDEX_CACHE).unwrap();
+        let mut prefix = keys::in_space(1, &keys::mailbox(keys::EMAIL_INDEX, crate::MailboxId(7)));
+        prefix.push(crate::index_cache::EMAIL_TABLE);
+        let (mut model, large) = (BTreeMap::new(), Some(140_000));
+        for (id, len) in [(1, Some(1)), (u128::MAX, Some(2)), (1, large), (2, large), (3, Some(3)), (1, None)]
+        {
+            let id = id.to_be_bytes();
+            let value = len.map(|len| vec![0; len].into());
+            index.commit(Batch(vec![([&prefix[..], &id].concat(), value)])).unwrap();
+            model.remove(&id);
+            model.extend(len.map(|len| (id, len)));
+            let mut found = Vec::new();
+            scan_emails(&index.snapshot(), &prefix, |id, value| {
+                found.push((id, value.len()));
+                Ok(())
+            })
+            .unwrap();
+            assert_eq!(found, Vec::from_iter(model.clone()));
         }
     }
 

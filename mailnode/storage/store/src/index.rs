@@ -204,16 +204,16 @@ impl Disk {
 }
 
 impl Snapshot<'_> {
-    /// The values of the keys that consist of `prefix` and one more byte. Their kind must have columns.
+    /// The values of the keys that start with `prefix`. Their kind must have columns.
     pub(crate) fn column(&self, prefix: &[u8]) -> Result<Arc<Column>, StoreError> {
         let read = || {
             let mut column = Column::default();
             for pair in self.range(prefix.to_vec()..keys::after(prefix)) {
                 let (key, value) = pair?;
-                let [last_byte] = key[prefix.len()..] else {
+                let [byte, rest @ ..] = &key[prefix.len()..] else {
                     return Err(StoreError::Damaged("a message key has the wrong length"));
                 };
-                if !column.push(last_byte, &value) {
+                if !column.push(*byte, rest, &value) {
                     break;
                 }
             }

@@ -1,5 +1,5 @@
 //! Two caches in front of the index on disk: the records that every command reads, and *columns*, which hold the
-//! values of 256 consecutive UIDs in one buffer. ADR 49.
+//! values of 256 consecutive UIDs, or a 256th of a mailbox's emails, in one buffer. ADR 49.
 //!
 //! Nothing is ever invalidated. Batches are numbered, and before a batch is written, its number becomes the *stamp* of
 //! each record and column that it changes. An entry is valid while its stamp is the current one, and only for readers
@@ -19,6 +19,8 @@ use quick_cache::{Weighter, unsync::Cache};
 
 use crate::{StoreError, keys};
 
+/// The table of the email index that has columns, one for each first byte of an id.
+pub(crate) const EMAIL_TABLE: u8 = 4;
 const STAMPS: usize = 1 << 16;
 /// Bytes of an entry besides its key and its value.
 const ENTRY_OVERHEAD: usize = 128;
@@ -27,23 +29,24 @@ const MAX_RECORD_BYTES: usize = 512;
 /// A column ends with the value that reaches this size.
 const MAX_COLUMN_BYTES: usize = 256 << 10;
 
-/// The values of the keys that differ only in their last byte.
+/// The values of the keys with one prefix. Each comes with the next byte of its key, and begins with any further ones.
 #[derive(Default)]
 pub(crate) struct Column {
-    /// The last byte of each key, and the end of its value.
+    /// That byte of each key, and the end of its value.
     ends: Vec<(u8, u32)>,
     values: Vec<u8>,
 }
 
 impl Column {
     /// Adds the next key, and returns whether there is room for another.
-    pub(crate) fn push(&mut self, last_byte: u8, value: &[u8]) -> bool {
+    pub(crate) fn push(&mut self, byte: u8, rest_of_key: &[u8], value: &[u8]) -> bool {
+        self.values.extend_from_slice(rest_of_key);
         self.values.extend_from_slice(value);
-        self.ends.push((last_byte, self.values.len() as u32));
+        self.ends.push((byte, self.values.len() as u32));
         self.values.len() < MAX_COLUMN_BYTES
     }
 
-    /// The last byte of the last key, if later ones may have been left out.
+    /// The byte of the last key, if later ones may have been left out.
     pub(crate) fn truncated_after(&self) -> Option<u8> {
         self.ends.last().filter(|_| self.values.len() >= MAX_COLUMN_BYTES).map(|(byte, _)| *byte)
     }
@@ -125,6 +128,11 @@ impl IndexCache {
     pub(crate) fn stamp_of(&self, key: &[u8]) -> Option<&AtomicU64> {
         if has_columns(*key.get(4)?) {
             return Some(self.stamp(&key[..key.len() - 1]));
+        }
+        if let Some((prefix, _)) = key.split_last_chunk::<15>()
+            && let [_, _, _, _, keys::EMAIL_INDEX, _, _, _, _, _, _, _, _, EMAIL_TABLE, _] = *prefix
+        {
+            return Some(self.stamp(prefix));
         }
         is_cached_record(key).then(|| self.stamp(key))
     }

@@ -189,9 +189,8 @@ impl<'s> Matcher<'s> {
         self.test(&self.search.filter, email)
     }
 
-    /// Bytes that compare as the sort order says.
-    pub(super) fn sort_key(&self, email: &Email) -> Vec<u8> {
-        let mut key = Vec::new();
+    /// Appends bytes that compare as the sort order says.
+    pub(super) fn sort_key(&self, email: &Email, key: &mut Vec<u8>) {
         for Comparator { by, ascending } in &self.search.sort {
             let start = key.len();
             match by {
@@ -212,7 +211,6 @@ impl<'s> Matcher<'s> {
                 key[start..].iter_mut().for_each(|byte| *byte = !*byte);
             }
         }
-        key
     }
 
     fn test(&self, filter: &Filter, email: &Email) -> bool {

@@ -52,7 +52,7 @@ pub(super) enum Table {
     /// Folder: [`Counts`](super::Counts).
     Counts = 3,
     /// Email id: [`Email`].
-    Email = 4,
+    Email = crate::index_cache::EMAIL_TABLE as isize,
     /// Folder and UID: the email id.
     Place = 5,
     /// Body and internal date of a message: the email id, so that a copy or a move need not read the message.
@@ -228,6 +228,27 @@ pub(super) struct Email {
 }
 
 impl Email {
+    /// Becomes another stored email, and reuses its buffers.
+    pub(super) fn decode_from(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+        let damaged = |_| StoreError::Damaged("an email of the index cannot be decoded");
+        let Summary { sent, from, to, subject, has_attachment } = &mut self.summary;
+        let (texts, places, mut rest): ([&str; 3], usize, &[u8]);
+        (
+            (self.thread, self.received, self.sequence, self.size, *sent, texts, *has_attachment, places),
+            rest,
+        ) = postcard::take_from_bytes(bytes).map_err(damaged)?;
+        for (text, field) in texts.into_iter().zip([from, to, subject]) {
+            text.clone_into(field);
+        }
+        self.places.clear();
+        for _ in 0..places {
+            let place;
+            (place, rest) = postcard::take_from_bytes(rest).map_err(damaged)?;
+            self.places.push(place);
+        }
+        Ok(())
+    }
+
     /// Derives the other fields after a change of `places`, in a way that does not depend on the order of the changes.
     pub(super) fn normalize(&mut self) {
         self.places.sort_by_key(|place| (place.folder, place.uid));

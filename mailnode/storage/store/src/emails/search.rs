@@ -15,10 +15,12 @@ use super::{
     list,
     reader::Reader,
 };
-use crate::{FolderId, StoreError, Uid, records, txn::View};
+use crate::{FolderId, StoreError, Uid, columns, keys::in_space, records, txn::View};
 
 /// Reading an email by its id costs about as much as scanning this many.
 const LOOKUP_COST: u64 = 4;
+/// In a mailbox with this many messages, a scan reads columns.
+const COLUMNS_FROM: u64 = 1024;
 /// Searches that read more emails than this take turns.
 const LARGE_SEARCH: u64 = 50_000;
 
@@ -170,16 +172,24 @@ impl Reader<'_> {
         if matcher.needs_threads() {
             self.each_email(None, &mut |_, email| matcher.observe(email))?;
         }
-        let (mut matches, needs_key) = (Vec::new(), !search.is_newest_first());
+        let (mut matches, mut keys, needs_key) = (Vec::new(), Vec::new(), !search.is_newest_first());
         self.each_email(candidates.map(|(candidates, _)| candidates), &mut |id, email| {
             if matcher.matches(email) {
-                let key = if needs_key { matcher.sort_key(email) } else { Vec::new() };
-                matches.push((key, u128::from_be_bytes(email.order()), id, email.thread));
+                let start = keys.len();
+                if needs_key {
+                    matcher.sort_key(email, &mut keys);
+                }
+                keys.extend(email.order());
+                // Most comparisons end within the first 16 bytes.
+                let head = keys[start..].first_chunk().copied().map_or(0, u128::from_be_bytes);
+                matches.push((head, start + 16..keys.len(), id, email.thread));
             }
         })?;
-        matches.sort_unstable();
+        matches.sort_unstable_by(|a, b| {
+            a.0.cmp(&b.0).then_with(|| (&keys[a.1.clone()], a.2).cmp(&(&keys[b.1.clone()], b.2)))
+        });
         if search.collapse_threads {
-            let mut seen = HashSet::new();
+            let mut seen = HashSet::with_capacity(matches.len());
             matches.retain(|(_, _, _, thread)| seen.insert(*thread));
         }
         Ok(Results::Sorted(matches.into_iter().map(|(_, _, id, _)| id).collect()))
@@ -228,15 +238,7 @@ impl Reader<'_> {
     ) -> Result<(), StoreError> {
         let mut ids = BTreeSet::new();
         match candidates {
-            None => {
-                let prefix = self.keys.table(Table::Email);
-                return self.index.scan(&prefix, &prefix, &mut |key, value| {
-                    if let Some(email) = self.visible(records::decode(value)?) {
-                        visit(id_of(key)?, &email);
-                    }
-                    Ok(ControlFlow::Continue(()))
-                });
-            }
+            None => return self.scan_emails(visit),
             Some(Candidates::Folder(folder)) if self.now.sees(folder) => self.emails_in(folder, &mut ids)?,
             Some(Candidates::Folder(_)) => {}
             Some(Candidates::Text(matches)) => {
@@ -251,6 +253,29 @@ impl Reader<'_> {
             }
         }
         Ok(())
+    }
+
+    fn scan_emails(&self, visit: &mut dyn FnMut(ObjectId, &Email)) -> Result<(), StoreError> {
+        let (prefix, mut buffer) = (self.keys.table(Table::Email), None::<Email>);
+        let mut decode = |id: ObjectId, value: &[u8]| -> Result<(), StoreError> {
+            let email = match &mut buffer {
+                Some(email) => email.decode_from(value).map(|()| email)?,
+                None => buffer.insert(records::decode(value)?),
+            };
+            email.places.retain(|place| self.now.sees(place.folder));
+            if !email.places.is_empty() {
+                visit(id, email);
+            }
+            Ok(())
+        };
+        if self.messages >= COLUMNS_FROM
+            && let Some((snapshot, space)) = self.index.snapshot_for(&prefix)
+        {
+            let prefix = in_space(space, &prefix);
+            return columns::scan_emails(&snapshot, &prefix, |id, value| decode(ObjectId(id), value));
+        }
+        self.index
+            .scan(&prefix, &prefix, &mut |key, value| decode(id_of(key)?, value).map(ControlFlow::Continue))
     }
 
     /// Adds all emails of a folder.
