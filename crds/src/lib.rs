@@ -15,6 +15,7 @@
 pub mod backup;
 pub mod backuppolicy;
 pub mod condition;
+pub mod legacy;
 pub mod mailbackup;
 pub mod mailbox;
 pub mod mailcluster;

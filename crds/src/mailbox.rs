@@ -177,6 +177,11 @@ pub struct MailboxSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub legal_hold: bool,
 
+    /// Where new mail goes: into this mailbox (`Local`, the default), or to the `legacyRoute` of its domain (`Legacy`).
+    /// With `Legacy`, the forwarding, Sieve scripts and automatic reply of this mailbox do not apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delivery: Option<crate::legacy::Delivery>,
+
     /// What happens to the mail when this Mailbox is deleted. Retain: it is kept for gracePeriod, and a Mailbox created
     /// with the same address and holder in that time recovers it. Delete: it is purged immediately.
     #[serde(default)]

@@ -193,6 +193,14 @@ pub struct MailClusterSpec {
     )]
     pub allowed_domains: Vec<AllowedDomains>,
 
+    /// The servers that each tenant may name in a `legacyRoute`. A namespace without an entry may name none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 1024),
+        extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"])
+    )]
+    pub allowed_hosts: Vec<crate::legacy::AllowedHosts>,
+
     /// Settings of the DNSEndpoints from which external-dns publishes the domains' records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_dns: Option<ExternalDns>,
@@ -504,6 +512,13 @@ pub struct Smtp {
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("smtp.relayBounceSender must be an address in lower case, as in bounces@example.org"))]
     pub relay_bounce_sender: Option<String>,
 
+    /// Networks of the servers that receive mail ahead of this cluster, in CIDR notation. SPF, block lists and filters
+    /// judge the client that their Received fields name. They cannot relay. A change triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 49)))]
+    #[x_kube(validation = Rule::new("self.all(n, isCIDR(n) && !n.endsWith('/0'))").message("every trusted gateway must be in CIDR notation, as in 192.0.2.0/24 or 192.0.2.5/32, and cannot be the whole internet"))]
+    pub trusted_gateways: Vec<String>,
+
     /// Honour the MTA-STS policies (RFC 8461) of recipient domains. Defaults to true. Policies are fetched over HTTPS.
     /// A change triggers a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -566,6 +581,7 @@ impl Default for Smtp {
             relay: None,
             relays: Vec::new(),
             relay_bounce_sender: None,
+            trusted_gateways: Vec::new(),
             mta_sts: None,
             dane: None,
             max_connections_per_destination: None,

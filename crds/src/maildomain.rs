@@ -54,6 +54,7 @@ use crate::{ClusterRef, DeletionPolicy, Span, mailbox::Quota};
         .message("domain cannot be changed: create a MailDomain for the other domain; to rename it, list the old domain in previousDomains"),
     validation = Rule::new("!has(self.previousDomains) || !(self.domain in self.previousDomains)").message("the current domain cannot be a previous one: remove it from previousDomains"),
     validation = Rule::new("!has(self.aliases) || !(self.domain in self.aliases)").message("a domain cannot be its own alias: remove it from aliases"),
+    validation = Rule::new("!has(self.catchAll) || !has(self.legacyRoute) || !self.legacyRoute.unknownRecipients").message("catchAll and legacyRoute.unknownRecipients both take the mail for unknown addresses: remove one of them"),
 )]
 pub struct MailDomainSpec {
     /// The MailCluster. Optional if the namespace has exactly one. Cannot be changed.
@@ -87,6 +88,11 @@ pub struct MailDomainSpec {
     #[schemars(length(min = 3, max = 318))]
     #[x_kube(validation = Rule::new(crate::address_rule("self")).message("catchAll must be an address in lower case, as in alice@example.org"))]
     pub catch_all: Option<String>,
+
+    /// The mail system that this domain is moving from. It gets the mail of Mailboxes with `delivery: Legacy`. A tenant
+    /// needs its host in the MailCluster's `allowedHosts`, and a verified domain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub legacy_route: Option<crate::legacy::LegacyRoute>,
 
     /// Quota for mailboxes in the domain that set no `quota` of their own. Unlimited by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -20,11 +20,12 @@ for (const algorithm of ["RS256", "PS256", "ES256", "EdDSA"]) {
 const forger = new OAuth2Issuer();
 await forger.keys.generate("RS256", { kid: "RS256" });
 
-const state = { claims: {}, down: false, authorization: null };
+const state = { claims: {}, userInfo: {}, down: false, authorization: null };
 service.on("beforeTokenSigning", (token, request) => {
   Object.assign(token.payload, state.claims);
   state.authorization = request.headers.authorization ?? null;
 });
+service.on("beforeUserinfo", (response) => Object.assign(response.body, state.userInfo));
 
 const tls = { key: readFileSync(keyFile), cert: readFileSync(certificateFile) };
 const server = createServer(tls, (request, response) => {

@@ -93,7 +93,8 @@ def test_each_file_that_is_not_imported_is_named(dev, tmp_path):
         "new/1.good": b"Subject: good\n\nx\n",
         "new/2.crypted": b"CRYPTED\x03\x07\x02",
         "new/3.crypted": b"CRYPTED\x03\x07\x02",
-        "new/4.nul": b"Subject: nul\r\n\r\n\0\r\n",
+        "new/4.nul": b"Subject: nul\r\nX: \0\r\n\r\nx\r\n",
+        "new/5.binary": b"Subject: binary\r\n\r\na\0b",
         "stray.mbox": b"From a@b Thu Jan  1 00:00:01 2026\nSubject: stray\n\n",
     }
     (tmp_path / "new").mkdir()
@@ -109,8 +110,9 @@ def test_each_file_that_is_not_imported_is_named(dev, tmp_path):
     done = run()
     problems = json.loads(done.stdout)["problems"]
     assert done.returncode == 1 and len(problems) == 4, done
-    assert [name for name in files if name not in str(problems)] == ["new/1.good"]
-    assert bodies(dev, CAROL) == {"INBOX": [files["new/1.good"]]}
+    assert [name for name in files if name not in str(problems)] == ["new/1.good", "new/5.binary"]
+    encoded = b"Subject: binary\nContent-Transfer-Encoding: base64\n\nYQBi\n"
+    assert bodies(dev, CAROL) == {"INBOX": [files["new/1.good"], encoded]}
     client = mail.login(dev.node(0)["imaps"], CAROL, PASSWORD)
     with pytest.raises(client.error, match="NUL"):
         client.append("INBOX", None, None, files["new/4.nul"])

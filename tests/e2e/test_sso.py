@@ -17,7 +17,9 @@ import portal
 from browser import Browser
 from console import ALICE, BOB, PASSWORD, STAFF, TLS, Console, documents, eventually, mailbox, manifest, passwords
 from dev import Dev
+from imap_wire import metric
 from issuer import CLIENT_ID, CLIENT_SECRET, Issuer
+from test_password_reset import cli
 from test_sign_in import SECURITY, turn_on, wrong_code
 
 # Carol's Mailbox names no password. She is a Viewer of the desk.
@@ -295,7 +297,52 @@ def test_a_sign_in_finishes_on_another_node_and_leads_only_to_our_pages(dev, iss
         assert (response.status, response.headers["Location"]) == (303, expected)
         assert ALICE in second.at(portal.url(dev, 2)).get("/account/devices").visible
     asked = parse_qs(urlsplit(first.get("/account/sso?fresh=1", follow=False).headers["Location"]).query)
-    assert (asked["prompt"], asked["code_challenge_method"]) == (["login"], ["S256"])
+    assert (asked["prompt"], asked["max_age"], asked["code_challenge_method"]) == (["login"], ["60"], ["S256"])
+
+
+def test_an_old_session_at_the_provider_is_no_recent_sign_in(dev, issuer):
+    for age, is_recent in [(30 * 86400, False), (5, True)]:
+        client = portal.Client(portal.url(dev), next(SOURCES))
+        client.get(return_url(client, issuer, BOB, auth_time=int(time.time()) - age), follow=False)
+        client.post(f"{SECURITY}/app-password", {"name": "New tablet"})
+        page = client.get(SECURITY, follow=False)
+        assert (page.status, "New tablet" in page.text) == (200, is_recent)
+
+
+def test_the_address_may_come_from_user_info_about_the_same_user(dev, issuer):
+    for more, status in [({}, 303), ({"sub": "another"}, 403), ({"email_verified": False}, 403)]:
+        client = portal.Client(portal.url(dev), next(SOURCES))
+        url = return_url(client, issuer, ALICE)
+        issuer.set(claims={}, userInfo={"email": ALICE} | more)
+        assert client.get(url, follow=False).status == status, more
+
+
+def test_a_mailbox_stays_bound_to_its_user_through_a_rename_and_a_restore(issuer, tmp_path):
+    cluster = mail_cluster(issuer, 1, tokenAddressClaim="sub", trustUnverifiedAddresses=True)
+    domain = manifest("MailDomain", "example-org", {"domain": "example.org", "dkim": {"algorithms": []}})
+    files = {"all.yaml": documents([cluster, issuer.secret(), domain])}
+    (tmp_path / "key").write_text(encoded("k" * 32))
+    repository = [f"file://{tmp_path}/backups", "--key-file", tmp_path / "key"]
+
+    def admitted(dev, address):
+        """The users whose access tokens, in Okta's form, open the mailbox."""
+        tokens = {user: issuer.token(None, sub=address, cid="app", uid=user) for user in ["successor", "first"]}
+        return [user for user, token in tokens.items() if imap_login(dev, address, token) == "OK"]
+
+    with Dev(tmp_path / "first", files | {"carol.yaml": documents([carol()])}, nodes=1) as dev:
+        eventually(lambda: metric(dev.node(0), "quorumail_format_level") >= 4)
+        client = portal.Client(portal.url(dev))
+        url = return_url(client, issuer, CAROL, sub="first", email_verified=False)
+        assert client.get(url, follow=False).status == 303
+        assert admitted(dev, CAROL) == ["first"]
+        dev.write("carol.yaml", documents([carol(address=ALICE, previousAddresses=[CAROL])]))
+        assert eventually(lambda: admitted(dev, ALICE)) == ["first"]
+        assert cli(dev, "backup", "now", "--to", *repository).returncode == 0
+    with Dev(tmp_path / "second", files, nodes=1) as dev:
+        assert cli(dev, "restore", "--all", "--from", *repository).returncode == 0
+        assert admitted(dev, ALICE) == ["first"]
+        assert cli(dev, "mailbox", "reset", ALICE).returncode == 0
+        assert admitted(dev, ALICE) == ["successor"]
 
 
 def test_single_sign_on_alone_neither_removes_nor_bypasses_the_second_factor(dev, issuer):

@@ -137,6 +137,25 @@ def forward(team: Team, random: Random) -> None:
     send_to(team, account, random)
 
 
+def legacy(team: Team, random: Random) -> None:
+    """With `delivery: Legacy`, mail for any name of an account leaves, whatever its forwarding and script say."""
+    account = random.choice(team.accounts)
+    declared, address = account.spec, random.choice(team.addresses[account.id])
+    account.spec = declared | {"delivery": "Legacy"}
+    team.apply(f"{account.id} has its mail delivered to the legacy server")
+
+    def send() -> None:
+        sender, node = "stranger@elsewhere.test", team.service.node(random)
+        with team.sending("SMTP", sender, [address]) as token, protocols.smtp(node["smtp"]) as smtp:
+            protocols.transmit(smtp, token, sender, [address])
+
+    persist("a delivery", send)
+    team.drain()
+    account.spec = declared
+    team.apply(f"{account.id} is cut over")
+    send_to(team, account, random)
+
+
 def sieve(team: Team, random: Random) -> None:
     account = random.choice(team.accounts)
     scripts: list[Forward | str | None] = [None if account.script else "Archive"]

@@ -48,6 +48,7 @@ OPERATIONS = {
     "acl": Operation(accounts.acl),
     "revoke": Operation(accounts.revoke, revokes=True),
     "forward": Operation(accounts.forward),
+    "legacy": Operation(accounts.legacy, traffic=tuple(EDITS)),
     "sieve": Operation(accounts.sieve),
     "access": Operation(accounts.access),
     "password": Operation(accounts.password, revokes=True),

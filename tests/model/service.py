@@ -25,8 +25,8 @@ PARTITIONS = 3
 
 
 class Service:
-    def __init__(self, dev: Dev, relay: Sink, bucket: Bucket) -> None:
-        self.dev, self.relay, self.bucket = dev, relay, bucket
+    def __init__(self, dev: Dev, relay: Sink, relay_port: int, bucket: Bucket) -> None:
+        self.dev, self.relay, self.relay_port, self.bucket = dev, relay, relay_port, bucket
         # Held during a backup or an outage.
         self.bucket_lock = threading.Lock()
         self.down: int | None = None
@@ -120,7 +120,7 @@ def running(directory: Path, bucket: Bucket, nodes: int, **spec: Json) -> Iterat
         dev = Dev(directory, files, nodes, extra=["--dns-server", dns.address])
         stack.callback(dev.stop)
         dev.wait_ready(PROGRESS_TIMEOUT)
-        service = Service(dev, relay, bucket)
+        service = Service(dev, relay, controller.port, bucket)
         # A new cluster goes from its first format level straight to the newest.
         level = "quorumail_format_level"
         wait_while(level, lambda: [node for node in range(nodes) if (metric(dev.node(node), level) or 0) < 3])

@@ -126,6 +126,7 @@ class Team:
     def apply(self, change: str) -> None:
         """Writes the model's accounts as resources, and returns once they are in force."""
         domain: Json = {"domain": self.domains[-1], "dkim": {"algorithms": ["Ed25519"]}}
+        domain["legacyRoute"] = {"host": "127.0.0.1", "port": self.service.relay_port}
         if previous := self.domains[:-1]:
             domain["previousDomains"] = previous
         # A cheap hash leaves the processors to the mail.

@@ -31,6 +31,21 @@ pub struct Sso {
     #[schemars(length(min = 1, max = 256))]
     pub address_claim: Option<String>,
 
+    /// The same for the tokens of IMAP, SMTP and JMAP clients, such as `sub` for Okta. Defaults to addressClaim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256), regex(pattern = r"^[A-Za-z0-9_.:/-]+$"))]
+    pub token_address_claim: Option<String>,
+
+    /// The claim with the id that a user has in all tokens. The first sign-in binds a mailbox to it. Defaults to `sub`,
+    /// or its equivalent in the tokens of Entra ID and Okta.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256), regex(pattern = r"^[A-Za-z0-9_.:/-]+$"))]
+    pub subject_claim: Option<String>,
+
+    /// Accept tokens with `email_verified: false`. Set it only if users cannot edit their address at the provider.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust_unverified_addresses: bool,
+
     /// The audiences (`aud`) accepted in tokens that IMAP, SMTP and JMAP clients present. Defaults to clientId.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 512)))]

@@ -225,6 +225,7 @@ impl Node {
         let metrics = Arc::new(Metrics::with_sizing(sizer.subscribe()).with_standby(&standby));
         let limits =
             Limits::new(&config, metrics.limits.clone()).context("failed to set up limits on mail")?;
+        let limits = routing.inbound(&config, limits)?;
         let filters = start_filters(&config, &metrics, &rest)?;
         let public = Public::with_pop3(config.hostname.clone(), config.listen.pop3 == Some(true));
         spawn(

@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_config::{self as config, RelayTls};
 use quorumail_delivery::{
-    ConnectFailure, Credentials, DomainRelay, Host, HttpsPolicySource, RecipientResult, RemoteEnvelope,
-    Session, SmtpTransport, Tls, TlsReport, Transport, Worker,
+    ConnectFailure, Credentials, Dns, DomainRelay, Host, HttpsPolicySource, RecipientResult, RemoteEnvelope,
+    Session, SmtpTransport, Tls, TlsReport, Transport, Worker, legacy::Verifier,
 };
 use quorumail_message::Address;
 use quorumail_smtp::client;
@@ -101,6 +101,7 @@ pub(crate) struct Routing {
     mta_sts: Option<HttpsPolicySource>,
     mta_sts_cache: PathBuf,
     dane: bool,
+    legacy: SmtpTransport,
 }
 
 impl Routing {
@@ -118,13 +119,29 @@ impl Routing {
         };
         let relays =
             smtp.relays.iter().map(domain_relay).collect::<anyhow::Result<_>>().context("smtp.relays")?;
+        let legacy = SmtpTransport::new(&config.hostname, Arc::clone(&tls));
         let source = HttpsPolicySource::new(tls).with_private_addresses(smtp.mta_sts_private_addresses);
         Ok(Self {
             relays,
             mta_sts: smtp.mta_sts.then_some(source),
             mta_sts_cache: config.data_dir.join("mta-sts.cache"),
             dane: smtp.dane,
+            legacy,
         })
+    }
+
+    /// Adds the checks of incoming mail that involve other systems of our domains.
+    pub(crate) fn inbound(
+        &self,
+        config: &config::Config,
+        limits: quorumail_pipeline::Limits,
+    ) -> anyhow::Result<quorumail_pipeline::Limits> {
+        let gateways = std::env::var(config::TRUSTED_GATEWAYS).unwrap_or_default();
+        let gateways = gateways.split_terminator(',').map(str::parse).collect::<Result<_, _>>();
+        let dns = Dns::new(&config.smtp.dns_servers).context("failed to set up DNS")?;
+        Ok(limits
+            .with_trusted_gateways(gateways.context("smtp.trustedGateways")?)
+            .with_legacy_verifier(Verifier::new(Arc::new(dns), self.legacy.clone())))
     }
 
     pub(crate) fn apply(self, mut worker: Worker) -> Worker {
@@ -134,7 +151,10 @@ impl Routing {
         if self.dane {
             worker = worker.with_dane();
         }
-        worker.with_domain_relays(self.relays).with_relay_bounce_sender(relay_bounce_sender())
+        worker
+            .with_legacy_transport(Arc::new(self.legacy))
+            .with_domain_relays(self.relays)
+            .with_relay_bounce_sender(relay_bounce_sender())
     }
 }
 

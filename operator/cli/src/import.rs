@@ -89,7 +89,9 @@ impl ImportArgs {
         Ok(match (&self.from.from_maildir, &self.from.from_mbox, &self.from.from_imap) {
             (Some(dir), ..) => Box::new(Maildir::new(dir.clone())),
             (_, Some(path), _) => Box::new(Mbox::new(path.clone())),
-            (.., Some(place)) => Box::new(Server::new(self.login.account(place, &self.address)?)),
+            (.., Some(place)) => Box::new(
+                Server::new(self.login.account(place, &self.address)?).with_renewal(self.login.renewal()),
+            ),
             (None, None, None) => {
                 return Err(Failure::Usage("specify --from-maildir, --from-mbox or --from-imap".to_owned()));
             }

@@ -20,6 +20,7 @@ mod domain;
 mod domain_reports;
 mod erase;
 mod export;
+mod from_csv;
 mod import;
 mod incident;
 mod kubeconfig;

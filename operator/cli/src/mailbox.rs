@@ -84,6 +84,8 @@ pub(super) enum MailboxCommand {
     Export(Box<export::ExportArgs>),
     /// Import mail from a Maildir, mbox files or a remote IMAP server. Safe to repeat: only new messages are added.
     Import(Box<import::ImportArgs>),
+    /// Print a Mailbox manifest for each user in a CSV file. Changes nothing.
+    FromCsv(crate::from_csv::FromCsvArgs),
     /// List the recoverable messages of a mailbox or, without an address, deleted mailboxes and mailing lists.
     Deleted(deleted::DeletedArgs),
     /// Restore deleted messages to their original folders, with new UIDs.
@@ -122,6 +124,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &MailboxComman
         MailboxCommand::Moves => moves::list(target, format).await,
         MailboxCommand::Export(args) => export::run(target, format, args).await,
         MailboxCommand::Import(args) => import::run(target, format, args).await,
+        MailboxCommand::FromCsv(args) => crate::from_csv::run(target, format, args),
         MailboxCommand::Deleted(args) => deleted::list(target, format, args).await,
         MailboxCommand::Undelete(args) => deleted::undelete(target, format, args).await,
         MailboxCommand::Reuse { address, dry_run } => {

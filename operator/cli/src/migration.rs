@@ -77,6 +77,12 @@ impl LoginArgs {
         Ok(Account { host, port, security, roots, pinned, user, login })
     }
 
+    /// Reads the token again, unless it came from a pipe.
+    pub(super) fn renewal(&self) -> impl Fn() -> Option<Login> + use<> {
+        let file = self.token_file.clone().filter(|file| file.as_os_str() != "-" && file.is_file());
+        move || secret(file.as_ref()?).ok().map(Login::Token)
+    }
+
     fn trusted(&self) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Failure> {
         if let Some(path) = &self.ca_file {
             let pem = std::fs::read(path)

@@ -15,6 +15,23 @@ pub const DATA_DIR: &str = "/var/lib/quorumail";
 /// The environment variable that passes `spec.smtp.relayBounceSender` to a mailnode.
 pub const RELAY_BOUNCE_SENDER: &str = quorumail_config::RELAY_BOUNCE_SENDER;
 
+/// The environment variables with the settings that the configuration file has no keys for.
+pub fn environment(cluster: &quorumail_crds::MailCluster) -> Vec<(&'static str, String)> {
+    use quorumail_config::{
+        TRUSTED_GATEWAYS,
+        sso::{SUBJECT_CLAIM, TOKEN_ADDRESS_CLAIM, TRUST_UNVERIFIED},
+    };
+    let (smtp, sso) = (&cluster.spec.smtp, cluster.spec.sso.as_ref());
+    let all = [
+        (RELAY_BOUNCE_SENDER, smtp.relay_bounce_sender.clone()),
+        (TRUSTED_GATEWAYS, Some(smtp.trusted_gateways.join(",")).filter(|list| !list.is_empty())),
+        (TOKEN_ADDRESS_CLAIM, sso.and_then(|sso| sso.token_address_claim.clone())),
+        (SUBJECT_CLAIM, sso.and_then(|sso| sso.subject_claim.clone())),
+        (TRUST_UNVERIFIED, sso.filter(|sso| sso.trust_unverified_addresses).map(|_| "true".to_owned())),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
 /// The ports of a mailnode, before `portOffset` is added.
 pub mod port {
     use quorumail_config::Port;

@@ -10,6 +10,7 @@ use quorumail_client::ownership::Owner;
 use quorumail_crds::{
     ClusterRef, MailCluster,
     condition::{Observed, kind, reason},
+    legacy::AllowedHosts,
     mailcluster::AllowedDomains,
 };
 
@@ -23,6 +24,7 @@ pub struct Tenancy {
     home: Option<String>,
     allowed: Vec<String>,
     domains: Vec<AllowedDomains>,
+    hosts: Vec<AllowedHosts>,
 }
 
 /// What `spec.allowedDomains` says about a namespace's claim to a domain.
@@ -43,12 +45,13 @@ impl Tenancy {
             home: Some(cluster.namespace().unwrap_or_default()),
             allowed: cluster.spec.allowed_namespaces.clone(),
             domains: cluster.spec.allowed_domains.clone(),
+            hosts: cluster.spec.allowed_hosts.clone(),
         }
     }
 
     /// Everything belongs to one and the same, whatever its namespace: for `quorumail dev`.
     pub fn without_namespaces() -> Self {
-        Self { home: None, allowed: Vec::new(), domains: Vec::new() }
+        Self { home: None, allowed: Vec::new(), domains: Vec::new(), hosts: Vec::new() }
     }
 
     /// Of a MailCluster in `home` that allows no other namespace.
@@ -86,6 +89,20 @@ impl Tenancy {
                 object.meta().namespace.as_deref().unwrap_or_default()
             );
             Observed::no(kind::READY, reason, text)
+        })
+    }
+
+    /// Why an object may not have this server contacted; `None` if it may.
+    pub(crate) fn host_refusal<K: Resource>(&self, object: &K, host: &str, port: u16) -> Option<String> {
+        let namespace = object.meta().namespace.as_deref().unwrap_or_default();
+        let server = format!("{}:{port}", host.to_lowercase());
+        let is_listed =
+            self.hosts.iter().any(|own| own.namespace == namespace && own.hosts.contains(&server));
+        (self.owner(object).is_tenant() && !is_listed).then(|| {
+            format!(
+                "namespace {namespace} may not use {server}; ask the MailCluster's administrator to add it to \
+                 spec.allowedHosts"
+            )
         })
     }
 

@@ -63,7 +63,7 @@ pub fn verify(
         let desired = plan.desired.domains.get_mut(&domain.spec.domain.to_lowercase());
         if let Some(desired) = desired.filter(|desired| is_planned && desired.owner == owner) {
             served.retain(|name| *name == desired.domain || desired.aliases.contains(name));
-            desired.owner = owner.with_unverified(served.clone());
+            desired.owner = desired.owner.clone().with_unverified(served.clone());
         }
         let condition = is_accepted.then(|| condition(&served));
         plan.verifications.insert(uid, Verification { unverified, condition });

@@ -569,8 +569,9 @@ fn prepare(
         };
         let path = dir.join("mailnode.yaml");
         state::write(&path, config.to_yaml().as_bytes())?;
-        let bounce_sender = spec.and_then(|cluster| cluster.spec.smtp.relay_bounce_sender.as_deref());
-        state::write(&dir.join(nodes::BOUNCE_SENDER_FILE), bounce_sender.unwrap_or_default().as_bytes())?;
+        let environment = spec.into_iter().flat_map(quorumail_core::mailnode_config::environment);
+        let environment: String = environment.map(|(name, value)| format!("{name}={value}\n")).collect();
+        state::write(&dir.join(nodes::ENVIRONMENT_FILE), environment.as_bytes())?;
         let log = (!options.logs).then(|| dir.join("mailnode.log"));
         let program = program.to_owned();
         nodes.push(Node { place: *place, program, config: path, log, restart: options.restart });

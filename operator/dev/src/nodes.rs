@@ -17,7 +17,6 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use quorumail_core::mailnode_config::RELAY_BOUNCE_SENDER;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -28,8 +27,8 @@ use tokio::{
 
 use crate::layout::Place;
 
-/// The file beside a node's configuration that holds `spec.smtp.relayBounceSender`, or nothing.
-pub(crate) const BOUNCE_SENDER_FILE: &str = "relay-bounce-sender";
+/// The file beside a node's configuration that holds its environment variables, one on each line.
+pub(crate) const ENVIRONMENT_FILE: &str = "environment";
 /// Pause before a node that ended is started again.
 const RESTART_AFTER: Duration = Duration::from_secs(2);
 /// A node that ends so often before the cluster was ready will not get better by itself.
@@ -95,9 +94,9 @@ impl Node {
             Some(path) => Stdio::from(open_log(path)?),
             None => Stdio::inherit(),
         };
-        let bounce_sender = std::fs::read_to_string(self.config.with_file_name(BOUNCE_SENDER_FILE));
+        let environment = std::fs::read_to_string(self.config.with_file_name(ENVIRONMENT_FILE));
         let child = Command::new(&self.program)
-            .env(RELAY_BOUNCE_SENDER, bounce_sender.unwrap_or_default())
+            .envs(environment.unwrap_or_default().lines().filter_map(|line| line.split_once('=')))
             .arg("--config")
             .arg(&self.config)
             .arg("--exit-with-stdin")

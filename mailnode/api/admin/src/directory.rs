@@ -22,7 +22,7 @@ use quorumail_proto::{
     },
 };
 use quorumail_settings::{
-    filter_policy,
+    filter_policy, legacy_route,
     levels::{hold_back, listed_revision},
 };
 use quorumail_store::{
@@ -44,6 +44,8 @@ struct Planned {
     op: Op,
     /// The settings of a mailbox that go into the extension of its record.
     remainder: MailboxSettings,
+    /// The extension of a domain's record.
+    extension: Vec<u8>,
     /// Names it touches: changes that share one are made one after the other.
     touches: Vec<String>,
     /// Whether it changes domains, on which changes of mailboxes depend.
@@ -88,7 +90,10 @@ async fn make(groups: &Groups, round: Vec<(usize, Planned)>, results: &mut [Opti
     }
 }
 
-async fn make_one(groups: &Groups, Planned { op, mut remainder, .. }: Planned) -> DirectoryResult {
+async fn make_one(
+    groups: &Groups,
+    Planned { op, mut remainder, mut extension, .. }: Planned,
+) -> DirectoryResult {
     let level = groups.consensus.level();
     if matches!(op, Op::RetireList { .. }) && level < RETIRING_LEVEL {
         return not_yet("a mailing list can be deleted", 0);
@@ -97,8 +102,12 @@ async fn make_one(groups: &Groups, Planned { op, mut remainder, .. }: Planned) -
         // Nothing is put, since that would revive the previous holder's mailbox.
         return result(Code::Unavailable, not_yet("a mailbox with a holder is created", 0).message, 0);
     }
-    let (op, lacks) = at_level(op, &mut remainder, level);
-    let made = propose(groups, op, &remainder).await;
+    let (op, mut lacks) = at_level(op, &mut remainder, level);
+    if level < ACCOUNTS_LEVEL && !std::mem::take(&mut extension).is_empty() {
+        lacks = Some("legacyRoute takes effect");
+    }
+    extension.extend(remainder.to_extension());
+    let made = propose(groups, op, &extension, remainder.legal_hold).await;
     match lacks {
         Some(start) if made.code() == Code::Ok => not_yet(start, made.partition),
         _ => made,
@@ -156,19 +165,17 @@ pub(crate) async fn expect(groups: &Groups, seconds: u64) -> Result<(), Status> 
     told.await.map(drop).map_err(failed)
 }
 
-async fn propose(groups: &Groups, op: Op, remainder: &MailboxSettings) -> DirectoryResult {
+async fn propose(groups: &Groups, op: Op, extension: &[u8], legal_hold: bool) -> DirectoryResult {
     let opens: Option<fn(MailboxId) -> Op> = match op {
         Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. } => Some(Op::OpenMailbox),
         Op::PutArchivedList { archive: true, .. } => Some(|id| Op::OpenArchive(ListId(id.0))),
         _ => None,
     };
     let deletes = matches!(op, Op::DeleteDomain(_) | Op::DeleteMailbox { .. } | Op::RetireList { .. });
-    match groups.propose_extended(op, &remainder.to_extension(), TIMEOUT).await {
+    match groups.propose_extended(op, extension, TIMEOUT).await {
         Ok(Applied::Mailbox { id, partition }) => match opens {
             Some(op) => {
-                if remainder.legal_hold
-                    && let Err(error) = crate::retained::place_hold(groups, id, partition).await
-                {
+                if legal_hold && let Err(error) = crate::retained::place_hold(groups, id, partition).await {
                     return result(
                         Code::Unavailable,
                         format!("the legal hold could not be placed: {error}"),
@@ -214,7 +221,7 @@ fn result(code: Code, message: String, partition: u32) -> DirectoryResult {
 }
 
 fn plan(change: DirectoryChange, now: Timestamp, partitions: u32) -> Result<Planned, String> {
-    let remainder = MailboxSettings::default();
+    let (remainder, extension) = (MailboxSettings::default(), Vec::new());
     match change.change.ok_or("the change is empty")? {
         Change::PutDomain(put) => {
             let sts = match put.sts_mode() {
@@ -232,15 +239,22 @@ fn plan(change: DirectoryChange, now: Timestamp, partitions: u32) -> Result<Plan
                 filters: filter_policy::from_proto(put.filters)?,
                 revision: put.revision,
             };
+            let extension = legacy_route::to_extension(put.legacy_route)?;
             let keys = put.dkim_keys.into_iter().map(dkim_key).collect::<Result<Vec<_>, _>>()?;
             let names = std::iter::once(&record.domain).chain(&record.aliases);
             let touches = names.map(|name| name.as_str().to_owned()).collect();
-            Ok(Planned { op: Op::PutSigningDomain { record, keys, sts }, remainder, touches, domains: true })
+            Ok(Planned {
+                op: Op::PutSigningDomain { record, keys, sts },
+                remainder,
+                extension,
+                touches,
+                domains: true,
+            })
         }
         Change::DeleteDomain(delete) => {
             let domain = domain(&delete.domain)?;
             let touches = vec![domain.as_str().to_owned()];
-            Ok(Planned { op: Op::DeleteDomain(domain), remainder, touches, domains: true })
+            Ok(Planned { op: Op::DeleteDomain(domain), remainder, extension, touches, domains: true })
         }
         Change::PutMailbox(put) => {
             let (record, forwarding, remainder) = quorumail_settings::split(put)?;
@@ -249,26 +263,38 @@ fn plan(change: DirectoryChange, now: Timestamp, partitions: u32) -> Result<Plan
                 None => Op::PutMailbox { record, partitions },
                 Some(forwarding) => Op::PutForwardingMailbox { record, partitions, forwarding },
             };
-            Ok(Planned { op, remainder, touches, domains: false })
+            Ok(Planned { op, remainder, extension, touches, domains: false })
         }
         Change::PutList(put) => {
             let archive = put.archive;
             let record = mailing_list(put)?;
             let touches = vec![record.address.key()];
             let op = Op::PutArchivedList { record, partitions, archive };
-            Ok(Planned { op, remainder, touches, domains: false })
+            Ok(Planned { op, remainder, extension, touches, domains: false })
         }
         Change::DeleteList(delete) => {
             let address = address(&delete.address)?;
             let touches = vec![address.key()];
             let purge_at = purge_at(now, delete.keep_seconds);
-            Ok(Planned { op: Op::RetireList { address, purge_at }, remainder, touches, domains: false })
+            Ok(Planned {
+                op: Op::RetireList { address, purge_at },
+                remainder,
+                extension,
+                touches,
+                domains: false,
+            })
         }
         Change::DeleteMailbox(delete) => {
             let address = address(&delete.address)?;
             let touches = vec![address.key()];
             let purge_at = purge_at(now, delete.keep_seconds);
-            Ok(Planned { op: Op::DeleteMailbox { address, purge_at }, remainder, touches, domains: false })
+            Ok(Planned {
+                op: Op::DeleteMailbox { address, purge_at },
+                remainder,
+                extension,
+                touches,
+                domains: false,
+            })
         }
     }
 }
@@ -366,7 +392,14 @@ pub(crate) fn list(directory: &Directory) -> Vec<DirectoryEntry> {
         *counts.entry(mailbox.address.domain()).or_default() += 1;
     }
     let domains = directory.domains().into_iter().map(|record| {
-        let outdated = if filter_policy::was_dropped(&record.revision, &record.filters) { "-" } else { "" };
+        let route = directory.declared_legacy_route(&record.domain).as_deref().map(legacy_route::to_proto);
+        let extension = legacy_route::to_extension(route).unwrap_or_default();
+        let lacks_route = MailboxSettings::lacks_extension(&record.revision, &extension);
+        let outdated = if lacks_route || filter_policy::was_dropped(&record.revision, &record.filters) {
+            "-"
+        } else {
+            ""
+        };
         Entry::Domain(DomainEntry {
             mailboxes: counts.get(&record.domain).copied().unwrap_or(0),
             domain: record.domain.to_string(),

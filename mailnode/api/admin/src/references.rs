@@ -65,7 +65,7 @@ impl References for ReferenceService {
         request: Request<RestoreReferencesRequest>,
     ) -> Result<Response<RestoreReferencesResponse>, Status> {
         self.groups.directory_is_current().await.map_err(unreadable)?;
-        let (directory, RestoreReferencesRequest { founding, ids, lapsed }) =
+        let (directory, RestoreReferencesRequest { founding, ids, lapsed, sign_ons }) =
             (self.groups.directory(), request.into_inner());
         let is_own = directory.founding().is_some_and(|own| founding == own.0.to_be_bytes());
         let operations: Vec<Operation> = if is_own {
@@ -73,7 +73,9 @@ impl References for ReferenceService {
         } else {
             lapsed.iter().filter_map(|reference| lapsing(&directory, reference)).collect()
         };
-        for operation in operations {
+        let bindings: Vec<_> =
+            sign_ons.iter().filter_map(|(address, value)| binding(&directory, address, value)).collect();
+        for operation in operations.into_iter().chain(bindings) {
             let id = groups::random_command();
             self.groups.execute(DIRECTORY, id, operation, Bytes::new(), TIMEOUT).await.map_err(failed)?;
         }
@@ -103,6 +105,11 @@ fn rebinding(directory: &Directory, address: &str, previous: MailboxId) -> Optio
     let has_predecessor =
         record.id != previous && directory.vacated_at(&record.address, &record.address).is_some();
     has_predecessor.then_some(Operation::RestoreReferences { mailbox: record.id, previous })
+}
+
+fn binding(directory: &Directory, address: &str, binding: &[u8]) -> Option<Operation> {
+    let (mailbox, binding) = (directory.login(&address.parse().ok()?)?.id, binding.try_into().ok()?);
+    directory.sign_on(mailbox).is_none().then_some(Operation::BindSignOn { mailbox, binding })
 }
 
 /// `None` if this cluster does not have the mailbox or list.

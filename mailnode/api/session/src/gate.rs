@@ -12,7 +12,7 @@ use quorumail_access::{
     security,
 };
 use quorumail_message::Address;
-use quorumail_store::{BrowserSession, MailboxId, SecretHash, SecurityChange, TAGGED_LEVEL};
+use quorumail_store::{BrowserSession, MailboxId, SecretHash, SecurityChange, TAGGED_LEVEL, Timestamp};
 
 use crate::{
     Denied, User, client_address,
@@ -94,10 +94,20 @@ impl Gate {
         credential: &Credential,
         method: Method,
     ) -> Result<HeaderValue, Denied> {
+        self.start_session_at(request, credential, method, groups::now()).await
+    }
+
+    async fn start_session_at(
+        &self,
+        request: &Parts,
+        credential: &Credential,
+        method: Method,
+        created: Timestamp,
+    ) -> Result<HeaderValue, Denied> {
         let (token, now) = (Token::generate(credential.record.id), groups::now());
         let session = BrowserSession {
             hash: token.hash(),
-            created: now,
+            created,
             last_used: now,
             persistent: method == Method::Password { persistent: true },
             single_sign_on: method == Method::SingleSignOn,
@@ -122,10 +132,20 @@ impl Gate {
         request: &Parts,
         name: &Address,
     ) -> Result<HeaderValue, Denied> {
+        self.start_vouched_session_at(request, name, groups::now()).await
+    }
+
+    /// As [`Self::start_vouched_session`], for a session that counts as `created` at that time.
+    pub async fn start_vouched_session_at(
+        &self,
+        request: &Parts,
+        name: &Address,
+        created: Timestamp,
+    ) -> Result<HeaderValue, Denied> {
         self.require_level()?;
         let login = self.auth.vouched_login(Service::Web, name, client_address(request)).await;
         let login = login.map_err(|failure| Denied::of(failure, Denied::Forbidden))?;
-        self.start_session(request, &login.credential, Method::SingleSignOn).await
+        self.start_session_at(request, &login.credential, Method::SingleSignOn, created).await
     }
 
     /// The user's browser sessions, most recently used first.

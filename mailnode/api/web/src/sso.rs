@@ -25,6 +25,9 @@ use crate::{
 const CALLBACK_PATH: &str = "/account/sso/callback";
 /// Holds `SECRET.NEXT`: the flow's secret, and the page to return to in base64.
 const COOKIE: Cookie = Cookie::lax("__Host-quorumail-sso");
+/// A session dates from the user's authentication at the provider, so that an old one is no recent sign-in. This is
+/// enough for that, and hardly shortens the session.
+const MAX_BACKDATING_MILLIS: i64 = 15 * 60 * 1000;
 /// Browsers drop cookies over 4 KiB.
 const MAX_NEXT: usize = 2048;
 
@@ -100,12 +103,12 @@ async fn finish(State(portal): State<Arc<Portal>>, request: Parts) -> Response {
 
 async fn start_session(portal: &Portal, request: &Parts, secret: &str, next: &str) -> Response {
     let (uri, query) = (redirect_uri(portal, request), request.uri.query().unwrap_or_default());
-    let address = match portal
+    let (address, authenticated) = match portal
         .auth
-        .finish_sign_on(Service::Web, &uri, secret, query, client_address(request))
+        .finish_timed_sign_on(Service::Web, &uri, secret, query, client_address(request))
         .await
     {
-        Ok(address) => address,
+        Ok(found) => found,
         Err(Failure::Denied) => {
             let text = "The sign-in was cancelled or could not be verified. If this happens again, ask your administrator.";
             return failed(StatusCode::FORBIDDEN, text, next);
@@ -116,7 +119,9 @@ async fn start_session(portal: &Portal, request: &Parts, secret: &str, next: &st
         }
         Err(Failure::Unavailable) => return unavailable(next),
     };
-    match portal.gate.start_vouched_session(request, &address).await {
+    let now = quorumail_access::groups::now();
+    let created = authenticated.clamp(now.plus_millis(-MAX_BACKDATING_MILLIS), now);
+    match portal.gate.start_vouched_session_at(request, &address, created).await {
         Ok(cookie) => ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response(),
         Err(Denied::Forbidden) => {
             let text = format!("{address} has no mailbox here that may sign in. Ask your administrator.");

@@ -6,6 +6,12 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 /// The provider's name on login pages, unless the configuration has one.
 pub const DEFAULT_DISPLAY_NAME: &str = "single sign-on";
+/// The environment variable with the claim that holds the address in bearer tokens.
+pub const TOKEN_ADDRESS_CLAIM: &str = "QUORUMAIL_SSO_TOKEN_ADDRESS_CLAIM";
+/// The environment variable with the claim that holds a user's id.
+pub const SUBJECT_CLAIM: &str = "QUORUMAIL_SSO_SUBJECT_CLAIM";
+/// The environment variable that is `true` if `email_verified` is ignored.
+pub const TRUST_UNVERIFIED: &str = "QUORUMAIL_SSO_TRUST_UNVERIFIED";
 
 /// The provider, and this cluster's registration with it.
 #[derive(Debug, Clone, Deserialize)]

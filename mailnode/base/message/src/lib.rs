@@ -15,6 +15,7 @@ pub mod parameters;
 pub mod percent;
 pub mod received;
 pub mod status;
+pub mod transcode;
 pub mod transfer;
 
 pub use address::{Address, AddressError, Domain};

@@ -15,6 +15,8 @@ pub(crate) struct Metadata {
     pub(crate) client: reqwest::Client,
     pub(crate) authorization_endpoint: Url,
     pub(crate) token_endpoint: Url,
+    pub(crate) userinfo_endpoint: Option<Url>,
+    pub(crate) supports_auth_time: bool,
     /// Whether the client's secret goes into the form, because the provider does not take HTTP Basic.
     pub(crate) posts_secret: bool,
     pub(crate) keys: Vec<Key>,
@@ -33,6 +35,8 @@ struct Document {
     authorization_endpoint: String,
     token_endpoint: String,
     jwks_uri: String,
+    userinfo_endpoint: Option<String>,
+    claims_supported: Option<Vec<String>>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
@@ -118,5 +122,13 @@ pub(crate) async fn fetch(settings: &Settings) -> Result<Metadata, String> {
     let methods = document.token_endpoint_auth_methods_supported.unwrap_or_default();
     let supports = |name: &str| methods.iter().any(|method| method == name);
     let posts_secret = supports("client_secret_post") && !supports("client_secret_basic");
-    Ok(Metadata { client, authorization_endpoint, token_endpoint, posts_secret, keys })
+    Ok(Metadata {
+        client,
+        authorization_endpoint,
+        token_endpoint,
+        posts_secret,
+        keys,
+        userinfo_endpoint: document.userinfo_endpoint.and_then(|url| endpoint(&url, is_local).ok()),
+        supports_auth_time: document.claims_supported.iter().flatten().any(|claim| claim == "auth_time"),
+    })
 }

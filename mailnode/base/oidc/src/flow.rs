@@ -11,12 +11,14 @@ use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use url::form_urlencoded;
 
-use crate::{Error, Provider, http};
+use crate::{Error, Identity, Provider, http, token::Claims};
 
 /// How long the browser should keep the secret of a flow.
 pub const FLOW_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// `profile` is needed for claims such as `preferred_username`.
 const SCOPE: &str = "openid email profile";
+/// Core 3.1.2.1: with `max_age`, the ID token must have `auth_time`. Some providers mishandle an age of zero.
+const REAUTHENTICATE: [(&str, &str); 2] = [("prompt", "login"), ("max_age", "60")];
 /// Characters of the provider's error code that are logged.
 const MAX_ERROR_CODE: usize = 64;
 
@@ -31,6 +33,7 @@ pub struct Started {
 #[derive(Default, Deserialize)]
 struct TokenResponse {
     id_token: Option<String>,
+    access_token: Option<String>,
     error: Option<String>,
 }
 
@@ -62,12 +65,17 @@ impl Provider {
             .append_pair("nonce", &derive("nonce", &secret))
             .append_pair("code_challenge", &sha256(&derive("verifier", &secret)))
             .append_pair("code_challenge_method", "S256")
-            .extend_pairs(reauthenticate.then_some(("prompt", "login")));
+            .extend_pairs(reauthenticate.then_some(REAUTHENTICATE).into_iter().flatten());
         Ok(Started { url: url.into(), secret })
     }
 
     /// Returns the user's address. `query` is the query string with which the browser returned to `redirect_uri`.
     pub async fn finish(&self, redirect_uri: &str, secret: &str, query: &str) -> Result<String, Error> {
+        Ok(self.identify(redirect_uri, secret, query).await?.address)
+    }
+
+    /// As [`Self::finish`], with all that is known of the user.
+    pub async fn identify(&self, redirect_uri: &str, secret: &str, query: &str) -> Result<Identity, Error> {
         let parameters: HashMap<String, String> =
             form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         if secret.is_empty() || parameters.get("state") != Some(&derive("state", secret)) {
@@ -81,12 +89,45 @@ impl Provider {
             let error = error_code(parameters.get("error").map_or("", String::as_str));
             return Err(Error::Refused(format!("the provider returned the error {error:?}")));
         };
-        let token = self.redeem(code, redirect_uri, &derive("verifier", secret)).await?;
-        self.verify_id_token(&token, &derive("nonce", secret)).await
+        let (id_token, access_token) = self.redeem(code, redirect_uri, &derive("verifier", secret)).await?;
+        let mut claims = self.verify_id_token(&id_token, &derive("nonce", secret)).await?;
+        if self.cache.get().await?.supports_auth_time {
+            // The browser can remove `max_age` from the request, so a missing time proves nothing.
+            claims.entry("auth_time").or_insert(0.into());
+        }
+        let address_claim = &self.settings.address_claim;
+        if let Some(token) = access_token.filter(|_| !claims.contains_key(address_claim)) {
+            self.add_user_info(&token, &mut claims).await?;
+        }
+        self.identity(&claims, address_claim)
     }
 
-    /// Exchanges the code for an ID token (Core 3.1.3).
-    async fn redeem(&self, code: &str, redirect_uri: &str, verifier: &str) -> Result<String, Error> {
+    /// Core 5.4: a provider may return the claims of a scope only from its UserInfo endpoint.
+    async fn add_user_info(&self, access_token: &str, claims: &mut Claims) -> Result<(), Error> {
+        let metadata = self.cache.get().await?;
+        let Some(url) = metadata.userinfo_endpoint.clone() else { return Ok(()) };
+        let request = metadata.client.get(url).bearer_auth(access_token);
+        let (status, body) = http::send(request).await.map_err(Error::Unavailable)?;
+        let (StatusCode::OK, Ok(info)) = (status, serde_json::from_slice::<Claims>(&body)) else {
+            return Err(Error::Unavailable(format!(
+                "the UserInfo endpoint returned {status} and no plain JSON"
+            )));
+        };
+        // Core 5.3.2.
+        if info.get("sub").is_none_or(|subject| claims.get("sub") != Some(subject)) {
+            return Err(Error::refused("the UserInfo response is about another user"));
+        }
+        claims.extend(info.into_iter().filter(|(name, _)| name != "auth_time"));
+        Ok(())
+    }
+
+    /// Exchanges the code for an ID token and an access token (Core 3.1.3).
+    async fn redeem(
+        &self,
+        code: &str,
+        redirect_uri: &str,
+        verifier: &str,
+    ) -> Result<(String, Option<String>), Error> {
         let (metadata, secret) = (self.cache.get().await?, self.client_secret().await?);
         let client_id = self.settings.client_id.as_str();
         let mut request = metadata.client.post(metadata.token_endpoint.clone());
@@ -111,9 +152,10 @@ impl Provider {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
         let (status, body) = http::send(request).await.map_err(Error::Unavailable)?;
-        let TokenResponse { id_token, error } = serde_json::from_slice(&body).unwrap_or_default();
+        let TokenResponse { id_token, access_token, error } =
+            serde_json::from_slice(&body).unwrap_or_default();
         match (id_token, error_code(&error.unwrap_or_default())) {
-            (Some(token), _) if status == StatusCode::OK => Ok(token),
+            (Some(token), _) if status == StatusCode::OK => Ok((token, access_token)),
             (_, error) if error == "invalid_grant" => {
                 Err(Error::refused("the code is wrong, used or expired"))
             }

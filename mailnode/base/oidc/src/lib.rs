@@ -9,6 +9,7 @@ mod crypto;
 mod discovery;
 mod flow;
 mod http;
+mod identity;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -16,6 +17,7 @@ mod token;
 use std::{path::PathBuf, sync::Arc};
 
 pub use crate::flow::{FLOW_LIFETIME, Started};
+pub use crate::identity::{ClaimRules, Identity};
 pub use crate::token::MAX_TOKEN;
 
 /// The provider, and our registration with it.
@@ -57,6 +59,7 @@ impl Error {
 /// An OpenID Connect provider. Its configuration and keys are fetched on first use.
 pub struct Provider {
     settings: Arc<Settings>,
+    rules: ClaimRules,
     discovery_url: String,
     cache: Arc<cache::Cache>,
 }
@@ -67,11 +70,22 @@ impl Provider {
         Self::with_timing(settings, cache::Timing::default())
     }
 
+    /// Reads tokens by these rules.
+    #[must_use]
+    pub fn with_rules(self, rules: ClaimRules) -> Self {
+        Self { rules, ..self }
+    }
+
     fn with_timing(settings: Settings, timing: cache::Timing) -> Self {
         crypto::install();
         let settings = Arc::new(settings);
         let cache = Arc::new(cache::Cache::new(Arc::clone(&settings), timing));
-        Self { discovery_url: discovery::url(&settings.issuer), settings, cache }
+        Self {
+            discovery_url: discovery::url(&settings.issuer),
+            settings,
+            cache,
+            rules: ClaimRules::default(),
+        }
     }
 
     /// The provider's name on login pages.

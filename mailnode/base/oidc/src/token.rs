@@ -3,7 +3,7 @@
 use jsonwebtoken::{AlgorithmFamily, Validation, errors::ErrorKind};
 use serde_json::{Map, Value};
 
-use crate::{Error, Provider};
+use crate::{Error, Identity, Provider};
 
 /// Longest token, in bytes. Tokens that list many groups reach about 8 KiB.
 pub const MAX_TOKEN: usize = 16 * 1024;
@@ -12,20 +12,26 @@ const CLOCK_SKEW: u64 = 60;
 /// Keys that are tried for a token that does not name one.
 const MAX_CANDIDATES: usize = 4;
 
-type Claims = Map<String, Value>;
+pub(crate) type Claims = Map<String, Value>;
 
 impl Provider {
     /// The address in a valid bearer token.
     pub async fn verify_bearer(&self, token: &str) -> Result<String, Error> {
+        Ok(self.bearer(token).await?.address)
+    }
+
+    /// The user of a valid bearer token.
+    pub async fn bearer(&self, token: &str) -> Result<Identity, Error> {
         let audiences = match self.settings.audiences.as_slice() {
             [] => std::slice::from_ref(&self.settings.client_id),
             audiences => audiences,
         };
-        self.address(&self.claims(token, audiences).await?)
+        let claim = self.rules.token_address_claim.as_ref().unwrap_or(&self.settings.address_claim);
+        self.identity(&self.claims(token, audiences).await?, claim)
     }
 
-    /// The address in a valid ID token of the flow with this nonce.
-    pub(crate) async fn verify_id_token(&self, token: &str, nonce: &str) -> Result<String, Error> {
+    /// The claims of a valid ID token of the flow with this nonce.
+    pub(crate) async fn verify_id_token(&self, token: &str, nonce: &str) -> Result<Claims, Error> {
         let client = &self.settings.client_id;
         let claims = self.claims(token, std::slice::from_ref(client)).await?;
         if claims.get("azp").is_some_and(|party| party.as_str() != Some(client.as_str())) {
@@ -34,7 +40,7 @@ impl Provider {
         if claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
             return Err(Error::refused("the token belongs to another sign-in: its nonce differs"));
         }
-        self.address(&claims)
+        Ok(claims)
     }
 
     async fn claims(&self, token: &str, audiences: &[String]) -> Result<Claims, Error> {
@@ -63,20 +69,6 @@ impl Provider {
             }
         }
         Err(Error::refused("the token is not signed with a key of the provider"))
-    }
-
-    fn address(&self, claims: &Claims) -> Result<String, Error> {
-        // Some providers send booleans as strings.
-        if claims.get("email_verified").is_some_and(|verified| *verified == false || *verified == "false") {
-            return Err(Error::refused(
-                "the provider has not verified the address (email_verified is false)",
-            ));
-        }
-        let name = &self.settings.address_claim;
-        let address = claims.get(name).and_then(Value::as_str);
-        address
-            .map(ToOwned::to_owned)
-            .ok_or_else(|| Error::Refused(format!("the token has no claim {name:?}")))
     }
 }
 

@@ -32,3 +32,16 @@ impl MailboxSettings {
         fingerprint.contains(EXTENSION_MARK) && !fingerprint.contains(&Self::extension_mark(stored))
     }
 }
+
+/// A domain has an extension as a mailbox has, with the same mark.
+impl crate::admin::Domain {
+    /// Encodes the fields that are set; empty if none is.
+    pub fn to_extension(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    /// Reads what [`Self::to_extension`] wrote.
+    pub fn from_extension(extension: &[u8]) -> Self {
+        Self::decode(extension).unwrap_or_default()
+    }
+}

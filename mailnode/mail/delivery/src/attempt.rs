@@ -34,6 +34,8 @@ pub(crate) struct Context {
     pub(crate) queue: Arc<dyn Queue>,
     pub(crate) resolver: Arc<dyn Resolver>,
     pub(crate) transport: Arc<dyn Transport>,
+    /// For legacy servers. Unlike `transport`, it has none of the relay's settings.
+    pub(crate) legacy_transport: Arc<dyn Transport>,
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) destinations: Destinations,
     /// The age at which the sender of an undelivered message is warned.
@@ -132,6 +134,12 @@ impl Context {
         let is_wanted = |recipient: &&QueueRecipient| recipient.class == class && is_due(recipient, now);
         for recipient in entry.recipients.iter().filter(is_wanted) {
             let mut recipient = recipient.clone();
+            if class == QueueClass::Remote
+                && let Some(route) = self.queue.legacy_route(&recipient.address)
+            {
+                groups.entry(Destination::Legacy(route)).or_default().push(recipient);
+                continue;
+            }
             // The domain may have become ours since the message was queued.
             if self.queue.is_local(&recipient.address) {
                 recipient.class = QueueClass::Local;
@@ -192,6 +200,10 @@ impl Context {
         body: &Bytes,
     ) -> Outcomes {
         let one = |recipient: QueueRecipient| async move {
+            if self.queue.legacy_route(&recipient.address).is_some() {
+                let outcome = Outcome::Unknown("rerouted to the legacy server".to_owned());
+                return (QueueRecipient { class: QueueClass::Remote, ..recipient }, outcome);
+            }
             let command = ids::deliver(entry.id, &recipient.address, recipient.attempts);
             let delivery = self.queue.deliver_local(entry, &recipient, body.clone(), command);
             let outcome = match timeout(LOCAL_TIMEOUT, delivery).await {

@@ -20,6 +20,7 @@ mod diagnosis;
 mod dnssec;
 mod expiring;
 mod ids;
+pub mod legacy;
 mod mail_log;
 mod mta_sts;
 mod outbound;

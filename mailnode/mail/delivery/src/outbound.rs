@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorumail_model::QueueRecipient;
+use bytes::Bytes;
+use quorumail_message::headers;
+use quorumail_model::{QueueEntry, QueueRecipient};
 use quorumail_screening::assessment::without_assessment;
 use quorumail_smtp_client::TlsProblem;
 use tokio::time::timeout;
@@ -14,6 +16,7 @@ use crate::{
     attempt::{Context, Outcomes, Picked, retain_due},
     destination::{Destination, Slot},
     diagnosis::{Diagnosis, starts_with_reply, with_earlier_reply},
+    legacy,
     pace::Signal,
     policies::DomainPolicy,
     route::{self, RouteFailure},
@@ -28,7 +31,7 @@ const TLS_STATUSES: [&str; 4] = ["4.7.5", "4.7.10", "5.7.10", NO_REQUIRETLS];
 
 /// How the hosts of a destination are connected to.
 enum Via<'a> {
-    Relay(&'a Relay, &'a dyn Transport),
+    Relay(Relay, &'a dyn Transport),
     Mx(DomainPolicy<'a>),
 }
 
@@ -174,10 +177,14 @@ impl Outbound<'_> {
         else {
             return Ok(Ok(Vec::new()));
         };
-        // The field is above our signatures, and none of them covers it.
-        let body = without_assessment(&body);
+        let Some(body) = self.outgoing(&entry, recipients, &body) else {
+            // Temporary, because a cut-over that has reached only the other side causes this too.
+            let text = "4.4.6 the legacy server keeps returning the message; set delivery to Local, or correct its routing";
+            return Ok(Err(Outcome::Deferred(Reason::own(text))));
+        };
         let is_relay = matches!(self.destination, Destination::Relay | Destination::DomainRelay(_));
         let substitute = self.context.relay_bounce_sender.as_ref().filter(|_| is_relay);
+        let is_relay = is_relay || matches!(self.destination, Destination::Legacy(_));
         let envelope = RemoteEnvelope {
             reverse_path: entry.reverse_path.or_else(|| substitute.cloned()),
             recipients: recipients.iter().map(|recipient| recipient.address.clone()).collect(),
@@ -194,6 +201,21 @@ impl Outbound<'_> {
         let missing = Reason::own("4.4.2 no reply from the remote host for this recipient");
         outcomes.resize(recipients.len(), Outcome::Deferred(missing));
         Ok(Ok(outcomes))
+    }
+
+    /// The message as it is sent; `None` if it is in a loop with a legacy server.
+    fn outgoing(&self, entry: &QueueEntry, recipients: &[QueueRecipient], queued: &Bytes) -> Option<Bytes> {
+        let Context { config, queue, .. } = self.context;
+        // The field is above our signatures, and none of them covers it.
+        let body = without_assessment(queued);
+        if !matches!(self.destination, Destination::Legacy(_)) {
+            return Some(body);
+        }
+        let mut fields = legacy::hop_field(&config.hostname);
+        if recipients.iter().all(|recipient| queue.is_spam(entry, &recipient.address, queued)) {
+            fields.push_str("X-Spam-Flag: YES\r\n");
+        }
+        (!legacy::loops(&body, &config.hostname)).then(|| headers::prepend(&fields, &body))
     }
 
     fn signal(&self, signal: Signal, host: &Host, recipients: &[QueueRecipient]) {
@@ -244,11 +266,12 @@ impl Outbound<'_> {
                 let policy = policies.of(domain, requirement, has_dane, is_secure, resolver).await;
                 return Ok((hosts, Via::Mx(policy)));
             }
-            (Destination::DomainRelay(index), _) => (&relays[*index].relay, &relays[*index].transport),
-            (_, Some(relay)) => (relay, transport),
+            (Destination::DomainRelay(index), _) => (relays[*index].relay.clone(), &relays[*index].transport),
+            (Destination::Legacy(route), _) => (legacy::relay(route), &self.context.legacy_transport),
+            (_, Some(relay)) => (relay.clone(), transport),
             (_, None) => return Err(RouteFailure::Temporary("4.3.5 no relay host is configured".into())),
         };
-        Ok((route::to_relay(relay, resolver).await?, Via::Relay(relay, &**transport)))
+        Ok((route::to_relay(&relay, resolver).await?, Via::Relay(relay, &**transport)))
     }
 
     fn route_outcome(&self, failure: RouteFailure) -> Outcome {

@@ -5,7 +5,9 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_message::{Address, EnhancedStatus};
-use quorumail_model::{CommandId, PartitionId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp};
+use quorumail_model::{
+    CommandId, LegacyRoute, PartitionId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp,
+};
 use tokio::sync::{Notify, watch};
 
 use crate::Receiver;
@@ -158,6 +160,16 @@ pub trait Queue: Send + Sync + 'static {
 
     /// Whether the address is in a domain of this cluster.
     fn is_local(&self, address: &Address) -> bool;
+
+    /// The legacy server that gets the mail for this address, although it is local.
+    fn legacy_route(&self, _address: &Address) -> Option<Arc<LegacyRoute>> {
+        None
+    }
+
+    /// Whether a message is marked as spam when it goes to the legacy server of this recipient.
+    fn is_spam(&self, _entry: &QueueEntry, _recipient: &Address, _message: &[u8]) -> bool {
+        false
+    }
 
     /// Whether a DSN about `entry` is delivered locally to its `sender`.
     fn is_local_sender(&self, _entry: &QueueEntry, sender: &Address) -> bool {

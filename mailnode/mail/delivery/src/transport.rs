@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorumail_message::{Domain, MailParameters};
+use quorumail_message::{Address, Domain, MailParameters};
 use quorumail_smtp_client::{
     self as client, Answer, Connection, Options, Outcome, Outgoing, Security, Target, Timeouts, TlsMode,
 };
@@ -44,6 +44,19 @@ impl SmtpTransport {
     /// Whether every connection starts with a TLS handshake (RFC 8314 3.3), as a relay on port 465 expects.
     pub fn with_implicit_tls(self, implicit_tls: bool) -> Self {
         Self { implicit_tls, pool: Pool::default(), ..self }
+    }
+
+    /// The host's reply to RCPT, on a connection of its own.
+    pub(crate) async fn verify(
+        &self,
+        host: &Host,
+        tls: Tls,
+        recipient: &Address,
+    ) -> Result<Outcome, ConnectFailure> {
+        let key =
+            Key { host: host.name.clone(), port: host.addr.port(), tls, credentials: None, security: None };
+        let target = Target { host: host.name.clone(), address: host.addr };
+        self.open(&target, &key, &|_| {}).await?.connection.verify(recipient).await.map_err(connect_failure)
     }
 
     async fn session<'a>(

@@ -61,6 +61,7 @@ impl Worker {
             config,
             queue,
             resolver,
+            legacy_transport: Arc::clone(&transport),
             transport,
             observer,
             destinations,
@@ -115,6 +116,12 @@ impl Worker {
     /// Sends the mail for some domains through these relays.
     pub fn with_domain_relays(mut self, relays: Vec<DomainRelay>) -> Self {
         self.context_mut().relays = relays;
+        self
+    }
+
+    /// Reaches legacy servers with this transport instead of the general one.
+    pub fn with_legacy_transport(mut self, transport: Arc<dyn Transport>) -> Self {
+        self.context_mut().legacy_transport = transport;
         self
     }
 

@@ -30,7 +30,7 @@ use quorumail_store::{
 use crate::{
     Accepted, Envelope, Origin, Pipeline, Rejection,
     filtering::Disposition,
-    forgery, forwarding,
+    forgery, forwarding, gateways,
     local::{self, Delivered, LocalDelivery},
     mail_log::{self, Arrival},
     parameters::{proves_reverse_path, wants_success_report},
@@ -100,7 +100,7 @@ impl Pipeline {
         if envelope.origin == Origin::Submission {
             body = self.with_a_labels(&envelope, &parameters, headers::without_bcc(&body));
         }
-        if headers::loops(&body) {
+        if headers::loops(&body) || self.is_unclaimed(&envelope, &body) {
             // RFC 5321 6.3.
             return Err(reject(554, "5.4.6", "routing loop detected"));
         }
@@ -111,8 +111,16 @@ impl Pipeline {
             send_as::check_from(&self.groups.directory(), user, &body)?;
         }
         let mut assessment = Assessment::default();
-        let check = self.check(&envelope, &body, arrival, &mut assessment, &mut parameters);
-        let (checked, client_name) = tokio::join!(check, self.client_name(&envelope));
+        let is_gateway = envelope.user.is_none() && self.limits.is_gateway(envelope.remote);
+        let original =
+            is_gateway.then(|| gateways::original_client(&body, |hop| self.limits.is_gateway(hop)));
+        let gateway = original.flatten().map(|client| envelope.replace_client(client));
+        // The gateway has accepted the message, and would bounce it to a sender who may be forged.
+        let is_mailbox =
+            |to: &Address| matches!(self.groups.directory().resolve_from(to, None), Resolution::Mailbox(_));
+        let must_keep = is_gateway && envelope.recipients.iter().all(is_mailbox);
+        let check = self.check(&envelope, &body, arrival, &mut assessment, &mut parameters, must_keep);
+        let (checked, mut client_name) = tokio::join!(check, self.client_name(&envelope));
         let (results, dmarc_failed) = checked?;
         if self.filter(id, &mut envelope, client_name.as_deref(), &mut body, &mut assessment).await?
             == Disposition::Discard
@@ -121,9 +129,13 @@ impl Pipeline {
         }
         let assessment = self.assess(id, &envelope, &mut body, assessment).await?;
         let assessed = Assessed::new(assessment, envelope.reverse_path.as_ref(), &body);
-        let results = results + &self.admit(&envelope, &assessed)?;
+        let results = results + &self.admit(&envelope, &assessed, must_keep)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);
         let report = self.report_candidate(id, &envelope, dmarc_failed, &body);
+        if let Some(gateway) = gateway {
+            envelope.replace_client(gateway);
+            client_name = self.client_name(&envelope).await;
+        }
         let request = AcceptRequest { id, handling, envelope, parameters, body, client_name };
         let accepted = self.store(request, results, dmarc_failed).await?;
         if let Some(report) = report {
@@ -185,7 +197,7 @@ impl Pipeline {
     }
 
     /// Checks mail from another system. Returns the header fields with the results (empty without a check), and
-    /// whether DMARC speaks against its author.
+    /// whether DMARC speaks against its author. With `must_keep`, a policy of `reject` acts as `quarantine`.
     async fn check(
         &self,
         envelope: &Envelope,
@@ -193,6 +205,7 @@ impl Pipeline {
         arrival: &mut Arrival,
         assessment: &mut Assessment,
         parameters: &mut MailParameters,
+        must_keep: bool,
     ) -> Result<(String, bool), Rejection> {
         if let Some(user) = &envelope.user {
             let fields = self.check_submitted(envelope, user, body)?;
@@ -215,14 +228,16 @@ impl Pipeline {
         if let Some(collector) = &self.reports.collector {
             collector.checked(envelope, body, &verdict, checks.enforce_dmarc);
         }
-        let refusal = forgery::refusal(&verdict, body).filter(|_| checks.enforce_dmarc);
+        let refusal = forgery::refusal(&verdict, body)
+            .filter(|_| checks.enforce_dmarc && (!must_keep || verdict.is_to_be_deferred()));
         self.metrics.checked(&verdict, refusal.is_some() && verdict.is_to_be_refused(), begun.elapsed());
         if let Some(refusal) = refusal {
             return Err(refusal);
         }
         parameters.verified_sender = proves_reverse_path(&verdict, envelope.reverse_path.as_ref());
         assessment.author_authenticated = forgery::proves_author(&verdict, body);
-        assessment.dmarc_quarantine = checks.enforce_dmarc && forgery::asks_for_quarantine(&verdict);
+        assessment.dmarc_quarantine =
+            checks.enforce_dmarc && (forgery::asks_for_quarantine(&verdict) || verdict.is_to_be_refused());
         let mut fields = verdict.to_header(self.hostname.as_str());
         if let Some(reason) =
             forgery::suspicion(&self.groups.directory(), &envelope.recipients, &verdict, body)

@@ -1,5 +1,7 @@
 //! Checks of the sender and the recipients, before the message is transferred.
 
+use std::net::IpAddr;
+
 use quorumail_access::groups;
 use quorumail_message::Address;
 use quorumail_store::{Directory, MailboxRecord, Resolution};
@@ -46,6 +48,16 @@ impl Pipeline {
         recipient: &Address,
         user: Option<&Address>,
     ) -> Result<(), Rejection> {
+        self.check_recipient_from(recipient, user, None).await
+    }
+
+    /// `client` is the address of another mail system.
+    pub(crate) async fn check_recipient_from(
+        &self,
+        recipient: &Address,
+        user: Option<&Address>,
+        client: Option<IpAddr>,
+    ) -> Result<(), Rejection> {
         let look = || {
             let directory = self.groups.directory();
             let postmaster = self.postmaster(&directory, recipient);
@@ -68,6 +80,14 @@ impl Pipeline {
                 unavailable()
             })?;
             found = look();
+        }
+        if !found.1
+            && let Some(route) = self.groups.directory().legacy_route(recipient)
+            && !self.is_legacy_server(&route, client).await
+        {
+            return self
+                .verify_legacy(&route, recipient, user.is_some() || found.0 != Resolution::NoSuchUser)
+                .await;
         }
         match found {
             (Resolution::NotLocal, _) if user.is_some() => Ok(()),

@@ -13,11 +13,17 @@ use crate::{Envelope, Pipeline, Rejection, rejection::reject, verdicts::Assessed
 
 impl Pipeline {
     /// Refuses the message, or returns its assessment as a header field, which is empty if no verdict can depend on it.
-    pub(crate) fn admit(&self, envelope: &Envelope, message: &Assessed<'_>) -> Result<String, Rejection> {
+    /// With `must_keep`, all recipients are mailboxes, and their quarantine takes what they would reject.
+    pub(crate) fn admit(
+        &self,
+        envelope: &Envelope,
+        message: &Assessed<'_>,
+        must_keep: bool,
+    ) -> Result<String, Rejection> {
         let directory = &self.groups.directory();
         let (verdicts, assessment) = (&self.verdicts, &message.assessment);
         let for_cluster = verdicts.for_cluster(message);
-        let (mut decisions, mut has_lists, mut may_allow) = (Vec::new(), false, false);
+        let (mut decisions, mut lacks_quarantine, mut may_allow) = (Vec::new(), false, false);
         for recipient in &envelope.recipients {
             let postmaster = self.postmaster(directory, recipient);
             let recipient = postmaster.as_ref().unwrap_or(recipient);
@@ -32,13 +38,18 @@ impl Pipeline {
                         || (assessment.external && directory.forwarding(mailbox.id).is_some());
                     verdicts.for_mailbox(directory, &mailbox, message)
                 }
-                Resolution::List(list, _) => {
-                    let decision = verdicts.for_domain(directory, list.address.domain(), message);
-                    has_lists = true;
+                Resolution::NoSuchUser | Resolution::NotLocal
+                    if directory.legacy_route(recipient).is_none() =>
+                {
+                    for_cluster.clone()
+                }
+                // A list, or a legacy server.
+                _ => {
+                    let decision = verdicts.for_domain(directory, recipient.domain(), message);
+                    lacks_quarantine = true;
                     may_allow |= decision.cause == Cause::Allowed;
                     decision
                 }
-                Resolution::NoSuchUser | Resolution::NotLocal => for_cluster.clone(),
             });
         }
         let is_submitted = envelope.user.is_some();
@@ -51,10 +62,10 @@ impl Pipeline {
             // Nothing holds mail for remote recipients. The own settings of one recipient do not stop it for the others.
             decisions.iter().find(refuses).filter(|_| refuses(&&for_cluster))
         } else {
-            // A list has no quarantine, and a moderator must not be able to distribute malware.
-            Some(&for_cluster).filter(|decision| has_lists && decision.cause.is_dangerous())
+            // Neither a legacy server nor the moderator of a list must get malware.
+            Some(&for_cluster).filter(|decision| lacks_quarantine && decision.cause.is_dangerous())
         };
-        if let Some(decision) = refusal {
+        if let Some(decision) = refusal.filter(|_| !must_keep) {
             verdicts.metrics.count(Verdict::Reject, decision.cause, decisions.len());
             return Err(rejection(decision));
         }

@@ -39,6 +39,11 @@ pub struct Envelope {
 }
 
 impl Envelope {
+    /// Sets the client's address and HELO name, and returns the previous ones.
+    pub(crate) fn replace_client(&mut self, (remote, helo): (IpAddr, String)) -> (IpAddr, String) {
+        (std::mem::replace(&mut self.remote, remote), std::mem::replace(&mut self.helo, helo))
+    }
+
     /// The Received field for this client, without a recipient (RFC 5321 4.4).
     pub(crate) fn received<'a>(&'a self, by: &'a Domain, id: &'a str, at_millis: i64) -> Received<'a> {
         Received {

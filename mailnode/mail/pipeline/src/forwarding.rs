@@ -49,6 +49,7 @@ pub fn taker(
 ) -> Option<(Address, Option<Arc<Forwarding>>)> {
     match directory.resolve_at(address, now) {
         (_, true) | (Resolution::List(..) | Resolution::NotLocal, _) => Some((address.clone(), None)),
+        _ if directory.legacy_route(address).is_some() => Some((address.clone(), None)),
         (Resolution::Mailbox(mailbox), _) if mailbox.permissions.receive => {
             let forwarding = directory.forwarding(mailbox.id);
             let forwarding = forwarding.filter(|_| !headers::was_delivered_to(message, &mailbox.address));

@@ -3,9 +3,12 @@
 
 use std::{net::IpAddr, num::NonZeroU32};
 
+use ipnet::IpNet;
 use quorumail_authentication::{dns::SetUpError, reverse::ReverseDns};
 use quorumail_config::Config;
+use quorumail_delivery::legacy::Verifier;
 use quorumail_message::Address;
+use quorumail_screening::network::is_within;
 
 use crate::{
     Pipeline, Rejection, block_lists::BlockLists, greylisting::Greylist, metrics::LimitsMetrics, probe,
@@ -18,6 +21,8 @@ pub struct Limits {
     pub(crate) reverse_dns: Option<ReverseDns>,
     greylist: Option<Greylist>,
     rates: Option<RateLimits>,
+    gateways: Vec<IpNet>,
+    pub(crate) legacy: Option<Verifier>,
     /// For accounts without a limit of their own.
     pub(crate) recipients_per_hour: Option<NonZeroU32>,
     pub(crate) metrics: LimitsMetrics,
@@ -34,9 +39,27 @@ impl Limits {
             reverse_dns: Some(ReverseDns::new(servers)?),
             greylist: greylisting.map(|settings| Greylist::new(settings, servers)).transpose()?,
             rates: filters.rate_limits.as_ref().map(RateLimits::new),
+            gateways: Vec::new(),
+            legacy: None,
             recipients_per_hour: config.smtp.sending_limits.recipients_per_hour,
             metrics,
         })
+    }
+
+    /// Judges mail from these networks by the client that they got it from, without greylisting and rate limits.
+    #[must_use]
+    pub fn with_trusted_gateways(self, gateways: Vec<IpNet>) -> Self {
+        Self { gateways, ..self }
+    }
+
+    /// Verifies the recipients of legacy servers during RCPT.
+    #[must_use]
+    pub fn with_legacy_verifier(self, verifier: Verifier) -> Self {
+        Self { legacy: Some(verifier), ..self }
+    }
+
+    pub(crate) fn is_gateway(&self, client: IpAddr) -> bool {
+        is_within(&self.gateways, client)
     }
 
     /// No limits but those that mailboxes set for themselves.
@@ -46,6 +69,8 @@ impl Limits {
             reverse_dns: None,
             greylist: None,
             rates: None,
+            gateways: Vec::new(),
+            legacy: None,
             recipients_per_hour: None,
             metrics,
         }
@@ -67,7 +92,9 @@ impl Pipeline {
     /// Counts the start of a transaction against the rate limit of the client's network.
     pub fn check_inbound_sender(&self, inbound: Inbound<'_>) -> Result<(), Rejection> {
         match (&self.limits.rates, inbound.reverse_path) {
-            (Some(rates), Some(_)) => rates.message(inbound.remote, &self.limits.metrics),
+            (Some(rates), Some(_)) if !self.limits.is_gateway(inbound.remote) => {
+                rates.message(inbound.remote, &self.limits.metrics)
+            }
             // Counted at RCPT, where a probe can be distinguished from other mail with the null reverse-path.
             _ => Ok(()),
         }
@@ -80,16 +107,18 @@ impl Pipeline {
         recipient: &Address,
     ) -> Result<(), Rejection> {
         let Limits { rates, greylist, metrics, .. } = &*self.limits;
-        let is_probe = || probe::is_mailbox(&self.groups.directory(), recipient);
+        let is_exempt = || {
+            self.limits.is_gateway(inbound.remote) || probe::is_mailbox(&self.groups.directory(), recipient)
+        };
         // First, so that guessing addresses is limited as well.
-        if let Some(rates) = rates.as_ref().filter(|_| !is_probe()) {
+        if let Some(rates) = rates.as_ref().filter(|_| !is_exempt()) {
             if inbound.reverse_path.is_none() {
                 rates.message(inbound.remote, metrics)?;
             }
             rates.recipient(inbound.remote, metrics)?;
         }
-        self.check_recipient(recipient, None).await?;
-        match greylist.as_ref().filter(|_| !is_probe()) {
+        self.check_recipient_from(recipient, None, Some(inbound.remote)).await?;
+        match greylist.as_ref().filter(|_| !is_exempt()) {
             Some(greylist) => greylist.check(&self.groups, inbound, recipient, metrics).await,
             None => Ok(()),
         }

@@ -21,9 +21,9 @@ use quorumail_lists::{Author, Incoming, LOOP, ListFailure, Lists, token};
 use quorumail_message::{Address, Domain, headers};
 use quorumail_screening::{Assessment, Verdict, policy::Decision};
 use quorumail_store::{
-    CommandId, Forwarding, ListPart, ListRecord, MailboxRecord, Op, Operation, OriginKind, OriginQuery,
-    PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Refusal, Reply,
-    Resolution, Timestamp,
+    CommandId, Forwarding, LegacyRoute, ListPart, ListRecord, MailboxRecord, Op, Operation, OriginKind,
+    OriginQuery, PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Refusal,
+    Reply, Resolution, Timestamp,
 };
 use tokio::sync::{Notify, watch};
 
@@ -514,6 +514,9 @@ impl Queue for DeliveryQueue {
             let current = self.groups.directory_is_current().await;
             current.map_err(|error| LocalFailure::Unavailable(error.to_string()))?;
             found = look();
+            if self.legacy_route(address).is_some() {
+                return Err(LocalFailure::Unavailable("the recipient has a new legacy route".to_owned()));
+            }
         }
         let mailbox = match found {
             (_, true) => return Err(LocalFailure::NotYet),
@@ -603,6 +606,16 @@ impl Queue for DeliveryQueue {
         // Whether an unverified domain is local depends on the sender, and was decided when the message was queued.
         let directory = self.groups.directory();
         directory.resolve(address) != Resolution::NotLocal && !directory.is_unverified(address.domain())
+    }
+
+    fn legacy_route(&self, address: &Address) -> Option<Arc<LegacyRoute>> {
+        self.groups.directory().legacy_route(address)
+    }
+
+    fn is_spam(&self, entry: &QueueEntry, recipient: &Address, message: &[u8]) -> bool {
+        let assessed = Assessed::accepted(entry.reverse_path.as_ref(), message);
+        self.verdicts.for_domain(&self.groups.directory(), recipient.domain(), &assessed).verdict
+            != Verdict::Deliver
     }
 
     fn is_local_sender(&self, entry: &QueueEntry, sender: &Address) -> bool {

@@ -5,7 +5,6 @@
 
 use quorumail_authentication::{from, suspect};
 use quorumail_message::Address;
-use quorumail_store::Resolution;
 
 use crate::{Envelope, Pipeline, Rejection, rejection::reject};
 
@@ -33,8 +32,7 @@ impl Pipeline {
             return Ok(String::new());
         };
         let crosses_namespaces = envelope.recipients.iter().any(|recipient| {
-            directory.resolve_from(recipient, Some(user)) != Resolution::NotLocal
-                && !directory.share_namespace(recipient.domain(), domain)
+            directory.is_hosted_for(recipient, user) && !directory.share_namespace(recipient.domain(), domain)
         });
         if crosses_namespaces && self.checks.as_ref().is_some_and(|checks| checks.enforce_dmarc) {
             let text = format!("ownership of {domain} is not verified; it cannot send to other tenants");

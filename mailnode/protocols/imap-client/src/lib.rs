@@ -7,6 +7,7 @@
 pub mod account;
 pub mod folders;
 pub mod syntax;
+mod throttling;
 
 use std::{io, time::Duration};
 
@@ -60,7 +61,7 @@ impl ImapError {
         match self {
             Self::Io(error) => error.kind() != io::ErrorKind::InvalidData,
             Self::Silent | Self::Malformed(_) => true,
-            Self::Refused { .. } | Self::Unable(_) => false,
+            Self::Refused { .. } | Self::Unable(_) => self.needs_login(),
         }
     }
 }
@@ -273,7 +274,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
 
     /// Untagged responses to a command that succeeded. `continued`: what is sent when the server asks for more, in this order.
     pub async fn command(&mut self, command: &str, continued: &[&str]) -> Result<Vec<Response>, ImapError> {
-        self.converse_as(command, command, continued).await
+        let mut attempts = 0;
+        loop {
+            let result = self.converse_as(command, command, continued).await;
+            if !throttling::waited(&result, &mut attempts).await {
+                return result;
+            }
+        }
     }
 
     /// The same with another name for people, where the command itself has a secret.
@@ -300,12 +307,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     }
 
     /// Hands each untagged response to `take` as it comes. Each has to come in time, and the whole may take long.
+    /// A throttled command is repeated, so a response may come twice.
     pub async fn each(
         &mut self,
         command: &str,
         take: &mut (dyn FnMut(Response) -> Result<(), ImapError> + Send),
     ) -> Result<(), ImapError> {
-        self.converse(command, command, &[], take).await
+        let mut attempts = 0;
+        loop {
+            let result = self.converse(command, command, &[], take).await;
+            if !throttling::waited(&result, &mut attempts).await {
+                return result;
+            }
+        }
     }
 
     async fn converse(

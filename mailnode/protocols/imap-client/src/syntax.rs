@@ -217,6 +217,15 @@ pub fn fetched(response: &mut Response) -> Option<Fetched> {
     Some(fetched)
 }
 
+/// The `X-GM-LABELS` of a FETCH response from Gmail.
+pub fn gmail_labels(response: &Response) -> Option<Vec<String>> {
+    let mut tokens = Tokens::new(response.text.split_once('(')?.1);
+    while !tokens.atom_value()?.eq_ignore_ascii_case("X-GM-LABELS") {
+        tokens.pass()?;
+    }
+    (tokens.next()? == Token::Open).then(|| std::iter::from_fn(|| tokens.string(response)).collect())
+}
+
 /// The day may have a space in front. In Unix milliseconds.
 fn date(text: &str) -> Option<i64> {
     let parsed = strtime::parse(DATE, text.trim()).ok()?;

@@ -30,7 +30,6 @@ pub mod sequence;
 mod server;
 mod session;
 pub mod structure;
-mod transcode;
 mod uid_set;
 mod url;
 mod view;

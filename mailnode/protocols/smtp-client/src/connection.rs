@@ -6,7 +6,7 @@ use quorumail_message::{Address, MailParameters, TlsOption};
 use tokio::{net::TcpStream, time::timeout};
 
 use crate::{
-    Delivery, Options, Outcome, Outgoing, Problem, Security, Target, TlsMode, TlsProblem, parameters,
+    Answer, Delivery, Options, Outcome, Outgoing, Problem, Security, Target, TlsMode, TlsProblem, parameters,
     peer::{Peer, Stream, Trouble},
     tls,
     transaction::Transaction,
@@ -190,6 +190,18 @@ impl Connection {
         let aborted = result.is_err() && !transaction.may_be_accepted();
         let outcomes = transaction.outcomes(result.unwrap_or_else(Trouble::into_outcome));
         Sent { delivery: Delivery { outcomes, try_next: false, tls: self.tls }, aborted }
+    }
+
+    /// Returns the reply to RCPT for the null reverse-path, and ends the session without sending a message.
+    pub async fn verify(mut self, recipient: &Address) -> Result<Outcome, Outcome> {
+        let (recipients, parameters) = (std::slice::from_ref(recipient), MailParameters::default());
+        let outgoing = Outgoing { reverse_path: None, recipients, eight_bit: false };
+        let mut transaction = Transaction::new(&self.peer, outgoing, &parameters, &[]);
+        let mail_timeout = self.peer.timeouts.mail;
+        transaction.envelope(&mut self.peer, 0, mail_timeout).await.map_err(Trouble::into_outcome)?;
+        self.close().await;
+        let accepted = Answer { code: None, status: "2.1.5".to_owned(), text: String::new() };
+        Ok(transaction.outcomes(Outcome::Delivered(accepted)).remove(0))
     }
 
     /// Whether another message may follow.

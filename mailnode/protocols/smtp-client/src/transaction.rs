@@ -98,7 +98,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Sends MAIL and RCPT, and notes the recipients that the server refuses.
-    async fn envelope(
+    pub(super) async fn envelope(
         &mut self,
         peer: &mut Peer,
         size: usize,

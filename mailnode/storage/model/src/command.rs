@@ -60,11 +60,14 @@ impl Command {
         frame(tagged_format(level), &tagged::encode_head(self), &self.body)
     }
 
-    /// Like [`Command::encode_at`], with an [extension](tagged::Lossless::extension) of the mailbox that the command
+    /// Like [`Command::encode_at`], with an [extension](tagged::Lossless::extension) of the mailbox or domain that it
     /// puts. It is omitted from other commands and below [`TAGGED_LEVEL`].
     pub fn encode_extended(&self, level: u32, extension: &[u8]) -> Bytes {
-        let puts_mailbox = matches!(self.op, Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. });
-        if extension.is_empty() || !puts_mailbox || level < TAGGED_LEVEL {
+        let has_record = matches!(
+            self.op,
+            Op::PutSigningDomain { .. } | Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. }
+        );
+        if extension.is_empty() || !has_record || level < TAGGED_LEVEL {
             return self.encode_at(level);
         }
         let head = tagged::extend_head(&tagged::encode_head(self), extension);

@@ -16,6 +16,7 @@ mod folder_marks;
 mod greylist;
 mod held;
 pub mod legacy;
+mod legacy_route;
 mod levels;
 mod limits;
 mod lists;
@@ -65,6 +66,7 @@ pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
 pub use legacy::COMMAND_FORMAT;
+pub use legacy_route::LegacyRoute;
 pub use levels::{
     ACCOUNTS_LEVEL, FORWARDING_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL, RETIRING_LEVEL,
     TAGGED_LEVEL,

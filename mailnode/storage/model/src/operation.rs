@@ -82,6 +82,13 @@ pub enum Operation {
         /// When its previous holder left it.
         vacated: Timestamp,
     },
+    /// Binds a mailbox to a user of the identity provider. Refused if it is bound to another user of the same one.
+    BindSignOn {
+        /// A live mailbox.
+        mailbox: MailboxId,
+        /// 16 bytes for the provider, then 16 for the user.
+        binding: [u8; 32],
+    },
     /// Records which addresses have a role at a support desk, so that each role stays with its account.
     SetStaff {
         /// A name that identifies the desk.
@@ -233,6 +240,7 @@ impl Operation {
             }
             Self::RestoreDeletedMailbox { .. } => None,
             Self::SealTotp { .. }
+            | Self::BindSignOn { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => None,
@@ -255,6 +263,7 @@ impl Operation {
             | Self::RestoreDeletedMessage { .. } => Vec::new(),
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
             Self::SealTotp { .. }
+            | Self::BindSignOn { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => Vec::new(),
@@ -276,6 +285,7 @@ impl Operation {
             Self::RestoreDeletedMailbox { .. } => true,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
             Self::SealTotp { .. }
+            | Self::BindSignOn { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => true,
@@ -289,6 +299,7 @@ impl Operation {
     pub fn takes_body(&self) -> bool {
         match self {
             Self::SealTotp { .. }
+            | Self::BindSignOn { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => false,

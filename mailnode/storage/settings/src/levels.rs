@@ -13,6 +13,7 @@ pub fn hold_back(
 ) -> Option<&'static str> {
     let removed = [
         (level < ACCOUNTS_LEVEL && clear(&mut remainder.legal_hold), "legalHold takes effect"),
+        (level < ACCOUNTS_LEVEL && clear(&mut remainder.legacy_delivery), "delivery takes effect"),
         (level < TAGGED_LEVEL && clear(&mut record.filters), "filters take effect"),
         (level < TAGGED_LEVEL && clear(&mut record.send_as), "permissions.sendAs takes effect"),
         (level < TAGGED_LEVEL && clear(&mut record.recipients_per_hour), "sendingLimits take effect"),

@@ -5,6 +5,7 @@
 //! [`levels`] handles clusters with older nodes. This crate does no I/O.
 
 pub mod filter_policy;
+pub mod legacy_route;
 pub mod levels;
 mod retention;
 mod shares;

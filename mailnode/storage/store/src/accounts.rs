@@ -82,7 +82,7 @@ pub(crate) fn put_domain(
         put_keys(txn, &record.domain, keys);
         put_sts(txn, &record.domain, sts);
     }
-    let change = DirectoryChange::Domain(record.domain.clone(), Some(Arc::new(record.into_inner())));
+    let change = DirectoryChange::Domain(record.domain.clone(), Some(Box::new(record)));
     tell(txn, change);
     Ok(Applied::Done)
 }
@@ -316,7 +316,7 @@ pub(crate) fn expect(txn: &mut Txn<'_>, until: Option<Timestamp>) -> Result<Appl
 pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, StoreError> {
     let mut all = Vec::new();
     for record in entries::all::<Lossless<DomainRecord>>(view, &[keys::DOMAIN])?.into_values() {
-        all.push(DirectoryChange::Domain(record.domain.clone(), Some(Arc::new(record.into_inner()))));
+        all.push(DirectoryChange::Domain(record.domain.clone(), Some(Box::new(record))));
     }
     for (key, stored) in entries::all(view, &[keys::DKIM_KEYS])? {
         all.push(keys_change(domain_in(&key)?, stored));

@@ -35,7 +35,10 @@ pub(crate) fn set_password(
         PasswordChange::Replace(expected) if *expected != in_force => {
             return Err(Refusal::Conflict("the password was changed meanwhile".to_owned()).into());
         }
-        PasswordChange::Reset => security::revoke_app_passwords(txn, mailbox, None)?,
+        PasswordChange::Reset => {
+            security::revoke_app_passwords(txn, mailbox, None)?;
+            crate::sign_on::unbind(txn, mailbox)?;
+        }
         PasswordChange::Restore | PasswordChange::Replace(_) => {}
     }
     put_password(txn, mailbox, password);
@@ -102,6 +105,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
         (keys::MAIL_SETTINGS, DirectoryChange::MailSettings(mailbox, None)),
         (keys::SECURITY, DirectoryChange::Security(mailbox, None)),
         (keys::SEALED_TOTP, DirectoryChange::SealedTotp(mailbox, None)),
+        (keys::SIGN_ON, DirectoryChange::SignOn(mailbox, None)),
         (keys::SESSIONS, DirectoryChange::Sessions(mailbox, Vec::new())),
     ];
     for (tag, change) in changes {
@@ -116,6 +120,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
 
 /// Adds all entries, as changes from nothing.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
+    crate::sign_on::everything(view, all)?;
     view.scan(&[keys::PASSWORD], &[keys::PASSWORD], &mut |key, value| {
         let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of a password is too short"))?;
         all.push(password_change(MailboxId(u64::from_be_bytes(*id)), decode(value)?));

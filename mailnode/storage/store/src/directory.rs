@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 
 use crate::{
     AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
-    ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord, MoveRecord,
-    PartitionId, PasswordOverride, Referrer, SecretHash, SessionEpochs, StoredMailbox, StsMode, Timestamp,
-    display_names::DisplayNames, grants::GrantIndex, lapsed::ReferenceIndex, moves::directory::MoveIndex,
-    references::History, security::SecurityIndex,
+    LegacyRoute, ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord,
+    MoveRecord, PartitionId, PasswordOverride, Referrer, SecretHash, SessionEpochs, StoredMailbox, StsMode,
+    Timestamp, display_names::DisplayNames, grants::GrantIndex, lapsed::ReferenceIndex,
+    moves::directory::MoveIndex, references::History, security::SecurityIndex, tagged::Lossless,
 };
 
 /// Reads the directory. Cheap to clone.
@@ -64,7 +64,7 @@ pub struct DeletedList {
 /// A change of group 0: the new state of one thing, none when it is gone.
 #[derive(Debug, Clone)]
 pub(crate) enum DirectoryChange {
-    Domain(Domain, Option<Arc<DomainRecord>>),
+    Domain(Domain, Option<Box<Lossless<DomainRecord>>>),
     /// Empty: there are none.
     Keys(Domain, Arc<[DkimKey]>),
     Sts(Domain, Option<StsMode>),
@@ -80,6 +80,7 @@ pub(crate) enum DirectoryChange {
     MailSettings(MailboxId, Option<Arc<MailSettings>>),
     Security(MailboxId, Option<Arc<AccountSecurity>>),
     SealedTotp(MailboxId, Option<Arc<[u8]>>),
+    SignOn(MailboxId, Option<[u8; 32]>),
     Sessions(MailboxId, Vec<BrowserSession>),
     Move(MailboxId, Option<MoveRecord>),
     Acl(MailboxId, Vec<AclEntry>),
@@ -105,6 +106,9 @@ struct Maps {
     keys: HashMap<Domain, Arc<[DkimKey]>>,
     /// Only of domains with an MTA-STS policy.
     sts: HashMap<Domain, StsMode>,
+    legacy_routes: HashMap<Domain, Arc<LegacyRoute>>,
+    /// The mailboxes whose new mail goes to the legacy route of their domain.
+    legacy_deliveries: HashSet<MailboxId>,
     mailboxes: HashMap<MailboxId, Arc<MailboxRecord>>,
     deleted: HashMap<MailboxId, DeletedMailbox>,
     /// Only of mailboxes that have one, also of deleted ones.
@@ -188,6 +192,11 @@ impl Directory {
     /// The encrypted key of a mailbox's second factor.
     pub fn sealed_totp(&self, mailbox: MailboxId) -> Option<Arc<[u8]>> {
         self.0.read().security.sealed_totp.get(&mailbox).cloned()
+    }
+
+    /// The [binding](crate::Operation::BindSignOn) of a mailbox to a user of the identity provider.
+    pub fn sign_on(&self, mailbox: MailboxId) -> Option<[u8; 32]> {
+        self.0.read().security.sign_ons.get(&mailbox).copied()
     }
 
     /// The mailboxes that have a second factor, including deleted ones.
@@ -450,6 +459,27 @@ impl Directory {
         read(&self.0.read().previous_names)
     }
 
+    /// The legacy route of a domain, by its own name.
+    pub fn declared_legacy_route(&self, name: &Domain) -> Option<Arc<LegacyRoute>> {
+        self.0.read().legacy_routes.get(name).cloned()
+    }
+
+    /// The legacy server that gets the mail for this address. A domain has none while it is unverified, because a
+    /// remote recipient in it then stands for its real owner.
+    pub fn legacy_route(&self, address: &Address) -> Option<Arc<LegacyRoute>> {
+        let maps = Some(self.0.read()).filter(|maps| !maps.legacy_routes.is_empty())?;
+        let of = |address: &Address| maps.legacy_routes.get(maps.names.get(address.domain())?).cloned();
+        let route = match maps.resolve(address) {
+            Resolution::Mailbox(to) if to.permissions.receive && maps.legacy_deliveries.contains(&to.id) => {
+                of(&to.address)
+            }
+            Resolution::NoSuchUser => of(address).filter(|route| route.unknown_recipients),
+            _ => None,
+        };
+        drop(maps);
+        route.filter(|_| !self.is_unverified(address.domain()))
+    }
+
     /// All domains, by name.
     pub fn domains(&self) -> Vec<Arc<DomainRecord>> {
         let mut domains: Vec<_> = self.0.read().domains.values().cloned().collect();
@@ -633,6 +663,8 @@ impl Maps {
             DirectoryChange::SealedTotp(id, Some(sealed)) => {
                 drop(self.security.sealed_totp.insert(id, sealed))
             }
+            DirectoryChange::SignOn(id, None) => drop(self.security.sign_ons.remove(&id)),
+            DirectoryChange::SignOn(id, Some(binding)) => drop(self.security.sign_ons.insert(id, binding)),
             DirectoryChange::Sessions(id, sessions) => self.security.set_sessions(id, sessions),
             DirectoryChange::MailSettings(id, None) => drop(self.mail_settings.remove(&id)),
             DirectoryChange::MailSettings(id, Some(settings)) => {
@@ -665,7 +697,11 @@ impl Maps {
         }
     }
 
-    fn set_domain(&mut self, domain: Domain, record: Option<Arc<DomainRecord>>) {
+    fn set_domain(&mut self, domain: Domain, record: Option<Box<Lossless<DomainRecord>>>) {
+        match record.as_ref().and_then(|record| record.legacy_route()) {
+            Some(route) => self.legacy_routes.insert(domain.clone(), Arc::new(route)),
+            None => self.legacy_routes.remove(&domain),
+        };
         if let Some(old) = self.domains.remove(&domain) {
             for name in std::iter::once(&old.domain).chain(&old.aliases) {
                 self.names.remove(name);
@@ -675,7 +711,7 @@ impl Maps {
             for name in std::iter::once(&record.domain).chain(&record.aliases) {
                 self.names.insert(name.clone(), domain.clone());
             }
-            self.domains.insert(domain, record);
+            self.domains.insert(domain, Arc::new(record.into_inner()));
         }
     }
 
@@ -687,6 +723,10 @@ impl Maps {
         match entry.as_ref().filter(|entry| entry.record.has_legal_hold()) {
             Some(entry) => self.legal_holds.insert(id, entry.record.partition),
             None => self.legal_holds.remove(&id),
+        };
+        match entry.as_ref().is_some_and(|entry| entry.record.has_legacy_delivery()) {
+            true => self.legacy_deliveries.insert(id),
+            false => self.legacy_deliveries.remove(&id),
         };
         self.deleted.remove(&id);
         self.without_logins.remove(&id);

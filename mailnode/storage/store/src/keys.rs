@@ -160,6 +160,8 @@ pub(crate) const SECURITY: u8 = 170;
 pub(crate) const SESSIONS: u8 = 171;
 /// Mailbox, in the directory: the encrypted key of its second factor.
 pub(crate) const SEALED_TOTP: u8 = 229;
+/// Mailbox, in the directory: its user at the identity provider (`sign_on.rs`).
+pub(crate) const SIGN_ON: u8 = 228;
 /// Mailbox, in the directory: its user's forwarding and sender lists (`mail_settings.rs`).
 pub(crate) const MAIL_SETTINGS: u8 = 175;
 
@@ -257,7 +259,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | EMAIL_HISTORY..=EMAIL_INDEX
             | PASSWORD..=LOGINS
             | SECURITY..=SESSIONS
-            | SEALED_TOTP
+            | SEALED_TOTP | SIGN_ON
             | MAIL_SETTINGS
             | MOVE..=MOVED_OUTCOME
             | ACL..=SHARE_BINDING | EPOCHS..=STAFF

@@ -88,6 +88,7 @@ mod security;
 mod sending;
 mod shared_bodies;
 mod sharing;
+mod sign_on;
 mod snapshot;
 mod store;
 mod takeover;

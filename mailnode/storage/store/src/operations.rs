@@ -27,6 +27,7 @@ pub(crate) fn execute(
             }
             crate::security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
         }
+        Operation::BindSignOn { mailbox, binding } => crate::sign_on::bind(txn, mailbox, binding),
         Operation::Guarded { conditions, operation } => {
             crate::preconditions::check(txn, operation.mailbox(), &conditions)?;
             execute(txn, group, at, encoded, *operation, arrived)

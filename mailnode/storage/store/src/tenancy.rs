@@ -30,10 +30,17 @@ impl Directory {
         self.is_unverified(address.domain()) && !self.share_namespace(address.domain(), account.domain())
     }
 
+    /// Whether `address` is in a domain of this cluster that is not hidden from `account`.
+    pub fn is_hosted_for(&self, address: &Address, account: &Address) -> bool {
+        self.domain(address.domain()).is_some() && !self.is_hidden_from(address, account)
+    }
+
     /// [`resolve`](Self::resolve) for mail that `account`, a mailbox or list, sends. `None`: mail from another system.
+    /// An address with a [legacy route](Self::legacy_route) is not local.
     pub fn resolve_from(&self, address: &Address, account: Option<&Address>) -> Resolution {
         match account {
             Some(account) if self.is_hidden_from(address, account) => Resolution::NotLocal,
+            _ if self.legacy_route(address).is_some() => Resolution::NotLocal,
             _ => self.resolve(address),
         }
     }

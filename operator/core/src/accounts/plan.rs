@@ -174,8 +174,7 @@ pub fn plan(
     judge_mailboxes(&mut plan, &mailboxes, credentials, seen, &dropped);
     judge_lists(&mut plan, &lists, &mailboxes, seen);
     let lacking = unresolved::all(&plan, &domains, &mailboxes, &lists, listing);
-    plan.lacking.extend(lacking);
-    for (uid, condition) in shares::resolve(&mut plan, &mailboxes, listing) {
+    for (uid, condition) in lacking.into_iter().chain(shares::resolve(&mut plan, &mailboxes, listing)) {
         let both = unresolved::both(plan.lacking.remove(&uid), Some(condition));
         plan.lacking.extend(both.map(|condition| (uid, condition)));
     }
@@ -327,6 +326,14 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
             },
         };
         if is_asked && !is_unsigned {
+            if let Some(route) = &domain.spec.legacy_route
+                && let Some(refusal) = seen.tenancy.host_refusal(domain, &route.host, route.port)
+            {
+                wanted.owner = seen.tenancy.owner(domain);
+                let text = format!("legacyRoute is ignored: {refusal}");
+                plan.lacking
+                    .insert(uid(domain), Observed::yes(kind::DEGRADED, reason::HOST_NOT_ALLOWED, text));
+            }
             plan.desired.domains.insert(wanted.domain.clone(), wanted);
         } else if stays {
             plan.desired.leave_domains.insert(wanted.domain);

@@ -9,6 +9,7 @@ use quorumail_client::ownership::domain_of;
 use quorumail_crds::{
     MailDomain, Mailbox, MailingList,
     condition::{Observed, kind, reason},
+    legacy::Delivery,
     mailinglist::{ListRole, Posting, Subscription},
 };
 use quorumail_types::ListPart;
@@ -26,7 +27,9 @@ pub(super) fn all(
 ) -> Vec<(String, Observed)> {
     let takers = Takers::new(plan, listing);
     let of_domains = domains.iter().map(|domain| (uid(*domain), catch_all(domain, &takers)));
-    let of_mailboxes = mailboxes.iter().map(|mailbox| (uid(*mailbox), forwarding(mailbox, &takers)));
+    let of_mailboxes = mailboxes
+        .iter()
+        .map(|mailbox| (uid(*mailbox), both(delivery(mailbox, &takers), forwarding(mailbox, &takers))));
     let of_lists =
         lists.iter().map(|list| (uid(*list), both(member(list, &takers), moderator(list, &takers))));
     let all = of_domains.chain(of_mailboxes).chain(of_lists);
@@ -62,6 +65,23 @@ fn catch_all(domain: &MailDomain, takers: &Takers<'_>) -> Option<Observed> {
          MailCluster; set it to an existing mailbox"
     );
     lacks(reason::CATCH_ALL_NOT_FOUND, text)
+}
+
+fn delivery(mailbox: &Mailbox, takers: &Takers<'_>) -> Option<Observed> {
+    mailbox.spec.delivery.filter(|delivery| *delivery == Delivery::Legacy)?;
+    let domain = takers.domains.get(domain_of(&mailbox.spec.address))?;
+    let name = &domain.domain;
+    let cause = if domain.legacy_route().is_none() {
+        "has no legacyRoute in force"
+    } else if takers.listing.domain_owner(name).is_some_and(|owner| !owner.is_verified(name)) {
+        "is not verified"
+    } else {
+        return None;
+    };
+    lacks(
+        reason::NO_LEGACY_ROUTE,
+        format!("delivery is Legacy, but new mail is stored here: domain {name} {cause}"),
+    )
 }
 
 /// The mailnodes pass over an address of our own that a mailbox forwards to and nobody has.
@@ -163,7 +183,9 @@ impl<'a> Takers<'a> {
     /// Whether mail for an address comes here and nobody takes it.
     fn is_nobodys(&self, address: &str) -> bool {
         let (local, at) = address.rsplit_once('@').unwrap_or_default();
-        if self.domains.get(at).is_none_or(|domain| domain.catch_all.is_some()) {
+        if self.domains.get(at).is_none_or(|domain| {
+            domain.catch_all.is_some() || domain.legacy_route().is_some_and(|route| route.unknown_recipients)
+        }) {
             return false;
         }
         // A list has other addresses besides its own, such as all-owner@.

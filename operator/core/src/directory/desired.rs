@@ -85,8 +85,14 @@ pub struct DesiredDomain {
 impl DesiredDomain {
     /// From a resource and the keys that sign now.
     pub fn new(spec: &MailDomainSpec, owner: Owner, keys: Vec<DkimKey>) -> Self {
+        let legacy_route = spec.legacy_route.as_ref().map(|route| admin::LegacyRoute {
+            host: route.host.to_lowercase(),
+            port: route.port.into(),
+            require_tls: route.require_tls,
+            unknown_recipients: route.unknown_recipients,
+        });
         Self {
-            owner,
+            owner: owner.with_extension(admin::Domain { legacy_route, ..Default::default() }.to_extension()),
             domain: spec.domain.to_lowercase(),
             aliases: sorted(&spec.aliases),
             catch_all: spec.catch_all.as_ref().map(|a| a.to_lowercase()),
@@ -94,6 +100,10 @@ impl DesiredDomain {
             sts: spec.mta_sts.as_ref().map(|policy| policy.mode),
             filters: crate::filter_policy::to_proto(spec.filters.as_ref()),
         }
+    }
+
+    pub(crate) fn legacy_route(&self) -> Option<admin::LegacyRoute> {
+        admin::Domain::from_extension(self.owner.extension()).legacy_route
     }
 }
 

@@ -41,7 +41,8 @@ impl FingerprintKey {
             Some(MtaStsMode::Enforce) => "enforce",
         });
         let filters = hash.filters(domain.filters.as_ref());
-        domain.owner.mark(&(hash.finish() + filters))
+        let extension = hash.extension(domain.owner.extension());
+        domain.owner.mark(&(hash.finish() + &extension + filters))
     }
 
     /// The revision of a mailbox.

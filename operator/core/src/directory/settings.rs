@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use quorumail_crds::{
     MailDomainSpec, MailboxSpec, Size,
+    legacy::Delivery,
     mailbox::{AutoReply, Forwarding, Permissions, Quota},
     mailcluster::limits::SendingLimits,
     retention::Retention,
@@ -47,6 +48,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         aliases,
         holder,
         legal_hold,
+        delivery,
         quota,
         retention,
         forwarding,
@@ -72,6 +74,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         aliases: sorted(aliases),
         holder: holder.clone().unwrap_or_default(),
         legal_hold: *legal_hold,
+        legacy_delivery: *delivery == Some(Delivery::Legacy),
         quota_bytes,
         quota_messages,
         retention: retention::to_proto(retention.as_ref().or(defaults.retention.as_ref())),
@@ -107,6 +110,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         aliases,
         holder,
         legal_hold,
+        legacy_delivery,
         quota_bytes,
         quota_messages,
         retention,
@@ -133,6 +137,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         aliases: sorted(&aliases),
         holder: if_set(holder),
         legal_hold,
+        delivery: legacy_delivery.then_some(Delivery::Legacy),
         quota: ((quota_bytes, quota_messages) != limits(default_quota)).then(|| Quota {
             storage: if_set(quota_bytes).and_then(|bytes| bytes.to_string().parse().ok()),
             messages: if_set(u32::try_from(quota_messages).unwrap_or(u32::MAX)),
@@ -204,6 +209,7 @@ mod tests {
         displayName: A
         holder: second
         legalHold: true
+        delivery: Legacy
         aliases: [b@x.org]
         quota: {storage: '1024', messages: 7}
         retention: {trash: 30d}

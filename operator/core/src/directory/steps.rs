@@ -100,6 +100,7 @@ impl Step {
                 catch_all: domain.catch_all.clone().unwrap_or_default(),
                 revision: key.domain(domain),
                 filters: domain.filters.clone(),
+                legacy_route: domain.legacy_route(),
                 dkim_keys: domain.keys.iter().map(DkimKey::to_proto).collect(),
                 sts_mode: match domain.sts {
                     None => admin::StsMode::None,

@@ -249,6 +249,10 @@ fn of_mailbox(facts: &AddressFacts, state: &AddressState, mailbox: &admin::Mailb
         );
         found.push(Finding::note(Cause::Resolves, text));
     }
+    if mailbox.legacy_delivery {
+        let text = format!("{owner} has not moved yet: its new mail goes to the legacy server of its domain");
+        found.push(Finding::note(Cause::Resolves, text));
+    }
     if mailbox.suspended {
         let text = format!("{owner} is suspended: it receives mail, but cannot log in or send");
         found.push(fault(

@@ -220,18 +220,16 @@ fn container(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -
         }),
         ..EnvVar::default()
     };
-    let bounce_sender = cluster.spec.smtp.relay_bounce_sender.clone().map(|address| EnvVar {
-        name: quorumail_core::mailnode_config::RELAY_BOUNCE_SENDER.to_owned(),
-        value: Some(address),
-        value_from: None,
-    });
+    let settings = quorumail_core::mailnode_config::environment(cluster)
+        .into_iter()
+        .map(|(name, value)| EnvVar { name: name.to_owned(), value: Some(value), value_from: None });
     Container {
         name: "mailnode".to_owned(),
         image: Some(cluster.spec.image.clone().unwrap_or_else(|| surroundings.image.clone())),
         image_pull_policy: Some(surroundings.pull_policy.clone()),
         command: Some(vec!["mailnode".to_owned()]),
         args: Some(vec!["--config".to_owned(), format!("{CONFIG_DIR}/{config}")]),
-        env: Some([pod_name].into_iter().chain(bounce_sender).collect()),
+        env: Some([pod_name].into_iter().chain(settings).collect()),
         ports: Some(
             listens
                 .into_iter()

@@ -97,12 +97,8 @@ async fn make_missing(
         return Ok(refused);
     }
     let domains = parts.domains.iter().filter(|record| !listing.domains.contains_key(record.domain.as_str()));
-    let domains: Vec<DirectoryChange> = domains
-        .map(|record| {
-            let sts = parts.sts.get(&record.domain).copied();
-            put_domain(record, revision(request, &record.revision), parts.keys_of(&record.domain), sts)
-        })
-        .collect();
+    let domains: Vec<DirectoryChange> =
+        domains.map(|record| put_domain(parts, record, revision(request, &record.revision))).collect();
     let lists = parts.lists.iter().filter(|record| !listing.lists.contains_key(&name(&record.address)));
     let lists: Vec<_> = lists.collect();
     // A further restore, which finds all of them there, makes nobody wait.
@@ -353,20 +349,19 @@ fn kind_and_name(change: &DirectoryChange) -> (&'static str, &str) {
     }
 }
 
-fn put_domain(
-    record: &DomainRecord,
-    revision: String,
-    keys: &[DkimKey],
-    sts: Option<StsMode>,
-) -> DirectoryChange {
+fn put_domain(parts: &Parts, record: &DomainRecord, revision: String) -> DirectoryChange {
     let domain = admin::Domain {
         domain: record.domain.to_string(),
         aliases: record.aliases.iter().map(ToString::to_string).collect(),
         catch_all: record.catch_all.as_ref().map(ToString::to_string).unwrap_or_default(),
         revision,
         filters: filter_policy::to_proto(&record.filters),
-        dkim_keys: keys.iter().map(dkim_key).collect(),
-        sts_mode: match sts {
+        legacy_route: parts
+            .legacy_routes
+            .get(&record.domain)
+            .map(|route| quorumail_settings::legacy_route::to_proto(route)),
+        dkim_keys: parts.keys_of(&record.domain).iter().map(dkim_key).collect(),
+        sts_mode: match parts.sts.get(&record.domain) {
             None => admin::StsMode::None,
             Some(StsMode::Testing) => admin::StsMode::Testing,
             Some(StsMode::Enforce) => admin::StsMode::Enforce,
@@ -484,6 +479,7 @@ mod tests {
             keys: BTreeMap::from([(domain.domain.clone(), Arc::<[DkimKey]>::from(Vec::new()))]),
             domains: vec![Arc::new(domain)],
             sts: BTreeMap::new(),
+            legacy_routes: BTreeMap::new(),
             mailboxes: vec![part],
             forwardings: BTreeMap::new(),
             extensions: BTreeMap::new(),

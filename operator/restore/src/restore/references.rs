@@ -1,4 +1,4 @@
-//! Restores which account each membership and role belongs to: after a purge, and in a rebuilt cluster.
+//! Restores which account each membership, role and sign-on belongs to: after a purge, and in a rebuilt cluster.
 
 use quorumail_client::admin::AdminClient;
 use quorumail_message::Address;
@@ -24,7 +24,12 @@ pub(super) async fn restore(
     let founding = backup.founding().map_or(0, |founding| founding.0).to_be_bytes();
     for batch in parts.mailboxes.chunks(BATCH) {
         let ids = batch.iter().map(|part| (part.to.clone(), part.mailbox.0)).collect();
-        let request = RestoreReferencesRequest { founding: founding.to_vec(), ids, lapsed: Vec::new() };
+        let sign_ons = batch
+            .iter()
+            .filter_map(|part| Some((part.to.clone(), backup.sign_on(part.mailbox)?.to_vec())))
+            .collect();
+        let request =
+            RestoreReferencesRequest { founding: founding.to_vec(), ids, sign_ons, lapsed: Vec::new() };
         with_retries("memberships and roles", || admin.restore_references(request.clone())).await?;
     }
     let ended = if request.scope == Scope::Cluster { lapsed(backup) } else { Vec::new() };

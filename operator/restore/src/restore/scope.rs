@@ -11,7 +11,8 @@ use quorumail_backup::{BackupId, Manifest};
 use quorumail_client::probe_mailbox::is_made_by_probe;
 use quorumail_message::Domain;
 use quorumail_store::{
-    DkimKey, DomainRecord, Forwarding, ListRecord, MailboxId, MailboxRecord, PartitionId, Store, StsMode,
+    DkimKey, DomainRecord, Forwarding, LegacyRoute, ListRecord, MailboxId, MailboxRecord, PartitionId, Store,
+    StsMode,
 };
 
 use super::{RestoreError, RestoreRequest};
@@ -118,6 +119,7 @@ pub(super) struct Parts {
     pub(super) keys: BTreeMap<Domain, Arc<[DkimKey]>>,
     /// Those of these that have an MTA-STS policy.
     pub(super) sts: BTreeMap<Domain, StsMode>,
+    pub(super) legacy_routes: BTreeMap<Domain, Arc<LegacyRoute>>,
     /// Mailboxes, and archives of the lists.
     pub(super) mailboxes: Vec<Part>,
     /// Where the mail of these goes besides.
@@ -226,7 +228,11 @@ pub(super) fn parts(
     let sts = domains
         .iter()
         .filter_map(|record| Some((record.domain.clone(), directory.sts_mode(&record.domain)?)));
+    let legacy_routes = domains
+        .iter()
+        .filter_map(|record| Some((record.domain.clone(), directory.declared_legacy_route(&record.domain)?)));
     Ok(Parts {
+        legacy_routes: legacy_routes.collect(),
         keys: keys.collect(),
         sts: sts.collect(),
         forwardings,

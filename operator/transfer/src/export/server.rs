@@ -197,12 +197,13 @@ impl Server {
         };
         open.flags = selected.iter().find_map(syntax::permanent_flags);
         open.copies.values_mut().for_each(|copies| copies.there = 0);
-        let copies = &mut open.copies;
+        let (copies, mut seen) = (&mut open.copies, std::collections::HashSet::new());
         let mut take = |mut response| {
-            if let Some(Fetched { internal_date: Some(date), size: Some(size), header, .. }) =
+            if let Some(Fetched { internal_date: Some(date), size: Some(size), header, uid, .. }) =
                 syntax::fetched(&mut response)
+                && uid.is_none_or(|uid| seen.insert(uid))
             {
-                if copies.len() >= MAX_KNOWN {
+                if copies.len().max(seen.len()) >= MAX_KNOWN {
                     return Err(ImapError::Malformed("too many messages to check for duplicates"));
                 }
                 copies.entry(key(date, size, header.unwrap_or_default().as_bytes())).or_default().there += 1;

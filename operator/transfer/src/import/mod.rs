@@ -9,6 +9,7 @@
 mod compression;
 mod entries;
 mod folder_name;
+mod gmail;
 mod header;
 pub mod maildir;
 mod mapping;

@@ -1,6 +1,6 @@
 //! A mailbox of another server, read by IMAP (RFC 3501 as RFC 9051 keeps it). Nothing is changed there, not even a flag.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,7 +14,11 @@ use quorumail_imap_client::{
 };
 use tokio::sync::mpsc;
 
-use super::{Candidate, ImportError, PAGE, Read, Source, SourceFolder, too_large};
+use super::{
+    Candidate, FormerImport, ImportError, PAGE, Read, Source, SourceFolder,
+    gmail::{self, Archived},
+    too_large,
+};
 use crate::migration::{ATTEMPTS, MAX_MESSAGE, PAUSE};
 
 pub use quorumail_imap_client::account::{Account, Login, Security};
@@ -35,6 +39,8 @@ struct Open {
     exists: u32,
     /// The highest UID that was told.
     last: u32,
+    /// Whether only the [`Archived`] mail of the folder is read.
+    only_archived: bool,
 }
 
 /// Reads a mailbox of another server.
@@ -46,6 +52,9 @@ pub struct Server {
     /// Whether the session has the folder selected.
     is_selected: bool,
     problems: Vec<String>,
+    /// The folder after all of `folders`.
+    archived: Option<Archived>,
+    renew: Option<Box<dyn Fn() -> Option<Login> + Send + Sync>>,
 }
 
 impl Server {
@@ -58,20 +67,35 @@ impl Server {
             open: None,
             is_selected: false,
             problems: Vec::new(),
+            archived: None,
+            renew: None,
         }
     }
 
+    /// Gets the current secret before each connection, because tokens expire. `None` keeps the last one.
+    #[must_use]
+    pub fn with_renewal(self, renew: impl Fn() -> Option<Login> + Send + Sync + 'static) -> Self {
+        Self { renew: Some(Box::new(renew)), ..self }
+    }
+
     fn failed(&self, error: &ImapError) -> ImportError {
-        ImportError::Source(format!("IMAP at {}: {error}", self.account.host))
+        let advice = if error.is_over_limit() { "; run the import again later to resume it" } else { "" };
+        ImportError::Source(format!("IMAP at {}: {error}{advice}", self.account.host))
     }
 
     fn unreadable(&self, error: &ImapError) -> ImportError {
+        if error.is_over_limit() {
+            return self.failed(error);
+        }
         ImportError::Folder(format!("IMAP at {}: {error}", self.account.host))
     }
 
     /// A session. A broken connection is made again; what is refused is not.
     async fn connected(&mut self) -> Result<&mut Session, ImportError> {
         if self.session.is_none() {
+            if let Some(login) = self.renew.as_ref().and_then(|renew| renew()) {
+                self.account.login = login;
+            }
             let attempts = if self.open.is_some() { ATTEMPTS } else { 1 };
             let session = self.account.session(attempts).await;
             let mut session = session.map_err(|error| self.failed(&error))?;
@@ -132,16 +156,16 @@ impl Server {
 
     /// One page by numbers in the folder; none: there are no more.
     async fn numbers(&mut self) -> Result<Option<Vec<Fetched>>, Failure> {
-        let session = self.selected().await?;
-        // Borrowed anew: `selected` may have changed it.
-        let _ = session;
+        self.selected().await?;
         let (Some(session), Some(open)) = (&mut self.session, &mut self.open) else { return Ok(None) };
         if open.next > open.exists {
             return Ok(None);
         }
         let to = open.exists.min(open.next.saturating_add(PAGE as u32 - 1));
-        let command = format!("FETCH {}:{to} (UID FLAGS INTERNALDATE RFC822.SIZE)", open.next);
-        let (mut found, mut gone, mut exists, last) = (Vec::new(), 0u32, open.exists, open.last);
+        let archived = self.archived.as_ref().filter(|_| open.only_archived);
+        let labels = if archived.is_some() { " X-GM-LABELS" } else { "" };
+        let command = format!("FETCH {}:{to} (UID FLAGS INTERNALDATE RFC822.SIZE{labels})", open.next);
+        let (mut found, mut gone, mut exists, last) = (BTreeMap::new(), 0u32, open.exists, open.last);
         let mut take = |mut response| {
             if let Some(number) = syntax::number_of(&response, "EXISTS") {
                 exists = number;
@@ -152,8 +176,10 @@ impl Server {
                 && found.len() < 2 * PAGE
                 && fetched.size.is_some()
                 && fetched.uid.is_some_and(|uid| uid > last)
+                && archived
+                    .is_none_or(|part| part.includes(&syntax::gmail_labels(&response).unwrap_or_default()))
             {
-                found.push(fetched);
+                found.insert(fetched.uid, fetched);
             }
             Ok(())
         };
@@ -161,8 +187,7 @@ impl Server {
         open.exists = exists;
         // What was expunged meanwhile has moved the others to the front.
         open.next = (to + 1).saturating_sub(gone).max(1);
-        found.sort_by_key(|fetched| fetched.uid);
-        found.dedup_by_key(|fetched| fetched.uid);
+        let found: Vec<_> = found.into_values().collect();
         open.last = found.last().and_then(|fetched| fetched.uid).unwrap_or(open.last).max(open.last);
         Ok(Some(found))
     }
@@ -188,53 +213,45 @@ impl Server {
     /// Reads messages; of each its octets, or why there are none.
     async fn batch(&mut self, batch: &[(usize, u32)]) -> Result<Vec<Read>, ImportError> {
         let uids: Vec<u32> = batch.iter().map(|(_, uid)| *uid).collect();
-        let mut found = match self.octets(&uids).await {
-            Ok(found) => found,
-            Err(failure) => {
-                // One of them may be what the server cannot give.
-                let mut found = HashMap::new();
-                let mut failure = Some(failure);
-                for uid in &uids {
-                    let mut tries = 0;
-                    loop {
-                        if let Some(failure) = failure.take() {
-                            self.give_up(failure)?;
-                        }
-                        match self.octets(&[*uid]).await {
-                            Ok(one) => {
-                                found.extend(one);
-                                break;
-                            }
-                            Err(again) if tries + 1 < TRIES => {
-                                tries += 1;
-                                failure = Some(again);
-                            }
-                            Err(last) => {
-                                self.give_up(last)?;
-                                break;
-                            }
-                        }
-                    }
-                }
-                found
-            }
+        let mut together = match self.octets(&uids).await {
+            Ok(found) => Some(found),
+            // One of them may be the cause.
+            Err(failure) => self.recover(failure).map(|_| None)?,
         };
-        let read = |(number, uid): &(usize, u32)| {
-            let body = found.remove(uid).ok_or_else(|| "the server did not return it".to_owned());
-            Read { number: *number, body }
-        };
-        Ok(batch.iter().map(read).collect())
+        let mut reads = Vec::new();
+        for &(number, uid) in batch {
+            let found = match &mut together {
+                Some(found) => Ok(found.remove(&uid)),
+                None => self.alone(uid).await?,
+            };
+            let body = found.and_then(|body| body.ok_or_else(|| "the server did not return it".to_owned()));
+            reads.push(Read { number, body });
+        }
+        Ok(reads)
     }
 
-    /// Ends the session after a failure that another one may not have.
-    fn give_up(&mut self, failure: Failure) -> Result<(), ImportError> {
+    /// One message, or the server's last reason.
+    async fn alone(&mut self, uid: u32) -> Result<Result<Option<Bytes>, String>, ImportError> {
+        let mut reason = String::new();
+        for _ in 0..TRIES {
+            match self.octets(&[uid]).await {
+                Ok(mut found) => return Ok(Ok(found.remove(&uid))),
+                Err(failure) => reason = format!("the server did not return it: {}", self.recover(failure)?),
+            }
+        }
+        Ok(Err(reason))
+    }
+
+    /// Prepares another attempt and returns the error, unless the failure ends the import.
+    fn recover(&mut self, failure: Failure) -> Result<ImapError, ImportError> {
         match failure {
+            Failure::Imap(error) if error.is_over_limit() => Err(self.failed(&error)),
             Failure::Imap(error) => {
                 tracing::warn!(host = self.account.host, %error, "import is reconnecting");
                 if error.is_broken() {
                     self.session = None;
                 }
-                Ok(())
+                Ok(error)
             }
             Failure::Import(error) => Err(error),
         }
@@ -262,6 +279,13 @@ impl Server {
                 Err(error) => return Err(error),
             };
             found.push((Listed { name: folders.name_here(folder), ..folder.clone() }, told));
+        }
+        if offers(gmail::CAPABILITY) {
+            self.archived = Archived::of(&found.iter().map(|(folder, _)| folder.clone()).collect::<Vec<_>>());
+            if self.archived.is_none() {
+                let text = "archived mail cannot be read: turn on \"Show in IMAP\" for All Mail in Gmail's label settings";
+                self.problems.push(text.to_owned());
+            }
         }
         Ok(found)
     }
@@ -308,12 +332,25 @@ impl Source for Server {
             });
             self.folders.push(folder);
         }
+        found.extend(self.archived.as_ref().map(|archived| SourceFolder {
+            name: format!("{} (archived)", archived.all_mail.name),
+            special_use: Some("Archive"),
+            ..SourceFolder::default()
+        }));
         Ok(found)
     }
 
     async fn open(&mut self, folder: usize) -> Result<(), ImportError> {
-        let wire = self.folders[folder].wire.clone();
-        self.open = Some(Open { wire, uid_validity: 0, next: 1, exists: 0, last: 0 });
+        let archived = self.archived.as_ref().filter(|_| folder == self.folders.len());
+        let wire = archived.map_or_else(|| &self.folders[folder], |part| &part.all_mail).wire.clone();
+        self.open = Some(Open {
+            wire,
+            uid_validity: 0,
+            next: 1,
+            exists: 0,
+            last: 0,
+            only_archived: archived.is_some(),
+        });
         self.is_selected = false;
         self.selected().await.map(drop)
     }
@@ -327,7 +364,7 @@ impl Source for Server {
                 Ok(Some(found)) => break found,
                 Err(Failure::Imap(error)) if error.is_broken() && failures + 1 < ATTEMPTS => {
                     failures += 1;
-                    self.give_up(Failure::Imap(error))?;
+                    self.recover(Failure::Imap(error))?;
                     tokio::time::sleep(PAUSE).await;
                 }
                 Err(Failure::Imap(error)) => return Err(self.unreadable(&error)),
@@ -350,6 +387,11 @@ impl Source for Server {
             })
         };
         Ok(fetched.into_iter().filter_map(candidate).collect())
+    }
+
+    fn former_import(&self, candidate: &Candidate) -> Option<FormerImport> {
+        self.open.as_ref().filter(|open| open.only_archived)?;
+        Some(FormerImport { folder: self.archived.as_ref()?.all_mail.name.clone(), source: candidate.source })
     }
 
     fn take_problems(&mut self) -> Vec<String> {

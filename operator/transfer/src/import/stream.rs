@@ -196,13 +196,13 @@ async fn send_one(send: &mpsc::Sender<ImportItem>, item: import_item::Item) -> b
     send.send(ImportItem { item: Some(item) }).await.is_ok()
 }
 
-/// Applies the rule of APPEND: IMAP cannot carry a NUL (RFC 9051 9, CHAR8), so no client could fetch the message.
+/// Applies the rule of a binary APPEND, because FETCH cannot carry a NUL (RFC 9051 9, CHAR8).
 fn without_nul(body: Bytes) -> Result<Bytes, String> {
     match body.contains(&0) {
-        true => {
-            Err("it contains a NUL byte, which IMAP does not allow; if it is mail, remove the byte"
-                .to_owned())
-        }
+        true => quorumail_message::transcode::encode_nul_parts(&body).map(Bytes::from).ok_or_else(|| {
+            "it has a NUL byte in a header or an encoded part, which IMAP does not allow; remove the byte"
+                .to_owned()
+        }),
         false => Ok(body),
     }
 }

@@ -2,17 +2,22 @@
 //!
 //! Failures have a throttle of their own, so that expired tokens or a provider that hangs never slow passwords down.
 
-use std::net::IpAddr;
+use std::{env, net::IpAddr, time::Duration};
 
-use quorumail_config::sso::Sso;
+use bytes::Bytes;
+use quorumail_config::sso::{self, Sso};
 use quorumail_message::Address;
-use quorumail_oidc::{Error, Provider, Settings};
+use quorumail_oidc::{ClaimRules, Error, Identity, Provider, Settings};
+use quorumail_store::{ACCOUNTS_LEVEL, Operation, Timestamp};
 
 use super::{Authenticator, Cause, Failure, LogOnDrop, Login, QUEUE_TIMEOUT, Service};
 use crate::{
+    groups::{self, CommandFailure, DIRECTORY},
     slow_lane::SlowLane,
     throttle::{Throttle, network},
 };
+
+const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct SingleSignOn {
     provider: Provider,
@@ -25,9 +30,12 @@ fn login_name(text: &str) -> Option<Address> {
     Address::parse_foreign(text).ok().filter(|name| !name.needs_foreign_syntax())
 }
 
-fn vouched_name(claim: Result<String, Error>) -> Result<Address, Error> {
-    login_name(&claim?)
-        .ok_or_else(|| Error::Refused("the token's address claim is not a mail address".to_owned()))
+fn claim_rules() -> ClaimRules {
+    let mut rules = ClaimRules::default();
+    rules.trusts_unverified = env::var(sso::TRUST_UNVERIFIED).is_ok_and(|value| value == "true");
+    rules.token_address_claim = env::var(sso::TOKEN_ADDRESS_CLAIM).ok();
+    rules.subject_claim = env::var(sso::SUBJECT_CLAIM).ok();
+    rules
 }
 
 /// Logs why the provider did not vouch for a client.
@@ -52,7 +60,8 @@ impl Authenticator {
                 audiences: config.audiences,
                 ca_file: config.ca_file,
                 display_name: config.display_name,
-            }),
+            })
+            .with_rules(claim_rules()),
             throttle: Throttle::default(),
             slow_lane: SlowLane::default(),
         });
@@ -84,7 +93,7 @@ impl Authenticator {
     ) -> Result<Login, Failure> {
         let sso = self.sso.as_ref().ok_or(Failure::Denied)?;
         let claimed = user.and_then(login_name);
-        let error = match vouched_name(sso.provider.verify_bearer(token).await) {
+        let error = match self.vouched_name(service, sso.provider.bearer(token).await).await {
             Ok(name)
                 if user.is_none()
                     || claimed.as_ref().is_some_and(|user| self.is_same_mailbox(user, &name)) =>
@@ -119,20 +128,76 @@ impl Authenticator {
         query: &str,
         remote: IpAddr,
     ) -> Result<Address, Failure> {
+        Ok(self.finish_timed_sign_on(service, redirect_uri, secret, query, remote).await?.0)
+    }
+
+    /// As [`Self::finish_sign_on`], and returns when the provider last checked the user's credentials.
+    pub async fn finish_timed_sign_on(
+        &self,
+        service: Service,
+        redirect_uri: &str,
+        secret: &str,
+        query: &str,
+        remote: IpAddr,
+    ) -> Result<(Address, Timestamp), Failure> {
         let sso = self.sso.as_ref().ok_or(Failure::Unavailable)?;
         let key = format!("code {}", network(remote));
         let Some(attempt) = sso.throttle.attempt(remote, &key, QUEUE_TIMEOUT).await else {
             LogOnDrop::new(service, remote, None).refuse(Cause::Throttled);
             return Err(Failure::Throttled);
         };
-        let name = vouched_name(sso.provider.finish(redirect_uri, secret, query).await);
-        name.inspect(|_| attempt.forgive()).map_err(|error| {
+        let identity = sso.provider.identify(redirect_uri, secret, query).await;
+        let seconds = identity.as_ref().ok().and_then(|identity| identity.authenticated_at);
+        let time = seconds.map_or_else(groups::now, |seconds| Timestamp(seconds.saturating_mul(1000)));
+        let name = self.vouched_name(service, identity).await;
+        name.map(|name| (name, time)).inspect(|_| attempt.forgive()).map_err(|error| {
             log_error(&mut LogOnDrop::new(service, remote, None), &error);
             match error {
                 Error::Refused(_) => Failure::Denied,
                 Error::Unavailable(_) => Failure::Unavailable,
             }
         })
+    }
+
+    /// The user's address, unless its mailbox is bound to another user of the provider.
+    async fn vouched_name(
+        &self,
+        service: Service,
+        identity: Result<Identity, Error>,
+    ) -> Result<Address, Error> {
+        let Identity { address, binding, .. } = identity?;
+        let name = login_name(&address)
+            .ok_or_else(|| Error::Refused("the token's address claim is not a mail address".to_owned()))?;
+        if let Some(binding) = binding {
+            Box::pin(self.bind(service, &name, binding)).await?;
+        }
+        Ok(name)
+    }
+
+    async fn bind(&self, service: Service, name: &Address, binding: [u8; 32]) -> Result<(), Error> {
+        let find =
+            || self.credential(Some(name)).map(|found| found.record).filter(|record| !record.suspended);
+        // The login must not find a mailbox that this replica lacks now.
+        if find().is_none() && self.groups.directory_is_current().await.is_err() {
+            return Err(Error::Unavailable("the directory has no quorum".to_owned()));
+        }
+        let Some(mailbox) = find().map(|record| record.id) else { return Ok(()) };
+        let bound = self.groups.directory().sign_on(mailbox);
+        if bound == Some(binding) || (bound.is_none() && self.groups.consensus.level() < ACCOUNTS_LEVEL) {
+            return Ok(());
+        }
+        let operation = Operation::BindSignOn { mailbox, binding };
+        match self
+            .groups
+            .execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), BIND_TIMEOUT)
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(CommandFailure::Refused(refusal)) => Err(Error::Refused(format!("{name}: {refusal}"))),
+            // Staff need the console during an outage.
+            Err(_) if service == Service::Console && bound.is_none() => Ok(()),
+            Err(CommandFailure::Unavailable(reason)) => Err(Error::Unavailable(reason)),
+        }
     }
 
     /// A mailbox has a name in each alias of its domain.

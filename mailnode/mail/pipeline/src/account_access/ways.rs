@@ -27,7 +27,7 @@ fn reader(who: Option<Address>, way: Way, detail: &str) -> AccessEntry {
 
 /// The reader of a copy that the mailbox or list `from` sends to `to`.
 fn recipient(directory: &Directory, from: &Address, to: &Address, way: Way, detail: &str) -> AccessEntry {
-    let outside = matches!(directory.resolve_from(to, Some(from)), Resolution::NotLocal);
+    let outside = !directory.is_hosted_for(to, from);
     let who = if outside { to.clone() } else { primary(directory, to) };
     AccessEntry { outside, ..reader(Some(who), way, detail) }
 }
@@ -59,7 +59,10 @@ pub(super) async fn granted_by(lists: &Lists, address: &Address) -> Result<Vec<A
 
 fn forwardings(directory: &Directory, mailbox: &MailboxRecord) -> Vec<AccessEntry> {
     let (own, declared) = (directory.user_forwarding(mailbox), directory.forwarding(mailbox.id));
-    let mut entries = Vec::new();
+    let mut entries = Vec::from_iter(directory.legacy_route(&mailbox.address).map(|route| {
+        let detail = format!("Delivery to the legacy server {}", route.host);
+        AccessEntry { outside: true, ..reader(Some(mailbox.address.clone()), Way::Forwarding, &detail) }
+    }));
     for (way, forwarding) in [(Way::UserForwarding, own.as_ref()), (Way::Forwarding, declared.as_deref())] {
         let Some(forwarding) = forwarding else { continue };
         let detail = if forwarding.keep_copy { "Forwarding" } else { "Forwarding, without keeping a copy" };

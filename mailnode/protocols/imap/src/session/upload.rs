@@ -13,7 +13,6 @@ use crate::{
     Closed, Event, Flags, Limit, Mailbox, Millis, NewMessage,
     codec::{self, Input, Literal, MAX_COMMAND, MAX_LITERAL},
     parse::append::{self, Follows, Item, Position, Replaced},
-    transcode,
 };
 
 /// Most messages of one command.
@@ -123,7 +122,10 @@ impl Batch {
         for Received { flags, date, len, has_nul } in self.messages {
             let mut body = octets.split_to(len);
             if has_nul {
-                let encoded = tokio::task::spawn_blocking(move || transcode::encode_nul_parts(&body)).await;
+                let encoded = tokio::task::spawn_blocking(move || {
+                    quorumail_message::transcode::encode_nul_parts(&body)
+                })
+                .await;
                 let refusal =
                     || Reply::no("[UNKNOWN-CTE]", "NUL is allowed only in the body of an unencoded part");
                 body = encoded.ok().flatten().ok_or_else(refusal)?.into();

@@ -16,7 +16,10 @@ use super::{
     schema::{self, EXTENSION, FORWARDING, KEYS, OP, RECORD},
     wire::{Fields, RawField, WireType, write_field},
 };
-use crate::{Command, CommandError, DkimKey, Forwarding, MailboxRecord, TAGGED_LEVEL, command};
+use crate::{
+    Command, CommandError, DkimKey, DomainRecord, Forwarding, LegacyRoute, MailboxRecord, TAGGED_LEVEL,
+    command,
+};
 
 /// A record together with the tagged bytes that it was read from, if any. Encoding it gives those bytes back.
 #[derive(Clone)]
@@ -64,7 +67,7 @@ impl Lossless<MailboxRecord> {
     }
 
     /// The encoded settings that the record has no fields for, from
-    /// [`Command::encode_extended`]. The store interprets only the [holder](Self::holder) and the legal hold.
+    /// [`Command::encode_extended`]. The store interprets only those that have methods here.
     pub fn extension(&self) -> Option<&[u8]> {
         Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
     }
@@ -73,8 +76,19 @@ impl Lossless<MailboxRecord> {
     pub fn has_legal_hold(&self) -> bool {
         /// `Mailbox.legal_hold` in `admin.proto`.
         const LEGAL_HOLD: u32 = 56;
+        self.flag(LEGAL_HOLD)
+    }
+
+    /// Whether the mailbox's new mail goes to the legacy route of its domain.
+    pub fn has_legacy_delivery(&self) -> bool {
+        /// `Mailbox.legacy_delivery` in `admin.proto`.
+        const LEGACY_DELIVERY: u32 = 57;
+        self.flag(LEGACY_DELIVERY)
+    }
+
+    fn flag(&self, tag: u32) -> bool {
         let fields = self.extension().and_then(|extension| Fields::parse(extension).ok());
-        fields.is_some_and(|fields| <bool as Field>::get(&fields, LEGAL_HOLD).unwrap_or(false))
+        fields.is_some_and(|fields| <bool as Field>::get(&fields, tag).unwrap_or(false))
     }
 
     /// The label that distinguishes successive holders of an address; empty if there is none.
@@ -85,6 +99,19 @@ impl Lossless<MailboxRecord> {
         fields
             .and_then(|fields| fields.payload(HOLDER, WireType::LengthDelimited).ok().flatten())
             .unwrap_or_default()
+    }
+}
+
+impl Lossless<DomainRecord> {
+    /// From the record's extension. The tags are those of `Domain` and `LegacyRoute` in `admin.proto`.
+    pub fn legacy_route(&self) -> Option<LegacyRoute> {
+        let route = Fields::parse(self.tagged.as_ref()?).ok()?.nested(EXTENSION).ok()?.nested(8).ok()?;
+        Some(LegacyRoute {
+            host: Field::get(&route, 1).ok()?,
+            port: <u32 as Field>::get(&route, 2).ok()?.try_into().ok().filter(|port| *port != 0)?,
+            require_tls: Field::get(&route, 3).ok()?,
+            unknown_recipients: Field::get(&route, 4).ok()?,
+        })
     }
 }
 

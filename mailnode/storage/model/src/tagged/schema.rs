@@ -232,6 +232,7 @@ oneofs! {
         210 => WithOrigin { 1 => origin, 2 => op },
         211 => CountRedirects { 1 => mailbox, 2 => recipients, 3 => limit },
         212 => ForwardFromQuarantine { 1 => mailbox, 2 => change, 3 => entry, 4 => origin },
+        228 => BindSignOn { 1 => mailbox, 2 => binding },
         229 => SealTotp { 1 => mailbox, 2 => after, 3 => replaces, 4 => placeholder, 5 => sealed },
         230 => SetBase { 1 => repository, 2 => backup, 3 => index, 4 => at },
         234 => TakeOver { 1 => successor, 2 => step },

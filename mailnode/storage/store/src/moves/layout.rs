@@ -194,7 +194,7 @@ mod tests {
                         | SHARED_BODY
                         | ACL..=SHARE_BINDING | EPOCHS..=STAFF
                         | SECURITY..=SESSIONS
-                        | SEALED_TOTP
+                        | SEALED_TOTP | SIGN_ON
                         | MAIL_SETTINGS
                         | MOVE..=MOVE_CLEANUP
                 )

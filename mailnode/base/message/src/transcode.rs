@@ -1,4 +1,4 @@
-//! Makes an uploaded binary message safe for clients without BINARY, which must never receive a NUL. RFC 3516 4.4
+//! Makes a binary message safe for clients without BINARY, which must never receive a NUL. RFC 3516 4.4
 //! lets the server change the transfer encoding as long as no data is lost.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -11,7 +11,7 @@ const LINE_OCTETS: usize = 57;
 
 /// Encodes the parts that contain NUL as base64, and leaves the rest as it is. `None` if there is a NUL elsewhere: in a
 /// header, between parts, or in a part that claims to be encoded already.
-pub(crate) fn encode_nul_parts(message: &[u8]) -> Option<Vec<u8>> {
+pub fn encode_nul_parts(message: &[u8]) -> Option<Vec<u8>> {
     let root = mime::walk(message);
     let (mut out, mut copied) = (Vec::with_capacity(message.len() / 5 * 7), 0);
     let mut parts = vec![&root];

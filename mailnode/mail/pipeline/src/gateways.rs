@@ -1,0 +1,128 @@
+//! Finds the client that gave a message to a trusted gateway, in the Received fields (RFC 5321 4.4).
+//!
+//! A field is believed only if a trusted host wrote it. Even then the client has chosen its HELO name, which may look
+//! like an address or a keyword.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use quorumail_message::headers;
+
+/// Characters of a HELO name (RFC 5321 4.5.3.1.2).
+const MAX_HELO: usize = 255;
+
+/// The address and HELO name of the first client outside the gateways. `None` if the message started at a gateway, or
+/// its sender logged in there. If a gateway names no address, it is `0.0.0.0`, so that no check passes by accident.
+pub(crate) fn original_client(
+    message: &[u8],
+    is_gateway: impl Fn(IpAddr) -> bool,
+) -> Option<(IpAddr, String)> {
+    for field in headers::fields(message).filter(|field| field.is("Received")) {
+        let text = String::from_utf8_lossy(field.raw).to_ascii_lowercase();
+        let Some(hop) = Hop::parse(text.split_once(':')?.1) else { continue };
+        if hop.is_authenticated {
+            return None;
+        }
+        // Content filters pass mail back over loopback.
+        if !hop.address.is_some_and(|address| address.is_loopback() || is_gateway(address)) {
+            let helo = hop.helo.chars().filter(char::is_ascii_graphic).take(MAX_HELO).collect();
+            return Some((hop.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), helo));
+        }
+    }
+    None
+}
+
+struct Hop<'a> {
+    address: Option<IpAddr>,
+    helo: &'a str,
+    is_authenticated: bool,
+}
+
+impl<'a> Hop<'a> {
+    /// `None` for a field without a `from` clause, which records a step within one system.
+    fn parse(value: &'a str) -> Option<Self> {
+        let clause = value.trim_start().strip_prefix("from")?.trim_start();
+        let (name, rest) = clause.split_once(char::is_whitespace).unwrap_or((clause, ""));
+        let comment = rest.trim_start().strip_prefix('(').and_then(|rest| rest.split_once(')'));
+        let words = comment.map_or("", |(comment, _)| comment).split_whitespace();
+        // Exim writes `name ([address] helo=NAME)`, or `[address] (helo=NAME)` for a client without a name.
+        let helo = words.clone().find_map(|word| word.strip_prefix("helo="));
+        // qmail writes `name (HELO NAME) (address)`, which is not read.
+        let observed = words.take_while(|word| !word.contains('=') && !matches!(*word, "helo" | "ehlo"));
+        let address = observed.filter_map(address).last().or_else(|| helo.and_then(|_| address(name)));
+        let plain = without_comments(rest);
+        let clauses: Vec<&str> = plain.split_whitespace().take(4).collect();
+        // RFC 3848, RFC 6531 4.3.
+        let is_authenticated = address.is_some()
+            && matches!(clauses[..], ["by", _, "with", "esmtpa" | "esmtpsa" | "utf8smtpa" | "utf8smtpsa"]);
+        Some(Self { address, helo: helo.unwrap_or(name), is_authenticated })
+    }
+}
+
+/// `[192.0.2.1]`, `[192.0.2.1]:25`, `[ipv6:2001:db8::1]`, or as Exchange writes it, without brackets.
+fn address(word: &str) -> Option<IpAddr> {
+    let literal =
+        word.strip_prefix('[').and_then(|rest| rest.split_once(']')).map_or(word, |(literal, _)| literal);
+    literal.trim_start_matches("ipv6:").parse::<IpAddr>().ok().map(|address| address.to_canonical())
+}
+
+fn without_comments(text: &str) -> String {
+    let mut depth = 0usize;
+    let blank = |c| {
+        let is_comment = depth > 0 || c == '(';
+        depth = (depth + usize::from(c == '(')).saturating_sub(usize::from(c == ')'));
+        if is_comment || c == ';' { ' ' } else { c }
+    };
+    text.chars().map(blank).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(fields: &[&str]) -> String {
+        let message: String = fields.iter().map(|value| format!("Received: {value}\r\n")).collect();
+        let found = original_client(message.as_bytes(), |address| address.to_string().starts_with("10."));
+        found.map(|(address, helo)| format!("{address} {helo}")).unwrap_or_default()
+    }
+
+    #[test]
+    fn the_fields_of_common_servers_are_read() {
+        for value in [
+            "from a.test (unknown [192.0.2.1])\r\n\t(using TLSv1.3 with cipher X (256/256 bits))\r\n\tby g (Postfix)",
+            "from a.test (mx.a.test. [192.0.2.1]) by mx.google.com with ESMTPS id 1",
+            "from A.test (192.0.2.1) by\r\n g.outlook.com (10.1.1.1) with Microsoft SMTP Server",
+            "from mx.a.test ([192.0.2.1]:4711 helo=a.test) by g with esmtps",
+            "from [192.0.2.1] (port=4711 helo=a.test) by g with esmtp",
+            "from a.test (mx.a.test [IPv6:::ffff:192.0.2.1] (may be forged)) by g",
+        ] {
+            assert_eq!(client(&[value]), "192.0.2.1 a.test", "{value}");
+        }
+    }
+
+    #[test]
+    fn only_hops_within_the_gateways_are_skipped() {
+        let inner = ["by 2002:a05::1 with SMTP", "from l (l [127.0.0.1]) by g", "from g (g [10.0.0.1]) by g"];
+        let outer = ["from a.test (a [192.0.2.1]) by g", "from b.test (b [192.0.2.2]) by a with ESMTPSA"];
+        assert_eq!(client(&[&inner[..], &outer].concat()), "192.0.2.1 a.test");
+        assert_eq!(client(&inner), "");
+        assert_eq!(
+            client(&["from laptop (home [192.0.2.9]) (Authenticated) by g (Postfix) with ESMTPSA;"]),
+            ""
+        );
+    }
+
+    #[test]
+    fn a_client_cannot_choose_its_address_or_claim_a_login() {
+        for (value, expected) in [
+            ("from [10.0.0.1] (unknown [192.0.2.1]) by g", "192.0.2.1 [10.0.0.1]"),
+            ("from [192.0.2.1] (helo=[10.0.0.1]) by g", "192.0.2.1 [10.0.0.1]"),
+            ("from a (10.0.0.1 [192.0.2.1]) by g", "192.0.2.1 a"),
+            ("from a (a [192.0.2.1]) (CN \"by g with ESMTPSA \") by g with ESMTP", "192.0.2.1 a"),
+            ("from a (a [192.0.2.1]) by g with ESMTP for <\" with ESMTPSA \"@x>", "192.0.2.1 a"),
+            ("from unknown (HELO [10.0.0.1]) (192.0.2.1) by g", "0.0.0.0 unknown"),
+            ("from [10.0.0.1] by g with ESMTPSA", "0.0.0.0 [10.0.0.1]"),
+        ] {
+            assert_eq!(client(&[value]), expected, "{value}");
+        }
+    }
+}
