@@ -92,7 +92,10 @@ impl Incoming {
         if self.len <= ALLOWANCE || self.buffer.capacity() <= self.reservation.bytes() {
             return true;
         }
-        self.reservation = Reservation::default();
+        // With a spool, the old reservation must cover the buffer while that waits for the disk.
+        if self.budget.spool.is_none() {
+            self.reservation = Reservation::default();
+        }
         // A longer message has used up its allowance: without a reservation it keeps nothing in memory.
         let bytes = self.buffer.capacity().max(ALLOWANCE + 1);
         self.budget.receive.try_reserve(bytes).map(|new| self.reservation = new).is_ok()
@@ -165,6 +168,20 @@ mod tests {
                 assert!(budget.usage().iter().all(|usage| usage.used == 0));
             }
         }
+    }
+
+    #[test]
+    fn a_buffer_that_waits_for_the_disk_keeps_its_reservation() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.max_blocking_threads(1).enable_time().build().unwrap().block_on(async {
+            let (budget, _dir) = budget(150_000, NEVER);
+            let mut incoming = receive(&budget, &message(80_000)).await;
+            let (_release, busy) = std::sync::mpsc::channel::<()>();
+            tokio::task::spawn_blocking(move || busy.recv());
+            incoming.extend(b"x");
+            assert!(timeout(Duration::from_millis(20), incoming.spill()).await.is_err());
+            assert!(budget.used() >= 80_000);
+        });
     }
 
     #[tokio::test]
