@@ -138,6 +138,8 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/budget.py
 	$(BENCH) $(PYTHON) tests/bench/scale.py
 	$(BENCH) $(PYTHON) tests/bench/move.py
+	$(BENCH) $(PYTHON) tests/bench/migration.py
+	$(BENCH) $(PYTHON) tests/bench/migration.py --alone --mailboxes 1 --messages 500000 --size 100
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release
 	$(WITH_S3) $(BENCH) $(PYTHON) tests/bench/recovery.py
@@ -145,6 +147,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 10000 --credentials hash --unrelated 10000 --applied-first --passwords 3 || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py --losses 4 || status=$$?; \
 	QUORUMAIL_E2E=kubernetes $(BENCH) $(PYTHON) -m pytest -q -s -p no:cacheprovider tests/e2e/test_kubernetes.py -k to_another_image || status=$$?; \
+	$(BENCH) $(PYTHON) tests/bench/kubernetes_directory.py || status=$$?; \
 	$(OUT)/cluster down; exit $$status
 
 BENCH := QUORUMAIL_BIN=$(CARGO_TARGET_DIR)/release
@@ -255,7 +258,7 @@ lint: packages lint-version $(DENY) $(RUFF) cluster ## Formatting, clippy, crate
 # End-to-end tests mostly wait, so they run in parallel: those without Kubernetes file by file in E2E_WORKERS processes,
 # the others on two clusters (one after the other on a cluster that the user named). PYTEST takes further options; it is
 # no failure when they select no test of a part.
-SECOND := $(foreach part,upgrade backup certificates certmanager recovery tenants namespaced console,tests/e2e/test_kubernetes_$(part).py)
+SECOND := $(foreach part,upgrade backup certificates certmanager recovery tenants namespaced console onboarding,tests/e2e/test_kubernetes_$(part).py)
 UPGRADE := tests/e2e/test_rolling_upgrade.py
 E2E_JOBS := $(if $(QUORUMAIL_E2E_CONTEXT),1,3)
 E2E_WORKERS ?= 4
@@ -376,7 +379,9 @@ PACKAGES := $(DEMO_PACKAGES) python3-pytest-xdist python3-venv python3-aiosmtpd 
             libnet-ssleay-perl isync postfix dovecot-imapd prometheus lua5.1 libfaketime e2fsprogs xfsprogs shellcheck curl haproxy \
             rspamd clamav-daemon spamd opendkim opendkim-tools nsd unbound ldnsutils \
             chromium chromium-driver python3-selenium fonts-liberation openssl zbar-tools \
-            dovecot-sieve offlineimap3 roundcube-core roundcube-sqlite3 roundcube-plugins php-cli
+            dovecot-sieve offlineimap3 roundcube-core roundcube-sqlite3 roundcube-plugins php-cli \
+            dovecot-lmtpd dovecot-managesieved slapd ldap-utils samba samba-ad-provision samba-dsdb-modules \
+            samba-vfs-modules winbind
 .PHONY: packages
 packages:
 	@tests/packages.sh $(PACKAGES)

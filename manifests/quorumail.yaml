@@ -1169,6 +1169,13 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              delivery:
+                description: Which system gets the new mail of a mailbox.
+                enum:
+                - Local
+                - Legacy
+                nullable: true
+                type: string
               displayName:
                 description: Display name of the user.
                 maxLength: 256
@@ -1800,6 +1807,37 @@ spec:
                       pattern: ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$
                       type: string
                   required:
+                  - namespace
+                  type: object
+                maxItems: 1024
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
+                x-kubernetes-list-type: map
+              allowedHosts:
+                description: The servers that each tenant may name in a `legacyRoute`.
+                  A namespace without an entry may name none.
+                items:
+                  description: The servers that the resources of one namespace may
+                    name.
+                  properties:
+                    hosts:
+                      description: Hosts with their ports, as in `old.example.org:25`.
+                      items:
+                        maxLength: 259
+                        minLength: 3
+                        pattern: ^[a-z0-9.:-]+:[0-9]+$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    namespace:
+                      description: The namespace. It must also be in `allowedNamespaces`.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - hosts
                   - namespace
                   type: object
                 maxItems: 1024
@@ -3347,6 +3385,20 @@ spec:
                         nullable: true
                         type: integer
                     type: object
+                  trustedGateways:
+                    description: |-
+                      Networks of the servers that receive mail ahead of this cluster, in CIDR notation. SPF, block lists and filters
+                      judge the client that their Received fields name. They cannot relay. A change triggers a rolling restart.
+                    items:
+                      maxLength: 49
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-validations:
+                    - message: every trusted gateway must be in CIDR notation, as
+                        in 192.0.2.0/24 or 192.0.2.5/32, and cannot be the whole internet
+                      rule: self.all(n, isCIDR(n) && !n.endsWith('/0'))
                 type: object
               sso:
                 description: |-
@@ -3427,6 +3479,27 @@ spec:
                     - message: sso.issuer must be an https:// URL without a query,
                         as in https://login.example.org/realms/staff
                       rule: self.matches(r'^(https://[A-Za-z0-9.:\[\]-]+|http://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?)(/[A-Za-z0-9._~%:/-]*)?$')
+                  subjectClaim:
+                    description: |-
+                      The claim with the id that a user has in all tokens. The first sign-in binds a mailbox to it. Defaults to `sub`,
+                      or its equivalent in the tokens of Entra ID and Okta.
+                    maxLength: 256
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[A-Za-z0-9_.:/-]+$
+                    type: string
+                  tokenAddressClaim:
+                    description: The same for the tokens of IMAP, SMTP and JMAP clients,
+                      such as `sub` for Okta. Defaults to addressClaim.
+                    maxLength: 256
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[A-Za-z0-9_.:/-]+$
+                    type: string
+                  trustUnverifiedAddresses:
+                    description: 'Accept tokens with `email_verified: false`. Set
+                      it only if users cannot edit their address at the provider.'
+                    type: boolean
                 required:
                 - clientId
                 - issuer
@@ -4111,6 +4184,357 @@ kind: CustomResourceDefinition
 metadata:
   annotations:
     helm.sh/resource-policy: keep
+  name: maildirectories.quorumail.io
+spec:
+  group: quorumail.io
+  names:
+    categories:
+    - quorumail
+    kind: MailDirectory
+    plural: maildirectories
+    shortNames:
+    - mdir
+    singular: maildirectory
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.users
+      name: Users
+      type: integer
+    - jsonPath: .status.planId
+      name: Plan
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Keeps Mailboxes, aliases and list members equal to a directory
+          of users. It never deletes a Mailbox or a MailingList, and changes only
+          those that have its label.
+        properties:
+          spec:
+            description: Keeps Mailboxes, aliases and list members equal to a directory
+              of users.
+            properties:
+              clusterRef:
+                description: The MailCluster. Optional if the namespace has exactly
+                  one. Cannot be changed.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the MailCluster.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces
+                      must include this object's namespace.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
+              delivery:
+                description: Which system gets the new mail of a mailbox.
+                enum:
+                - Local
+                - Legacy
+                nullable: true
+                type: string
+              groups:
+                description: What groups give their members. An LDAP group with an
+                  address becomes a list without an entry here.
+                items:
+                  description: What a group gives its members, including those of
+                    groups within it.
+                  properties:
+                    group:
+                      description: The group's name, its DN, or its SCIM `externalId`.
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    label:
+                      description: 'Their Mailboxes get the label `group.quorumail.io/LABEL:
+                        "true"`, which a share can select.'
+                      maxLength: 63
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$
+                      type: string
+                    list:
+                      description: The address of a MailingList with these members.
+                      maxLength: 286
+                      minLength: 3
+                      nullable: true
+                      pattern: ^[a-z0-9!#$%&'*+/=?^_`{|}~-]+(\.[a-z0-9!#$%&'*+/=?^_`{|}~-]+)*@([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$
+                      type: string
+                    staffRole:
+                      description: What a member of the staff may do. Each role includes
+                        the ones before it.
+                      enum:
+                      - Viewer
+                      - Agent
+                      - Admin
+                      nullable: true
+                      type: string
+                  required:
+                  - group
+                  type: object
+                maxItems: 256
+                type: array
+              interval:
+                default: 5m
+                description: Pause between two comparisons. Changes that come by SCIM
+                  apply within seconds.
+                maxLength: 32
+                minLength: 1
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 90s, 1h30m or 5d
+                  rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+              ldap:
+                description: Read users and groups from LDAP or Active Directory.
+                nullable: true
+                properties:
+                  baseDn:
+                    description: The subtree with the users and groups.
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  bindDn:
+                    description: An account that may read all users and groups.
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  groupFilter:
+                    default: (|(objectClass=group)(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup))
+                    description: The entries that are groups.
+                    maxLength: 4096
+                    minLength: 1
+                    type: string
+                  passwordLogin:
+                    default: false
+                    description: Users log in with their directory password, unless
+                      their Mailbox has a `passwordSecretRef`.
+                    type: boolean
+                  passwordSecretRef:
+                    description: Its password.
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  server:
+                    description: The server.
+                    properties:
+                      caSecretRef:
+                        description: Secret with the certificates to trust under `ca.crt`.
+                          Defaults to the public authorities.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      host:
+                        description: Host name or IP address.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: server.host must be a host name or an IP address,
+                            without a scheme or a port
+                          rule: isIP(self) || self.lowerAscii().matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                      port:
+                        description: Defaults to the protocol's usual port for `security`.
+                        format: uint16
+                        maximum: 65535
+                        minimum: 1
+                        nullable: true
+                        type: integer
+                      security:
+                        default: Tls
+                        description: 'Tls: from the start. StartTls: after the greeting.
+                          None: passwords travel in plain text.'
+                        enum:
+                        - Tls
+                        - StartTls
+                        - None
+                        type: string
+                    required:
+                    - host
+                    type: object
+                  userFilter:
+                    default: (&(objectClass=person)(mail=*))
+                    description: The entries that are users (RFC 4515).
+                    maxLength: 4096
+                    minLength: 1
+                    type: string
+                required:
+                - baseDn
+                - bindDn
+                - passwordSecretRef
+                - server
+                type: object
+              posting:
+                default: Members
+                description: The `posting` of new MailingLists.
+                enum:
+                - Members
+                - Moderated
+                - Anyone
+                - Owners
+                type: string
+              scim:
+                description: Take users and groups by SCIM 2.0, under `/scim/v2/`
+                  on the console's port.
+                nullable: true
+                properties:
+                  tokenSecretRef:
+                    description: 'Its bearer token: at least 32 random characters.'
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - tokenSecretRef
+                type: object
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of ldap and scim
+              rule: has(self.ldap) != has(self.scim)
+            - message: 'clusterRef cannot be changed: create another MailDirectory'
+              rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
+                || self.clusterRef == oldSelf.clusterRef)
+          status:
+            default:
+              observedGeneration: -1
+            description: Observed state of a MailDirectory.
+            nullable: true
+            properties:
+              conditions:
+                description: 'Ready: the last comparison was applied. False with reason
+                  NotConfirmed while a plan waits.'
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable cause and remedy.
+                      type: string
+                    observedGeneration:
+                      description: The metadata.generation that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: The metadata.generation that this status reflects.
+                format: int64
+                nullable: true
+                type: integer
+              plan:
+                description: Its first 1,000 changes, suspensions first.
+                items:
+                  type: string
+                type: array
+              planId:
+                description: The plan that waits. To apply it, set the annotation
+                  `quorumail.io/confirm` to this value.
+                nullable: true
+                type: string
+              problems:
+                description: Up to 100 entries that are left out, and why.
+                items:
+                  type: string
+                type: array
+              users:
+                default: 0
+                description: Users in the directory.
+                format: uint32
+                minimum: 0
+                type: integer
+            type: object
+        required:
+        - spec
+        title: MailDirectory
+        type: object
+        x-kubernetes-validations:
+        - message: 'the name of a MailDirectory may have at most 63 characters: it
+            is the value of a label'
+          rule: self.metadata.name.size() <= 63
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Source: quorumail/templates/crds.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
   name: maildomains.quorumail.io
 spec:
   group: quorumail.io
@@ -4443,6 +4867,41 @@ spec:
                         type: number
                     type: object
                 type: object
+              legacyRoute:
+                description: |-
+                  The mail system that this domain is moving from. It gets the mail of Mailboxes with `delivery: Legacy`. A tenant
+                  needs its host in the MailCluster's `allowedHosts`, and a verified domain.
+                nullable: true
+                properties:
+                  host:
+                    description: Host name or IP address. Its MX records are not used.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: legacyRoute.host must be a host name or an IP address,
+                        as in old.example.org; set the port in its field port
+                      rule: isIP(self) || self.lowerAscii().matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                  port:
+                    default: 25
+                    description: Port.
+                    format: uint16
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  requireTls:
+                    default: false
+                    description: Send only with STARTTLS and a valid certificate.
+                      By default, TLS is used if it is offered.
+                    type: boolean
+                  unknownRecipients:
+                    default: false
+                    description: Also route the addresses that no Mailbox or MailingList
+                      has.
+                    type: boolean
+                required:
+                - host
+                type: object
               mtaSts:
                 description: |-
                   The MTA-STS record (RFC 8461), which requires senders to use TLS with a verified certificate. No record if
@@ -4552,6 +5011,9 @@ spec:
               rule: '!has(self.previousDomains) || !(self.domain in self.previousDomains)'
             - message: 'a domain cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.domain in self.aliases)'
+            - message: 'catchAll and legacyRoute.unknownRecipients both take the mail
+                for unknown addresses: remove one of them'
+              rule: '!has(self.catchAll) || !has(self.legacyRoute) || !self.legacyRoute.unknownRecipients'
           status:
             default:
               observedGeneration: -1
@@ -5491,6 +5953,396 @@ spec:
         - spec
         title: MailingList
         type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Source: quorumail/templates/crds.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: mailmigrations.quorumail.io
+spec:
+  group: quorumail.io
+  names:
+    categories:
+    - quorumail
+    kind: MailMigration
+    plural: mailmigrations
+    shortNames:
+    - mmig
+    singular: mailmigration
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.server.host
+      name: Source
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.mailboxes
+      name: Mailboxes
+      type: integer
+    - jsonPath: .status.synced
+      name: Synced
+      type: integer
+    - jsonPath: .status.done
+      name: Done
+      type: integer
+    - jsonPath: .status.withProblems
+      name: Problems
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Copies Mailboxes from another IMAP server in repeated passes,
+          without their users' passwords. The source is never changed. Deleting a
+          MailMigration stops it, and deletes no mail.
+        properties:
+          spec:
+            description: Copies Mailboxes from another IMAP server in repeated passes,
+              without their users' passwords.
+            properties:
+              administrator:
+                description: For Dovecot (a master user) and Cyrus (an administrator).
+                nullable: true
+                properties:
+                  passwordSecretRef:
+                    description: The administrator's password.
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  shortUserNames:
+                    default: false
+                    description: Users log in there without `@domain`.
+                    type: boolean
+                  sievePort:
+                    description: The server's ManageSieve port, usually 4190. Sieve
+                      scripts are copied only if it is set.
+                    format: uint16
+                    maximum: 65535
+                    minimum: 1
+                    nullable: true
+                    type: integer
+                  user:
+                    description: The administrator's user name.
+                    maxLength: 318
+                    minLength: 1
+                    type: string
+                required:
+                - passwordSecretRef
+                - user
+                type: object
+              clusterRef:
+                description: The MailCluster. Optional if the namespace has exactly
+                  one. Cannot be changed.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the MailCluster.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: Namespace of the MailCluster, if different. Its spec.allowedNamespaces
+                      must include this object's namespace.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
+              concurrency:
+                default: 4
+                description: Mailboxes that are copied at a time.
+                format: uint8
+                maximum: 16
+                minimum: 1
+                type: integer
+              dryRun:
+                default: false
+                description: Only log in and measure each mailbox.
+                type: boolean
+              google:
+                description: 'For Google Workspace: a service account with domain-wide
+                  delegation for `https://mail.google.com/`.'
+                nullable: true
+                properties:
+                  keySecretRef:
+                    description: Its JSON key file.
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - keySecretRef
+                type: object
+              interval:
+                default: 15m
+                description: Pause between two passes of a mailbox.
+                maxLength: 32
+                minLength: 1
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 90s, 1h30m or 5d
+                  rule: self.matches('^([0-9]{1,5}d)?([0-9]{1,7}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+              mailboxSelector:
+                description: Label selector among the Mailboxes in the same namespace.
+                  Defaults to all.
+                properties:
+                  matchExpressions:
+                    description: Additional requirements; an object must meet all
+                      of them.
+                    items:
+                      properties:
+                        key:
+                          description: Name of the label.
+                          type: string
+                        operator:
+                          description: How its value is compared.
+                          enum:
+                          - In
+                          - NotIn
+                          - Exists
+                          - DoesNotExist
+                          type: string
+                        values:
+                          description: Values for In and NotIn.
+                          items:
+                            type: string
+                          maxItems: 256
+                          type: array
+                      required:
+                      - key
+                      - operator
+                      type: object
+                      x-kubernetes-validations:
+                      - message: In and NotIn require values; Exists and DoesNotExist
+                          must have none
+                        rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
+                          && size(self.values) > 0)
+                    maxItems: 32
+                    type: array
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: Labels that an object must have, with these values.
+                    type: object
+                type: object
+              microsoft:
+                description: 'For Microsoft 365: an application with `IMAP.AccessAsApp`
+                  and full access to the mailboxes.'
+                nullable: true
+                properties:
+                  clientId:
+                    description: Its application (client) ID.
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  clientSecretRef:
+                    description: The value of its client secret.
+                    properties:
+                      key:
+                        default: password
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  tokenUrl:
+                    description: 'Its token endpoint: `https://login.microsoftonline.com/TENANT-ID/oauth2/v2.0/token`.'
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                required:
+                - clientId
+                - clientSecretRef
+                - tokenUrl
+                type: object
+              server:
+                description: The IMAP server, such as `imap.gmail.com` or `outlook.office365.com`.
+                properties:
+                  caSecretRef:
+                    description: Secret with the certificates to trust under `ca.crt`.
+                      Defaults to the public authorities.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  host:
+                    description: Host name or IP address.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: server.host must be a host name or an IP address, without
+                        a scheme or a port
+                      rule: isIP(self) || self.lowerAscii().matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                  port:
+                    description: Defaults to the protocol's usual port for `security`.
+                    format: uint16
+                    maximum: 65535
+                    minimum: 1
+                    nullable: true
+                    type: integer
+                  security:
+                    default: Tls
+                    description: 'Tls: from the start. StartTls: after the greeting.
+                      None: passwords travel in plain text.'
+                    enum:
+                    - Tls
+                    - StartTls
+                    - None
+                    type: string
+                required:
+                - host
+                type: object
+            required:
+            - server
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of administrator, google and microsoft
+              rule: '(has(self.administrator) ? 1 : 0) + (has(self.google) ? 1 : 0)
+                + (has(self.microsoft) ? 1 : 0) == 1'
+            - message: 'clusterRef cannot be changed: create another MailMigration'
+              rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
+                || self.clusterRef == oldSelf.clusterRef)
+          status:
+            default:
+              observedGeneration: -1
+            description: Observed state of a MailMigration.
+            nullable: true
+            properties:
+              conditions:
+                description: 'Ready: its Job is running.'
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable cause and remedy.
+                      type: string
+                    observedGeneration:
+                      description: The metadata.generation that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Condition type. On every kind, Stalled is present
+                        while the object does not match its spec and needs manual
+                        intervention.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              done:
+                default: 0
+                description: Those that are cut over, with all their mail.
+                format: uint32
+                minimum: 0
+                type: integer
+              mailboxes:
+                default: 0
+                description: Mailboxes that are selected.
+                format: uint32
+                minimum: 0
+                type: integer
+              observedGeneration:
+                description: The metadata.generation that this status reflects.
+                format: int64
+                nullable: true
+                type: integer
+              problems:
+                description: The first problem of up to 20 of them.
+                items:
+                  type: string
+                type: array
+              synced:
+                default: 0
+                description: Those that are copied, and wait for their cut-over.
+                format: uint32
+                minimum: 0
+                type: integer
+              withProblems:
+                default: 0
+                description: Those with a problem.
+                format: uint32
+                minimum: 0
+                type: integer
+            type: object
+        required:
+        - spec
+        title: MailMigration
+        type: object
+        x-kubernetes-validations:
+        - message: the name of a MailMigration may have at most 63 characters
+          rule: self.metadata.name.size() <= 63
     served: true
     storage: true
     subresources:
@@ -6588,7 +7440,20 @@ rules:
       - mailbackups/status
       - mailrestores/status
       - supportdesks/status
+      - mailmigrations/status
+      - maildirectories/status
     verbs: [patch]
+  - apiGroups: [quorumail.io]
+    resources: [mailmigrations, maildirectories]
+    verbs: [get, list, watch]
+  # The users and groups of a MailDirectory, and those that support staff add.
+  - apiGroups: [quorumail.io]
+    resources: [mailboxes, mailinglists]
+    verbs: [create]
+  # The Job of a MailMigration.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [list, create, delete]
   # A SupportDesk opens incidents, records the work on them, and deletes old ones.
   - apiGroups: [quorumail.io]
     resources: [mailincidents]
@@ -6705,9 +7570,11 @@ rules:
       - mailbackups.quorumail.io
       - mailboxes.quorumail.io
       - mailclusters.quorumail.io
+      - maildirectories.quorumail.io
       - maildomains.quorumail.io
       - mailincidents.quorumail.io
       - mailinglists.quorumail.io
+      - mailmigrations.quorumail.io
       - mailrestores.quorumail.io
       - supportdesks.quorumail.io
     verbs: [get]

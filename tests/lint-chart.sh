@@ -84,7 +84,7 @@ fi
 console=$("$helm" template quorumail "$chart" --kube-version "$kube" --set crds.install=false,operator.networkPolicy.enabled=true \
   --set 'console.enabled=true,console.ingress.enabled=true,console.ingress.hosts={support.test},console.trustedProxies={10.0.0.0/8}')
 for wanted in 'kind: Ingress' 'value: "https://support.test"' 'value: "10.0.0.0/8"' '{port: 8090, protocol: TCP}' \
-  'resourceNames: ["quorumail-console-self-signed"]' 'resources: [mailboxes, mailinglists, mailrestores]'; do
+  'resourceNames: ["quorumail-console-self-signed"]' 'resources: [mailrestores]'; do
   if ! grep -qF -- "$wanted" <<<"$console"; then
     echo "with the console the chart renders no $wanted" >&2
     exit 1

@@ -264,6 +264,8 @@ pub mod reason {
     pub const NOT_CONFIRMED: &str = "NotConfirmed";
     /// Message bodies are being copied from the repository to the volumes.
     pub const COPYING_BACK: &str = "CopyingBack";
+    /// The users of a MailDirectory could not be listed completely.
+    pub const LISTING_FAILED: &str = "ListingFailed";
     /// Only cold mail is read from the repository.
     pub const COLD_STORAGE: &str = "ColdStorage";
     /// All mail is on the volumes.

@@ -19,11 +19,14 @@ pub mod legacy;
 pub mod mailbackup;
 pub mod mailbox;
 pub mod mailcluster;
+pub mod maildirectory;
 pub mod maildomain;
 pub mod mailincident;
 pub mod mailinglist;
+pub mod mailmigration;
 pub mod mailrestore;
 pub mod reference;
+pub mod remote;
 pub mod retention;
 mod schema;
 pub mod sharing;
@@ -40,9 +43,11 @@ pub use backuppolicy::{BackupPolicy, BackupPolicySpec, BackupPolicyStatus};
 pub use mailbackup::{MailBackup, MailBackupSpec, MailBackupStatus};
 pub use mailbox::{Mailbox, MailboxSpec, MailboxStatus};
 pub use mailcluster::{MailCluster, MailClusterSpec, MailClusterStatus};
+pub use maildirectory::MailDirectory;
 pub use maildomain::{MailDomain, MailDomainSpec, MailDomainStatus};
 pub use mailincident::{MailIncident, MailIncidentSpec, MailIncidentStatus};
 pub use mailinglist::{MailingList, MailingListSpec, MailingListStatus};
+pub use mailmigration::MailMigration;
 pub use mailrestore::{MailRestore, MailRestoreSpec, MailRestoreStatus};
 pub use supportdesk::{SupportDesk, SupportDeskSpec, SupportDeskStatus};
 pub use unit::{PointInTime, Size, Span};
@@ -205,6 +210,8 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         MailRestore::crd(),
         MailIncident::crd(),
         SupportDesk::crd(),
+        MailMigration::crd(),
+        MailDirectory::crd(),
     ];
     all.iter_mut().for_each(unseen_at_first);
     all

@@ -38,7 +38,7 @@ def commands(target: str, messages: int) -> Figures:
 
 
 def jmap_queries(dev: Dev) -> Figures:
-    with login(dev.node(0)["imaps"], USER, PASSWORD) as session:
+    with login(dev.node(0)["imaps"], USER, PASSWORD, timeout=900) as session:
         session.delete("copies")
     client, figures = jmap.connect(dev, USER, PASSWORD), {}
     wait_for(lambda: client.call("Email/query", limit=1), within=600, what="the email index")

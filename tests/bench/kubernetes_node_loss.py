@@ -9,6 +9,7 @@ every 20 ms, which shows how long that routes to the lost pod. In turn each node
 without a leader that takes mail. Meanwhile `quorumail status` is asked once, and how long it took is told as well."""
 
 import argparse
+import itertools
 import json
 import socket
 import sys
@@ -29,6 +30,8 @@ NAMESPACE, DOMAIN = "node-loss", "example.org"
 PARTITIONS = 16
 # So many that each partition has one of them.
 MAILBOXES = 160
+# Connection tracking would send a reused port to the pod of its earlier, failed attempt.
+SOURCE_PORTS = itertools.cycle(range(61_000, 65_536))
 
 
 def homes(cluster):
@@ -64,7 +67,7 @@ def misrouted_seconds(address: str, seconds: int = 25) -> float:
     def failed_at() -> float | None:
         start = time.monotonic()
         try:
-            with socket.create_connection(mail.split(address), timeout=2) as connection:
+            with socket.create_connection(mail.split(address), 2, ("", next(SOURCE_PORTS))) as connection:
                 return None if connection.recv(512).startswith(b"220") else start
         except OSError:
             return start
@@ -75,6 +78,7 @@ def misrouted_seconds(address: str, seconds: int = 25) -> float:
             attempts.append(pool.submit(failed_at))
             time.sleep(0.02)
     failures = [start for attempt in attempts if (start := attempt.result())]
+    print(f"  {len(failures)} of {len(attempts)} connections through the Service failed", file=sys.stderr)
     return max(failures, default=0) - min(failures, default=0)
 
 

@@ -1,9 +1,11 @@
 """A stand-in for the IMAP servers of Gmail and Exchange Online, written from their documentation."""
 
 import base64
+import http.server
 import json
 import socketserver
 import threading
+from urllib.parse import parse_qsl
 
 # By name: the attribute, and the label of its messages.
 FOLDERS = {
@@ -23,6 +25,7 @@ class Provider(socketserver.ThreadingTCPServer):
     """`messages` has the labels of each message. `before_body` may return a refusal for a FETCH of bodies."""
 
     daemon_threads = True
+    stated_size = None
 
     def __init__(self, messages):
         super().__init__(("127.0.0.1", 0), Session)
@@ -61,25 +64,52 @@ class Session(socketserver.StreamRequestHandler):
             self.send(f'* LIST ({attribute}) "/" "{name}"')
 
     def status(self, arguments):
-        self.send(f"* STATUS {arguments.rsplit(' (')[0]} (MESSAGES {len(self.server.names(arguments))})")
+        self.send(f"* STATUS {arguments.rsplit(' (')[0]} (MESSAGES {len(self.server.names(arguments))} UIDVALIDITY 1)")
+
+    def lsub(self, _):
+        return "OK no subscriptions"
 
     def examine(self, folder):
         self.selected = self.server.names(folder)
         self.send(f"* {len(self.selected)} EXISTS\r\n* OK [UIDVALIDITY 1]")
 
     def fetch(self, arguments):
-        for uid, name in enumerate(self.selected, 1):
-            items = f'UID {uid} FLAGS () INTERNALDATE "01-Jan-2026 00:00:00 +0000" RFC822.SIZE {len(body(name))}'
+        for name in self.selected:
+            uid, size = list(self.server.messages).index(name) + 1, self.server.stated_size or len(body(name))
+            items = f'UID {uid} FLAGS () INTERNALDATE "01-Jan-2026 00:00:00 +0000" RFC822.SIZE {size}'
+            if "HEADER.FIELDS" in arguments:
+                items += f' BODY[HEADER.FIELDS (SUBJECT)] "Subject: {name}"'
             if "X-GM-LABELS" in arguments:
                 items += f" X-GM-LABELS ({' '.join(map(json.dumps, self.server.messages[name]))})"
             self.send(f"* {uid} FETCH ({items})")
 
     def uid(self, arguments):
+        if "BODY.PEEK[]" not in arguments:
+            return self.fetch(arguments)
         if refusal := self.server.before_body():
             return refusal
         if self.bearer != self.server.bearer:
             return "BAD Session invalidated - AccessTokenExpired"
         for uid in arguments.split()[1].split(","):
-            text = body(self.selected[int(uid) - 1])
+            text = body(list(self.server.messages)[int(uid) - 1])
             self.send(f"* {uid} FETCH (UID {uid} BODY[] {{{len(text)}}}\r\n{text})")
         return None
+
+
+class TokenEndpoint(http.server.HTTPServer):
+    """Issues the provider's current token, and keeps the forms that asked for it."""
+
+    def __init__(self, provider):
+        super().__init__(("127.0.0.1", 0), TokenRequest)
+        self.provider, self.forms, self.url = provider, [], f"http://127.0.0.1:{self.server_port}/token"
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    __exit__ = Provider.__exit__
+
+
+class TokenRequest(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.server.forms.append(dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode())))
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps({"access_token": self.server.provider.bearer, "expires_in": 3599}).encode())

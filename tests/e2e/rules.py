@@ -25,6 +25,8 @@ LEAST = {
     "MailRestore": {"source": {"policyRef": {"name": "nightly"}}, "scope": {"cluster": {}}},
     "SupportDesk": {"address": "support@example.org"},
     "MailIncident": {"title": "Mail is delayed"},
+    "MailMigration": {"server": {"host": "old.test"}, "google": {"keySecretRef": {"name": "absent"}}},
+    "MailDirectory": {"scim": {"tokenSecretRef": {"name": "absent"}}},
 }
 
 SIZE, SPAN = "must be a size such as 500M or 10Gi", "must be a duration such as 90s, 1h30m or 5d"
@@ -34,6 +36,16 @@ CLUSTER = {"clusterRef": {"name": "other"}}
 
 # Kind, what is different from the least, and words of the refusal; None where it is accepted.
 MADE = [
+    ("MailMigration", {"server.host": "imaps://old.test"}, "server.host must be a host name or an IP address"),
+    ("MailMigration", {"administrator": {"user": "a", "passwordSecretRef": {"name": "a"}}}, "set exactly one of"),
+    ("MailMigration", {"mailboxSelector.matchExpressions": [{"key": "a", "operator": "In"}]}, "In and NotIn require"),
+    ("MailMigration", {"mailboxSelector.matchExpressions": [{"key": "a", "operator": "Exists"}]}, None),
+    ("MailDirectory", {"scim": GONE}, "set exactly one of ldap and scim"),
+    *(("MailDirectory", {"scim": GONE, "ldap": {"server": {"host": host}, "bindDn": "cn=a", "baseDn": "dc=a",
+                                                "passwordSecretRef": {"name": "absent"}}}, refusal)
+      for host, refusal in [("a.test", None), ("a.test:389", "server.host must be")]),
+    *((kind, *case) for kind in ["MailMigration", "MailDirectory"] for case in [
+        ({"interval": "often"}, SPAN), ({"interval": "1h"}, None), ({"metadata.name": "m" * 64}, "at most 63")]),
     ("SupportDesk", {"address": "Support"}, "address must be local-part@domain in lower case"),
     ("SupportDesk", {"url": "https://support.example.org/desk"}, "url must be https://"),
     ("SupportDesk", {"url": "https://support.example.org:8443", "displayName": "Büro & Co"}, None),
@@ -372,6 +384,9 @@ VOLUME = {"target": {"volume": {"size": "1Gi", "storageClassName": "slow"}}}
 # Kind, what is different from the least at first, what is changed then, and words of the refusal; None where it is accepted.
 CHANGED = [
     ("SupportDesk", {}, {"address": "help@example.org"}, "address cannot be changed: delete the SupportDesk"),
+    ("MailMigration", {}, CLUSTER, "clusterRef cannot be changed: create another MailMigration"),
+    ("MailDirectory", {}, CLUSTER, "clusterRef cannot be changed: create another MailDirectory"),
+    *((kind, CLUSTER, {"interval": "1h"}, None) for kind in ["MailMigration", "MailDirectory"]),
     ("SupportDesk", {}, CLUSTER, "clusterRef cannot be changed: delete the SupportDesk"),
     ("SupportDesk", CLUSTER, {"managedByGit": True}, None),
     ("MailCluster", {}, {"nodes": 5}, None),

@@ -27,7 +27,7 @@ ZONE = {
 
 
 def cluster(**spec):
-    smtp = {"trustedGateways": [f"{GATEWAY}/32"], "retry": {"initial": "1s", "max": "2s"}}
+    smtp = {"dmarc": "Enforce", "trustedGateways": [f"{GATEWAY}/32"], "retry": {"initial": "1s", "max": "2s"}}
     return manifest("MailCluster", "mail", {"nodes": 1, "partitions": 2, "smtp": smtp} | spec)
 
 
@@ -55,8 +55,8 @@ def reply_to(dev, recipient, **source):
         return client.rcpt(recipient)[0]
 
 
-def send(dev, *recipients):
-    message = mail.message(SENDER, recipients[0], "Hello")
+def send(dev, *recipients, sender=SENDER):
+    message = mail.message(sender, recipients[0], "Hello")
     with connect(dev) as client:
         assert client.send_message(message, to_addrs=recipients) == {}
     return message["X-Token"]
@@ -167,7 +167,7 @@ def test_mail_through_a_gateway_is_judged_by_its_original_client(shared):
 
 def test_mail_in_a_loop_waits_for_the_other_half_of_the_cut_over(shared):
     dev, _ = shared
-    token = send(dev, EARLY)
+    token = send(dev, EARLY, sender="friend@elsewhere.test")
     eventually(lambda: "keeps returning" in str(queue(dev)))
     dev.write("early.yaml", documents([mailbox(EARLY, delivery="Local")]))
     eventually(lambda: not queue(dev))

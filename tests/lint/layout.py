@@ -22,6 +22,7 @@ OPERATOR = [
     ["restore"],
     ["transfer"],
     ["desk"],
+    ["onboarding"],
     ["console"],
     ["dev", "mail-controller"],
     ["backup-controller"],

@@ -27,7 +27,20 @@ rules:
       - mailbackups/status
       - mailrestores/status
       - supportdesks/status
+      - mailmigrations/status
+      - maildirectories/status
     verbs: [patch]
+  - apiGroups: [quorumail.io]
+    resources: [mailmigrations, maildirectories]
+    verbs: [get, list, watch]
+  # The users and groups of a MailDirectory, and those that support staff add.
+  - apiGroups: [quorumail.io]
+    resources: [mailboxes, mailinglists]
+    verbs: [create]
+  # The Job of a MailMigration.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [list, create, delete]
   # A SupportDesk opens incidents, records the work on them, and deletes old ones.
   - apiGroups: [quorumail.io]
     resources: [mailincidents]
@@ -38,7 +51,7 @@ rules:
   {{- if (.Values.console | default dict).enabled }}
   # Changes that staff make in the console.
   - apiGroups: [quorumail.io]
-    resources: [mailboxes, mailinglists, mailrestores]
+    resources: [mailrestores]
     verbs: [create]
   - apiGroups: [quorumail.io]
     resources: [mailboxes]

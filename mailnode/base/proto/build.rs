@@ -22,6 +22,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/desk.proto",
             "proto/inspect.proto",
             "proto/mailbox_data.proto",
+            "proto/migration.proto",
             "proto/moves.proto",
             "proto/partitions.proto",
             "proto/peer.proto",

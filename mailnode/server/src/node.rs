@@ -36,6 +36,7 @@ use quorumail_admin::{
     growth::GrowthService,
     inspect::InspectService,
     mailbox_data::MailboxDataService,
+    migration::MigrationService,
     moves::MoveService,
     quarantine::QuarantineService,
     references::ReferenceService,
@@ -381,6 +382,7 @@ impl Node {
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
+        let service = service.add_service(MigrationService::server(Arc::clone(&groups)));
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(ReferenceService::server(Arc::clone(&groups)));

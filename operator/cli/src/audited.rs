@@ -17,10 +17,12 @@ const DESK_TIMEOUT: Duration = Duration::from_secs(10);
 #[rustfmt::skip]
 const AUDITED: &[&str] = &[
     "backup.archive.start", "backup.archive.stop", "backup.now",
+    "directory.confirm",
     "domain.rename",
     "list.approve", "list.refuse", "list.remove", "list.resume", "list.show",
     "mailbox.export", "mailbox.import", "mailbox.passwd", "mailbox.rename", "mailbox.reuse", "mailbox.suspend",
     "mailbox.undelete",
+    "migration.cutover",
     "node.drain",
     "partition.grow",
     "quarantine.delete", "quarantine.digest", "quarantine.release", "quarantine.show",

@@ -15,6 +15,7 @@ use quorumail_crds::{
     BackupPolicy, ClusterRef, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList,
     SupportDesk,
     condition::{find, kind},
+    maildirectory::ROLE_LABEL,
 };
 use quorumail_desk::{
     Desk, DeskError, Resources, Scope,
@@ -98,6 +99,13 @@ impl Target {
 
     async fn open(&self, client: Client, desk: Arc<SupportDesk>) -> Result<Desk, Failure> {
         let own = desk.namespace().unwrap_or_default();
+        let staff = Api::<Mailbox>::namespaced(client.clone(), &own)
+            .list(&ListParams::default().labels(ROLE_LABEL))
+            .await?;
+        let desk = quorumail_desk::labelled_staff::add_to(
+            desk,
+            &staff.into_iter().map(Arc::new).collect::<Vec<_>>(),
+        );
         let kubernetes = match &desk.spec.cluster_ref {
             None => self.kubernetes().await?,
             Some(named) => {

@@ -3,15 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorumail_proto::admin::OpenTargetRequest;
 use quorumail_transfer::import::{
     self, ImportError, ImportProgress, ImportRequest, Source, maildir::Maildir, mbox::Mbox, server::Server,
+    sync,
 };
 
 use crate::{
     Failure,
     connect::Target,
     migration::{LoginArgs, print_moved, print_plan},
-    output::Format,
+    output::{self, Format},
     progress::Bar,
 };
 
@@ -32,6 +34,9 @@ pub(super) struct ImportArgs {
     /// Show the folders that would be imported, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Also carry over flags, moves and deletions since the last run with this option, as a MailMigration does.
+    #[arg(long, conflicts_with_all = ["files", "folders", "under", "dry_run"])]
+    sync: bool,
 }
 
 #[derive(Debug, Args)]
@@ -58,6 +63,9 @@ impl std::convert::From<ImportError> for Failure {
 }
 
 pub(super) async fn run(target: &Target, format: Format, args: &ImportArgs) -> Result<(), Failure> {
+    if let Some(place) = args.from.from_imap.as_ref().filter(|_| args.sync) {
+        return synchronize(target, format, args.server(place)?, &args.address).await;
+    }
     let mut source = args.source()?;
     let request = ImportRequest {
         address: args.address.clone(),
@@ -76,22 +84,50 @@ pub(super) async fn run(target: &Target, format: Format, args: &ImportArgs) -> R
     }
     let admin = target.connect().await?;
     let bar = Bar::new();
-    let show = |now: &ImportProgress| {
-        bar.set(now.bytes, now.total_bytes, format!("{}: {} messages", now.folder, now.messages));
-    };
-    let imported = import::import(&admin, source.as_mut(), &request, &show).await;
+    let imported = import::import(&admin, source.as_mut(), &request, &|now| show(&bar, now)).await;
     bar.clear();
     print_moved(format, &imported?, bar.elapsed(), "already imported")
 }
 
+fn show(bar: &Bar, now: &ImportProgress) {
+    bar.set(now.bytes, now.total_bytes, format!("{}: {} messages", now.folder, now.messages));
+}
+
+async fn synchronize(
+    target: &Target,
+    format: Format,
+    mut source: Server,
+    address: &str,
+) -> Result<(), Failure> {
+    let (admin, bar) = (target.connect().await?, Bar::new());
+    let mailbox = admin.open_target(OpenTargetRequest { address: address.to_owned() }).await?;
+    let outcome =
+        sync::pass(&admin, &mut source, &mailbox, sync::Mode::default(), &|now| show(&bar, now)).await;
+    bar.clear();
+    let outcome @ sync::Outcome { copied, flagged, moved, deleted, problems, .. } = &outcome?;
+    output::print(format, outcome, |_| {
+        format!(
+            "{copied} copied, {flagged} with other flags, {moved} moved, {deleted} deleted\n{}",
+            problems.join("\n")
+        )
+    })?;
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Failed("not everything was copied; see above".to_owned()))
+    }
+}
+
 impl ImportArgs {
+    fn server(&self, place: &str) -> Result<Server, Failure> {
+        Ok(Server::new(self.login.account(place, &self.address)?).with_renewal(self.login.renewal()))
+    }
+
     fn source(&self) -> Result<Box<dyn Source>, Failure> {
         Ok(match (&self.from.from_maildir, &self.from.from_mbox, &self.from.from_imap) {
             (Some(dir), ..) => Box::new(Maildir::new(dir.clone())),
             (_, Some(path), _) => Box::new(Mbox::new(path.clone())),
-            (.., Some(place)) => Box::new(
-                Server::new(self.login.account(place, &self.address)?).with_renewal(self.login.renewal()),
-            ),
+            (.., Some(place)) => Box::new(self.server(place)?),
             (None, None, None) => {
                 return Err(Failure::Usage("specify --from-maildir, --from-mbox or --from-imap".to_owned()));
             }

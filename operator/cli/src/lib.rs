@@ -16,6 +16,7 @@ mod demote;
 mod desk;
 mod dev_source;
 mod diagnose;
+mod directory;
 mod domain;
 mod domain_reports;
 mod erase;
@@ -28,6 +29,7 @@ mod list;
 mod mailbox;
 mod members;
 mod migration;
+mod migrations;
 mod moves;
 mod node;
 mod output;
@@ -144,6 +146,12 @@ enum Command {
     /// Inspect domains.
     #[command(subcommand)]
     Domain(domain::DomainCommand),
+    /// Follow a MailMigration, and cut mailboxes over.
+    #[command(subcommand)]
+    Migration(migrations::MigrationCommand),
+    /// Review and confirm the changes of a MailDirectory.
+    #[command(subcommand)]
+    Directory(directory::DirectoryCommand),
     /// Search the audit trail of the support desk.
     Audit(audit::AuditArgs),
     /// Create, list, verify and prune backups.
@@ -239,7 +247,8 @@ pub fn main() -> ExitCode {
     if matches!(cli.command, Command::Dev(_)) {
         // The console and its background work run in this process.
         quorumail_logging::start(
-            "off,quorumail_console=warn,quorumail_desk=warn,quorumail_dev=warn,quorumail_pages=warn",
+            "off,quorumail_console=warn,quorumail_desk=warn,quorumail_dev=warn,\
+             quorumail_onboarding=warn,quorumail_pages=warn",
         );
     }
     let runtime = match tokio::runtime::Runtime::new() {
@@ -287,6 +296,8 @@ impl Cli {
             Command::Mailbox(command) => mailbox::run(target, format, &command).await,
             Command::List(command) => list::run(target, format, &command).await,
             Command::Domain(command) => domain::run(target, format, &command).await,
+            Command::Migration(command) => Box::pin(migrations::run(target, format, &command)).await,
+            Command::Directory(command) => directory::run(target, format, &command).await,
             Command::Audit(args) => audit::run(target, format, &args).await,
             Command::Backup(command) => backup::run(target, format, &command).await,
             Command::Restore(args) => restore::run(target, format, &args).await,

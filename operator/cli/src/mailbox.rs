@@ -225,6 +225,11 @@ async fn passwd_in_kubernetes(realm: &Realm, address: &str, password: &str) -> R
         (None, Some(status)) if status.credentials_secret.is_some() => {
             (status.credentials_secret.clone().unwrap_or_default(), PASSWORD_KEY.to_owned())
         }
+        (None, _) if quorumail_core::mailbox::directory_credential(&mailbox).is_some() => {
+            return Err(Failure::Failed(format!(
+                "{address} has the password of its directory; change it there"
+            )));
+        }
         (None, _) => {
             let what = "has no Secret yet; wait for the operator to create it";
             return Err(Failure::Failed(format!("Mailbox {} {what}", realm.name_of(&mailbox))));

@@ -3,12 +3,13 @@
 use std::{
     io::{self, Read as _},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
 use clap::{Args, ValueEnum};
 use quorumail_transfer::{
-    import::server::{Account, Login, Security},
+    import::server::{Account, Login, Renewal, Security},
     migration::{Moved, Planned},
     probe,
 };
@@ -73,34 +74,50 @@ impl LoginArgs {
             }
         };
         let user = self.user.clone().unwrap_or_else(|| address.to_owned());
-        let (roots, pinned) = self.trusted()?;
+        let read = |path: &Path| {
+            std::fs::read(path)
+                .map_err(|error| Failure::Failed(format!("failed to read {}: {error}", path.display())))
+        };
+        let pem = self.ca_file.as_deref().map(read).transpose()?;
+        let (roots, pinned) =
+            trusted(self.ca_file.as_deref().map(Path::display).zip(pem.as_deref()), security)?;
         Ok(Account { host, port, security, roots, pinned, user, login })
     }
 
     /// Reads the token again, unless it came from a pipe.
-    pub(super) fn renewal(&self) -> impl Fn() -> Option<Login> + use<> {
-        let file = self.token_file.clone().filter(|file| file.as_os_str() != "-" && file.is_file());
-        move || secret(file.as_ref()?).ok().map(Login::Token)
+    pub(super) fn renewal(&self) -> Option<Arc<dyn Renewal>> {
+        let file = self.token_file.clone().filter(|file| file.as_os_str() != "-" && file.is_file())?;
+        Some(Arc::new(TokenFile(file)))
     }
+}
 
-    fn trusted(&self) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Failure> {
-        if let Some(path) = &self.ca_file {
-            let pem = std::fs::read(path)
-                .map_err(|error| Failure::Failed(format!("failed to read {}: {error}", path.display())))?;
-            let roots =
-                probe::roots(&pem).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
-            return Ok((roots, CertificateDer::pem_slice_iter(&pem).flatten().collect()));
-        }
-        let mut roots = RootCertStore::empty();
-        if self.security != Protection::None {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            if roots.is_empty() {
-                let text = "the system trust store is empty; install ca-certificates, or use --ca-file";
-                return Err(Failure::Failed(text.to_owned()));
-            }
-        }
-        Ok((roots, Vec::new()))
+struct TokenFile(PathBuf);
+
+#[async_trait::async_trait]
+impl Renewal for TokenFile {
+    async fn login(&self, _: &str) -> Result<Login, String> {
+        secret(&self.0).map(Login::Token).map_err(|error| error.to_string())
     }
+}
+
+/// The authorities and the pinned certificates: those of a PEM text, which comes with its origin, or the system's.
+pub(super) fn trusted(
+    pem: Option<(impl std::fmt::Display, &[u8])>,
+    security: Security,
+) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Failure> {
+    if let Some((origin, pem)) = pem {
+        let roots = probe::roots(pem).map_err(|error| Failure::Usage(format!("{origin}: {error}")))?;
+        return Ok((roots, CertificateDer::pem_slice_iter(pem).flatten().collect()));
+    }
+    let mut roots = RootCertStore::empty();
+    if security != Security::None {
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if roots.is_empty() {
+            let text = "the system trust store is empty; install ca-certificates, or use --ca-file";
+            return Err(Failure::Failed(text.to_owned()));
+        }
+    }
+    Ok((roots, Vec::new()))
 }
 
 /// Which folders would go where.

@@ -33,6 +33,11 @@ impl Bar {
         Self::with(BYTES)
     }
 
+    /// For things other than bytes.
+    pub(super) fn counting() -> Self {
+        Self::with(COUNT)
+    }
+
     fn with(template: &str) -> Self {
         let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::hidden());
         let style = ProgressStyle::with_template(template).expect("the template is right");

@@ -8,6 +8,7 @@ mod approvals;
 mod audit;
 mod diagnose;
 mod incidents;
+mod migrations;
 mod operations;
 mod reset;
 mod routes;
@@ -24,5 +25,5 @@ pub use shell::{
     pager::Pager,
     response::{download, refused, render},
     route::{Access, Route},
-    server::{Settings, serve},
+    server::{Settings, serve, serve_with_scim},
 };

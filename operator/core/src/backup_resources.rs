@@ -26,7 +26,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     accounts::gate::UNAPPROVED_ANNOTATION,
     directory::Listing,
-    mailbox::{ADDRESS_KEY, PASSWORD_KEY, credentials_name, is_generated},
+    mailbox::{ADDRESS_KEY, PASSWORD_KEY, credentials_name, directory_credential, is_generated},
     names::{Key, dkim_secret_name, public_secret},
     secret_keys::{ACCESS_KEY, CA, CERT_KEY, DKIM_KEYS, KEY_KEY, SECRET_KEY},
     tenancy::Tenancy,
@@ -39,6 +39,10 @@ pub const KINDS: [&str; 6] =
 pub const DESK: &str = "SupportDesk";
 /// The kind that a backup holds among the desk's records instead, because the work on it is in its status.
 pub const INCIDENT: &str = "MailIncident";
+/// The kind that is kept and applied last, so that it finds the Mailboxes that it has created.
+pub const DIRECTORY: &str = "MailDirectory";
+/// Not kept, like [`RUNS`].
+pub const MIGRATION: &str = "MailMigration";
 /// Kinds of Quorumail that are not kept.
 pub const RUNS: [&str; 2] = ["MailBackup", "MailRestore"];
 /// What kubectl remembers of what it applied: everything once more, and of a Secret also what nothing refers to.
@@ -103,7 +107,9 @@ impl Accounts {
             let by = format!("MailDomain {namespace}/{}", domain.name_any());
             want(dkim_secret_name(domain), by, &[DKIM_KEYS])
         });
-        let without = self.mailboxes.iter().filter(|mailbox| mailbox.spec.password_secret_ref.is_none());
+        let without = self.mailboxes.iter().filter(|mailbox| {
+            mailbox.spec.password_secret_ref.is_none() && directory_credential(mailbox).is_none()
+        });
         let passwords = without.filter(|mailbox| stays(&***mailbox)).map(|mailbox| {
             let by = format!("Mailbox {namespace}/{}", mailbox.name_any());
             want(credentials_name(mailbox), by, &[ADDRESS_KEY, PASSWORD_KEY])
@@ -232,6 +238,7 @@ impl Members {
             let by = format!("Mailbox {}", mailbox.name_any());
             match &mailbox.spec.password_secret_ref {
                 Some(reference) => want(&reference.name, by, &[&reference.key]),
+                None if directory_credential(mailbox).is_some() => {}
                 None => want(&credentials_name(mailbox), by, &[ADDRESS_KEY, PASSWORD_KEY]),
             }
         }
@@ -270,7 +277,8 @@ fn stays<K: kube::Resource>(object: &K) -> bool {
     object.meta().deletion_timestamp.is_none()
 }
 
-fn cleaned<K: Serialize>(object: &K) -> Value {
+/// An object without what the API server and the operator add.
+pub fn cleaned<K: Serialize>(object: &K) -> Value {
     clean(serde_json::to_value(object).expect("resources are plain JSON"))
 }
 
@@ -474,7 +482,9 @@ pub fn read(json: &[u8]) -> Result<StoredResources, String> {
     };
     let mut objects: Vec<Value> = items.into_iter().map(clean).collect();
     objects.iter_mut().filter(|object| kind_of(object) == "MailCluster").for_each(await_restore);
-    objects.sort_by_key(|object| KINDS.iter().chain(&[DESK]).position(|known| *known == kind_of(object)));
+    objects.sort_by_key(|object| {
+        KINDS.iter().chain(&[DESK, DIRECTORY]).position(|known| *known == kind_of(object))
+    });
     let cluster = objects.iter().find(|object| kind_of(object) == "MailCluster");
     let home = cluster.and_then(namespace_of).map(str::to_owned);
     Ok(StoredResources { objects, home })

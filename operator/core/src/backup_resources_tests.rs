@@ -179,8 +179,12 @@ fn a_cluster_that_goes_to_another_namespace_takes_its_own_and_leaves_the_others(
 fn every_kind_is_kept_or_left_out_on_purpose() {
     let kinds: BTreeSet<_> =
         quorumail_crds::definitions().into_iter().map(|crd| crd.spec.names.kind).collect();
-    let known: BTreeSet<_> =
-        KINDS[1..].iter().chain(&RUNS).chain(&[DESK, INCIDENT]).map(|kind| (*kind).to_owned()).collect();
+    let known: BTreeSet<_> = KINDS[1..]
+        .iter()
+        .chain(&RUNS)
+        .chain(&[DESK, INCIDENT, DIRECTORY, MIGRATION])
+        .map(|kind| (*kind).to_owned())
+        .collect();
     assert_eq!(kinds, known);
 }
 

@@ -11,10 +11,11 @@ use quorumail_crds::{
     Mailbox, MailboxStatus,
     condition::{Observed, kind, merge, reason, served_name},
     mailbox::{Quota, Usage},
+    maildirectory::LOGIN_LABEL,
 };
 use rand::Rng as _;
 
-use crate::{accounts::renames, names::FIELD_MANAGER};
+use crate::{accounts::renames, directory::Credential, names::FIELD_MANAGER};
 
 /// Key of the address in a Secret that the operator makes.
 pub const ADDRESS_KEY: &str = "address";
@@ -30,6 +31,12 @@ const LEAST_DIFFERENT: usize = 11;
 /// Name of the Secret that the operator makes where none is referred to.
 pub fn credentials_name(mailbox: &Mailbox) -> String {
     format!("{}-credentials", mailbox.name_any())
+}
+
+/// The credential of a mailbox whose password a MailDirectory checks. It has no Secret.
+pub fn directory_credential(mailbox: &Mailbox) -> Option<Credential> {
+    let key = mailbox.labels().get(LOGIN_LABEL).filter(|_| mailbox.spec.password_secret_ref.is_none())?;
+    Some(Credential::Hash(format!("{}{key}", quorumail_ldap::MARKER).into()))
 }
 
 /// A password that nobody knows yet.
@@ -95,9 +102,9 @@ pub fn status(mailbox: &Mailbox, observed: &[Observed], facts: Facts<'_>, now: T
     let usage = facts.usage.or(old.usage);
     let is_ready = observed.iter().any(|one| one.kind == kind::READY && one.status == Some(true));
     let credentials_secret = match mailbox.spec.password_secret_ref {
-        None => Some(credentials_name(mailbox)),
+        None if directory_credential(mailbox).is_none() => Some(credentials_name(mailbox)),
         // It stays until the other has taken its place.
-        Some(_) => old.credentials_secret.filter(|_| !is_ready),
+        _ => old.credentials_secret.filter(|_| !is_ready),
     };
     let mut observed = observed.to_vec();
     let rewritten = renames::is_rewritten(mailbox).then_some(mailbox.spec.address.as_str());

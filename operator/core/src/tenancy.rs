@@ -93,7 +93,7 @@ impl Tenancy {
     }
 
     /// Why an object may not have this server contacted; `None` if it may.
-    pub(crate) fn host_refusal<K: Resource>(&self, object: &K, host: &str, port: u16) -> Option<String> {
+    pub fn host_refusal<K: Resource>(&self, object: &K, host: &str, port: u16) -> Option<String> {
         let namespace = object.meta().namespace.as_deref().unwrap_or_default();
         let server = format!("{}:{port}", host.to_lowercase());
         let is_listed =

@@ -18,6 +18,7 @@ pub mod history;
 pub mod holders;
 pub mod incidents;
 pub mod kubernetes;
+pub mod labelled_staff;
 pub mod link;
 pub mod mailbox;
 pub mod manifest;

@@ -341,6 +341,8 @@ impl Applier {
         for mailbox in &resources.mailboxes {
             let credential = if mailbox.spec.password_secret_ref.is_some() {
                 from_secret(mailbox, resources)
+            } else if let Some(credential) = quorumail_core::mailbox::directory_credential(mailbox) {
+                Ok(credential)
             } else {
                 let address = mailbox.spec.address.to_lowercase();
                 let password = generated.entry(address.clone()).or_insert_with(|| {

@@ -24,7 +24,11 @@ pub(crate) async fn secrets(
         let (spec, address) = (&mailbox.spec, mailbox.spec.address.to_lowercase());
         let is_same_account =
             listing.mailboxes.contains_key(&address) && holders.get(&address) == spec.holder.as_ref();
-        if is_same_account && spec.password_secret_ref.is_none() && !passwords.contains_key(&address) {
+        if is_same_account
+            && spec.password_secret_ref.is_none()
+            && quorumail_core::mailbox::directory_credential(mailbox).is_none()
+            && !passwords.contains_key(&address)
+        {
             addresses.push(address);
         }
     }

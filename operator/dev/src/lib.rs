@@ -16,6 +16,7 @@ mod inherit;
 pub mod layout;
 pub mod nodes;
 mod normalize;
+pub mod onboarding;
 pub mod overlay;
 mod relays;
 mod removals;

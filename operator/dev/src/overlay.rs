@@ -208,27 +208,66 @@ fn edit_entry(
     edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
 ) -> Result<u64, DeskError> {
     let _lock = state::lock(&dir.join(LOCK))?;
-    let Resources { mut overlay, mut written, .. } = resources(dir)?;
-    let base = written.remove(&uid);
-    let current = match overlay.entries.remove(&uid) {
-        Some(entry) if entry.base == base => entry.object,
-        _ => base.clone(),
+    let mut resources = resources(dir)?;
+    edit_loaded(&mut resources, uid, edit)?;
+    resources.overlay.save(dir)?;
+    Ok(resources.overlay.version)
+}
+
+/// Creates and patches many objects with one write. Each edit has `kind/namespace/name`, whether the object is new, and
+/// its manifest or JSON merge patch. Returns the result of each.
+pub fn write_all(
+    dir: &Path,
+    edits: Vec<(String, bool, Value)>,
+) -> Result<Vec<Result<(), DeskError>>, DeskError> {
+    let _lock = state::lock(&dir.join(LOCK))?;
+    let mut resources = resources(dir)?;
+    let write = |(uid, is_new, body): (String, bool, Value)| {
+        edit_loaded(&mut resources, uid.clone(), |current| {
+            if is_new != current.is_none() {
+                return Err(DeskError::Conflict(format!(
+                    "{uid} {}",
+                    if is_new { "already exists" } else { "does not exist" }
+                )));
+            }
+            let mut object = current.unwrap_or_default();
+            merge_patch(&mut object, &body);
+            Ok(Some(object))
+        })
     };
-    let object = edit(current)?;
+    let results = edits.into_iter().map(write).collect();
+    resources.overlay.save(dir)?;
+    Ok(results)
+}
+
+fn edit_loaded(
+    Resources { overlay, written, .. }: &mut Resources,
+    uid: String,
+    edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
+) -> Result<(), DeskError> {
+    let base = written.get(&uid).cloned();
+    let object = edit(
+        overlay
+            .entries
+            .get(&uid)
+            .filter(|entry| entry.base == base)
+            .map_or(&base, |entry| &entry.object)
+            .clone(),
+    )?;
     let problems = object.clone().map(Resources::validate).unwrap_or_default();
     if !problems.is_empty() {
         return Err(DeskError::Invalid(problems.join("; ")));
     }
-    if object != base {
-        if overlay.entries.len() >= MAX_ENTRIES {
-            let text = format!("{FILE} holds {MAX_ENTRIES} objects; move some of them to your files");
-            return Err(DeskError::Failed(text));
-        }
+    if object == base {
+        overlay.entries.remove(&uid);
+    } else if overlay.entries.len() < MAX_ENTRIES || overlay.entries.contains_key(&uid) {
         overlay.entries.insert(uid, Entry { base, object });
+    } else {
+        let text = format!("{FILE} holds {MAX_ENTRIES} objects; move some of them to your files");
+        return Err(DeskError::Failed(text));
     }
     overlay.version += 1;
-    overlay.save(dir)?;
-    Ok(overlay.version)
+    Ok(())
 }
 
 impl From<StateError> for DeskError {

@@ -18,8 +18,8 @@ use k8s_openapi::{
 };
 use kube::{CustomResourceExt as _, Resource as _, ResourceExt as _};
 use quorumail_crds::{
-    BackupPolicy, GROUP, MailBackup, MailCluster, MailDomain, MailIncident, MailRestore, Mailbox,
-    MailingList, SupportDesk, VERSION, backuppolicy::BackupPolicySpec,
+    BackupPolicy, GROUP, MailBackup, MailCluster, MailDirectory, MailDomain, MailIncident, MailMigration,
+    MailRestore, Mailbox, MailingList, SupportDesk, VERSION, backuppolicy::BackupPolicySpec,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -99,6 +99,8 @@ pub struct Resources {
     pub problems: Vec<String>,
     /// What is right and has no effect here: for people.
     pub ignored: Vec<String>,
+    pub(crate) migrations: Vec<Arc<MailMigration>>,
+    pub(crate) directories: Vec<Arc<MailDirectory>>,
     pub(crate) files: BTreeMap<PathBuf, SourceFile>,
     /// The changes that were laid over the files.
     pub(crate) overlay: Overlay,
@@ -242,10 +244,12 @@ impl Resources {
             ["/spec/standby", "/spec/recovery"].iter().any(|field| value.pointer(field).is_some());
         let taken = match (version.as_str(), kind.as_str()) {
             ("v1", "Secret") => self.take_secret(&origin, value),
-            (version, "MailDomain" | "Mailbox" | "MailingList") if is_ours(version) => {
+            (version, "MailDomain" | "Mailbox" | "MailingList" | "MailDirectory") if is_ours(version) => {
                 self.take_account(&origin, value)
             }
-            (version, "MailCluster" | "SupportDesk" | "MailIncident") if is_ours(version) => {
+            (version, "MailCluster" | "SupportDesk" | "MailIncident" | "MailMigration")
+                if is_ours(version) =>
+            {
                 self.take_ours(&origin, value)
             }
             (version, "BackupPolicy") if is_ours(version) => {
@@ -352,6 +356,20 @@ impl Resources {
                 let mut incident: MailIncident = checked(&check::INCIDENT, value, check::incident)?;
                 meta(incident.meta_mut());
                 self.incidents.push(incident);
+            }
+            "MailMigration" => {
+                let mut migration = checked(&check::MIGRATION, value, |one: &MailMigration| {
+                    check::problems(&check::MIGRATION, &one.spec)
+                })?;
+                meta(migration.meta_mut());
+                self.migrations.push(Arc::new(migration));
+            }
+            "MailDirectory" => {
+                let mut directory = checked(&check::DIRECTORY, value, |one: &MailDirectory| {
+                    check::problems(&check::DIRECTORY, &one.spec)
+                })?;
+                meta(directory.meta_mut());
+                self.directories.push(Arc::new(directory));
             }
             "MailingList" => {
                 let mut list: MailingList =

@@ -11,6 +11,7 @@ pub mod desks;
 pub mod dns;
 pub mod lost_pods;
 pub mod mailcluster;
+pub mod onboarding;
 pub mod probes;
 pub mod resource_metrics;
 pub mod runtime;

@@ -14,7 +14,7 @@ use clap::Parser as _;
 use quorumail_controller::{
     accounts, desks,
     dns::{block_lists, reverse, watch},
-    lost_pods, mailcluster, probes, resource_metrics, runs,
+    lost_pods, mailcluster, onboarding, probes, resource_metrics, runs,
     runtime::{
         applied::Applied,
         clients::Clients,
@@ -57,7 +57,7 @@ async fn main() -> anyhow::Result<()> {
     let start = async {
         stores.wait_until_ready().await;
         desks::follow(&client, &stores, &settings).await;
-        desks::console::start(&client, &stores, &settings).await
+        desks::console::start_with_scim(&client, &stores, &settings).await
     };
     tokio::select! {
         started = start => {
@@ -120,6 +120,7 @@ async fn work(
         () = controller => false,
         () = accounts::run(context.clone()) => false,
         () = desks::run(context.clone()) => false,
+        () = onboarding::run(context.clone()) => false,
         () = watch::run(context.clone()) => false,
         () = block_lists::run(context.clone()) => false,
         () = reverse::run(context.clone()) => false,

@@ -151,6 +151,13 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              delivery:
+                description: Which system gets the new mail of a mailbox.
+                enum:
+                - Local
+                - Legacy
+                nullable: true
+                type: string
               displayName:
                 description: Display name of the user.
                 maxLength: 256

@@ -89,6 +89,35 @@ spec:
                 x-kubernetes-list-map-keys:
                 - namespace
                 x-kubernetes-list-type: map
+              allowedHosts:
+                description: The servers that each tenant may name in a `legacyRoute`. A namespace without an entry may name none.
+                items:
+                  description: The servers that the resources of one namespace may name.
+                  properties:
+                    hosts:
+                      description: Hosts with their ports, as in `old.example.org:25`.
+                      items:
+                        maxLength: 259
+                        minLength: 3
+                        pattern: ^[a-z0-9.:-]+:[0-9]+$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    namespace:
+                      description: The namespace. It must also be in `allowedNamespaces`.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - hosts
+                  - namespace
+                  type: object
+                maxItems: 1024
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
+                x-kubernetes-list-type: map
               allowedNamespaces:
                 description: |-
                   Other namespaces whose MailDomains, Mailboxes and MailingLists may use this MailCluster; a single `"*"` allows
@@ -1497,6 +1526,19 @@ spec:
                         nullable: true
                         type: integer
                     type: object
+                  trustedGateways:
+                    description: |-
+                      Networks of the servers that receive mail ahead of this cluster, in CIDR notation. SPF, block lists and filters
+                      judge the client that their Received fields name. They cannot relay. A change triggers a rolling restart.
+                    items:
+                      maxLength: 49
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-validations:
+                    - message: every trusted gateway must be in CIDR notation, as in 192.0.2.0/24 or 192.0.2.5/32, and cannot be the whole internet
+                      rule: self.all(n, isCIDR(n) && !n.endsWith('/0'))
                 type: object
               sso:
                 description: |-
@@ -1571,6 +1613,25 @@ spec:
                     x-kubernetes-validations:
                     - message: sso.issuer must be an https:// URL without a query, as in https://login.example.org/realms/staff
                       rule: self.matches(r'^(https://[A-Za-z0-9.:\[\]-]+|http://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?)(/[A-Za-z0-9._~%:/-]*)?$')
+                  subjectClaim:
+                    description: |-
+                      The claim with the id that a user has in all tokens. The first sign-in binds a mailbox to it. Defaults to `sub`,
+                      or its equivalent in the tokens of Entra ID and Okta.
+                    maxLength: 256
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[A-Za-z0-9_.:/-]+$
+                    type: string
+                  tokenAddressClaim:
+                    description: The same for the tokens of IMAP, SMTP and JMAP clients, such as `sub` for Okta. Defaults to addressClaim.
+                    maxLength: 256
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[A-Za-z0-9_.:/-]+$
+                    type: string
+                  trustUnverifiedAddresses:
+                    description: 'Accept tokens with `email_verified: false`. Set it only if users cannot edit their address at the provider.'
+                    type: boolean
                 required:
                 - clientId
                 - issuer

@@ -307,6 +307,38 @@ spec:
                         type: number
                     type: object
                 type: object
+              legacyRoute:
+                description: |-
+                  The mail system that this domain is moving from. It gets the mail of Mailboxes with `delivery: Legacy`. A tenant
+                  needs its host in the MailCluster's `allowedHosts`, and a verified domain.
+                nullable: true
+                properties:
+                  host:
+                    description: Host name or IP address. Its MX records are not used.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: legacyRoute.host must be a host name or an IP address, as in old.example.org; set the port in its field port
+                      rule: isIP(self) || self.lowerAscii().matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                  port:
+                    default: 25
+                    description: Port.
+                    format: uint16
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  requireTls:
+                    default: false
+                    description: Send only with STARTTLS and a valid certificate. By default, TLS is used if it is offered.
+                    type: boolean
+                  unknownRecipients:
+                    default: false
+                    description: Also route the addresses that no Mailbox or MailingList has.
+                    type: boolean
+                required:
+                - host
+                type: object
               mtaSts:
                 description: |-
                   The MTA-STS record (RFC 8461), which requires senders to use TLS with a verified certificate. No record if
@@ -401,6 +433,8 @@ spec:
               rule: '!has(self.previousDomains) || !(self.domain in self.previousDomains)'
             - message: 'a domain cannot be its own alias: remove it from aliases'
               rule: '!has(self.aliases) || !(self.domain in self.aliases)'
+            - message: 'catchAll and legacyRoute.unknownRecipients both take the mail for unknown addresses: remove one of them'
+              rule: '!has(self.catchAll) || !has(self.legacyRoute) || !self.legacyRoute.unknownRecipients'
           status:
             default:
               observedGeneration: -1

@@ -430,7 +430,7 @@ pub(crate) fn unexpected(applied: &Applied) -> Status {
 }
 
 /// The flags that the store takes: other servers have some that it does not.
-fn importable(flags: Vec<String>, level: u32) -> Flags {
+pub(crate) fn importable(flags: Vec<String>, level: u32) -> Flags {
     let is_system = |flag: &str| SYSTEM_FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag));
     let is_keyword = |flag: &str| {
         let atom = |b: u8| b.is_ascii_graphic() && !b"(){%*\"\\]".contains(&b);

@@ -19,6 +19,7 @@ mod lists;
 mod mailbox;
 pub mod mailbox_data;
 pub mod metrics;
+pub mod migration;
 pub mod moves;
 mod ordered_import;
 pub mod quarantine;

@@ -161,11 +161,11 @@ async fn add_absent(
     Err(Status::unavailable("the mailbox's data changed during the restore; try again"))
 }
 
-fn put(key: String, value: impl Into<Bytes>) -> RecordWrite {
+pub(crate) fn put(key: String, value: impl Into<Bytes>) -> RecordWrite {
     RecordWrite { key, value: Some(value.into()), version: 0 }
 }
 
-fn status(error: MailboxError) -> Status {
+pub(crate) fn status(error: MailboxError) -> Status {
     match error {
         MailboxError::Cannot(reason) => Status::invalid_argument(reason),
         // Includes a folder that was deleted just now; the next attempt reports it as missing.

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::{get, post},
 };
-use quorumail_access::password_change::{ChangeError, MIN_LENGTH};
+use quorumail_access::password_change::{ChangeError, KEPT_IN_DIRECTORY, MIN_LENGTH};
 use quorumail_message::Address;
 use quorumail_pages::csrf::{self, FormToken};
 use quorumail_session::{User, client_address};
@@ -159,6 +159,9 @@ fn refusal(error: &ChangeError) -> (StatusCode, String) {
         ),
         ChangeError::Throttled => {
             (StatusCode::TOO_MANY_REQUESTS, "There were too many attempts. Wait a few minutes and try again.")
+        }
+        ChangeError::Unavailable(text) if text == KEPT_IN_DIRECTORY => {
+            (StatusCode::CONFLICT, KEPT_IN_DIRECTORY)
         }
         ChangeError::Unavailable(_) => (
             StatusCode::SERVICE_UNAVAILABLE,

@@ -6,6 +6,7 @@
 //!
 //! App passwords cannot be guessed, so they are accepted at once, whatever has failed before.
 
+mod ldap;
 mod second_factor;
 mod service;
 mod sso;
@@ -84,6 +85,7 @@ pub struct Authenticator {
     revocations: Revocations,
     codes: second_factor::Codes,
     sso: Option<sso::SingleSignOn>,
+    binds: ldap::Binds,
     is_rehearsal: bool,
 }
 
@@ -167,6 +169,7 @@ impl Authenticator {
             revocations: Revocations::default(),
             codes: second_factor::Codes::default(),
             sso: None,
+            binds: ldap::Binds::default(),
             is_rehearsal: false,
         }
     }
@@ -500,6 +503,11 @@ impl Authenticator {
         let credential = credential.filter(|found| !found.hash().is_empty());
         let password = credential.map_or(password.into(), |found| found.normalize(password));
         let password: &str = &password;
+        if let Some(found) = credential.filter(|found| quorumail_ldap::is_marker(found.hash()))
+            && self.verify_in_directory(&found.record, password).await.ok_or(Cause::Unavailable)?
+        {
+            return Ok(true);
+        }
         if let Some(found) = credential
             && self.cache.lock().is_verified(found.record.id, found.hash(), password, Instant::now())
         {

@@ -16,7 +16,7 @@ use quorumail_store::{
 
 use crate::{
     auth::{Authenticator, CodeError, Failure, Service},
-    credential::normalize_one_time,
+    credential::{Credential, normalize_one_time},
     groups::{self, CommandFailure, DIRECTORY, Groups, INBOX},
     throttle::Throttle,
 };
@@ -25,6 +25,9 @@ use crate::{
 pub const MIN_LENGTH: usize = 12;
 /// Most characters: 256 characters of UTF-8 are within [`MAX_PASSWORD`](crate::password::MAX_PASSWORD).
 pub const MAX_LENGTH: usize = 256;
+/// The text of [`ChangeError::Unavailable`] for a user whose password an LDAP server checks.
+pub const KEPT_IN_DIRECTORY: &str = "Your password is that of your organisation's account; change it there. If you were \
+    given a one-time password, then enter the organisation's password here as the new one.";
 const MIN_DIFFERENT_CHARACTERS: usize = 5;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How far notices may take a full mailbox over its quota.
@@ -117,7 +120,12 @@ impl Passwords {
         code: &str,
         client: IpAddr,
     ) -> Result<(), ChangeError> {
-        check_strength(user, new)?;
+        let is_external = |found: &Credential| quorumail_ldap::is_marker(&found.record.password_hash);
+        let strength = check_strength(user, new);
+        let known = self.auth.credential(user.parse().ok().as_ref());
+        if !known.is_some_and(|found| is_external(&found) && found.one_time_until().is_some()) {
+            strength?;
+        }
         self.require_current_directory().await?;
         let login =
             self.auth.account_login(user, current, client).await.map_err(|failure| match failure {
@@ -139,7 +147,17 @@ impl Passwords {
         // Conditional, so that a one-time password works once and a reset is not undone with the old password.
         let change = PasswordChange::Replace(login.hash().to_owned());
         let id = rand::random();
-        self.set(&login.record, new, None, change, id).await?;
+        if !is_external(&login) {
+            strength?;
+            self.set(&login.record, new, None, change, id).await?;
+        } else if login.one_time_until().is_some()
+            && self.auth.verify_in_directory(&login.record, new).await.ok_or_else(busy)?
+        {
+            // Ends a reset: the directory's password is in force again.
+            self.set_hash(&login.record, login.record.password_hash.clone(), None, change, id).await?;
+        } else {
+            return Err(ChangeError::Unavailable(KEPT_IN_DIRECTORY.to_owned()));
+        }
         let advice = if login.security.as_ref().is_some_and(|security| !security.app_passwords.is_empty()) {
             "Your app passwords still work. Revoke any that you do not recognise\r\n\
              on the security page of your account."
@@ -222,6 +240,17 @@ impl Passwords {
         id: u128,
     ) -> Result<(), ChangeError> {
         let hash = self.auth.hash(password).await.ok_or_else(busy)?;
+        self.set_hash(record, hash, expires, change, id).await
+    }
+
+    async fn set_hash(
+        &self,
+        record: &MailboxRecord,
+        hash: String,
+        expires: Option<Timestamp>,
+        change: PasswordChange,
+        id: u128,
+    ) -> Result<(), ChangeError> {
         let password = PasswordOverride { hash, set_at: groups::now(), expires, restored_over: None };
         let op = Op::SetPassword { mailbox: record.id, password, change };
         match self.groups.propose(DIRECTORY, CommandId(id), op, Bytes::new(), WRITE_TIMEOUT).await {

@@ -1,6 +1,6 @@
 //! An account at another server: how it is reached, whom one trusts there, and what one logs in with.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
@@ -22,7 +22,7 @@ use super::{Imap, ImapError, Secret};
 /// For a TCP connection and its TLS.
 const CONNECT: Duration = Duration::from_secs(20);
 /// For each answer, or piece of a long one.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two attempts to connect.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -82,9 +82,18 @@ pub type Session = Imap<Box<dyn Stream>>;
 impl Account {
     /// Logs in. A connection that breaks is tried `attempts` times; what is refused is not tried again.
     pub async fn session(&self, attempts: usize) -> Result<Session, ImapError> {
+        self.session_by(None, attempts).await
+    }
+
+    /// Like [`Self::session`]. With an `administrator`, the password is that user's.
+    pub async fn session_by(
+        &self,
+        administrator: Option<&str>,
+        attempts: usize,
+    ) -> Result<Session, ImapError> {
         let mut failures = 0;
         loop {
-            match self.connect().await {
+            match self.connect(administrator).await {
                 Err(error) if error.is_broken() && failures + 1 < attempts => {
                     tracing::warn!(host = self.host, %error, "retrying the remote IMAP server");
                     failures += 1;
@@ -95,11 +104,16 @@ impl Account {
         }
     }
 
-    async fn connect(&self) -> Result<Session, ImapError> {
-        let tcp = timeout(CONNECT, TcpStream::connect((self.host.as_str(), self.port)));
+    pub(crate) async fn dial(&self, port: u16) -> Result<TcpStream, ImapError> {
+        let tcp = timeout(CONNECT, TcpStream::connect((self.host.as_str(), port)));
         let tcp = tcp.await.map_err(|_| ImapError::Silent)??;
         // The end of a message would wait until what was sent before it is acknowledged.
         tcp.set_nodelay(true)?;
+        Ok(tcp)
+    }
+
+    async fn connect(&self, administrator: Option<&str>) -> Result<Session, ImapError> {
+        let tcp = self.dial(self.port).await?;
         let mut imap: Session = match self.security {
             Security::None => Imap::new(Box::new(tcp) as Box<dyn Stream>, RESPONSE_TIMEOUT).await?,
             Security::Tls => Imap::new(self.protect(Box::new(tcp)).await?, RESPONSE_TIMEOUT).await?,
@@ -110,14 +124,22 @@ impl Account {
         };
         let capabilities = imap.capabilities().await?;
         let secret = match &self.login {
-            Login::Password(password) => Secret::Password(password),
+            Login::Password(password) => {
+                administrator.map_or(Secret::Password(password), |name| Secret::Administrator(name, password))
+            }
             Login::Token(token) => Secret::Token(token),
         };
-        imap.log_in_by(&capabilities, &self.user, secret).await?;
+        imap.log_in_by(&capabilities, &self.user, secret).await.map_err(|error| match error {
+            // Dovecot does this when an administrator names an unknown user.
+            ImapError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                io::Error::new(error.kind(), "it was closed during the login; check the user name").into()
+            }
+            other => other,
+        })?;
         Ok(imap)
     }
 
-    async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ImapError> {
+    pub(crate) async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ImapError> {
         let name = ServerName::try_from(self.host.clone())
             .map_err(|_| ImapError::Unable("the host name is not a valid TLS server name"))?;
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))

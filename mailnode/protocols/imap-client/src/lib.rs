@@ -6,6 +6,7 @@
 
 pub mod account;
 pub mod folders;
+mod sieve;
 pub mod syntax;
 mod throttling;
 
@@ -94,6 +95,8 @@ enum Secret<'s> {
     Password(&'s str),
     /// An OAuth 2.0 access token.
     Token(&'s str),
+    /// The name and password of an administrator, who acts as the user.
+    Administrator(&'s str, &'s str),
 }
 
 /// A session.
@@ -145,8 +148,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
 
     /// SASL PLAIN (RFC 4616): any password can be sent so.
     pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
-        let secret = STANDARD.encode(format!("\0{user}\0{password}"));
-        self.command("AUTHENTICATE PLAIN", &[&secret]).await.map(drop)
+        self.command("AUTHENTICATE PLAIN", &[&plain("", user, password)]).await.map(drop)
     }
 
     /// Logs in by what the server offers: SASL PLAIN or LOGIN with a password, OAUTHBEARER (RFC 7628) or XOAUTH2 with a token.
@@ -158,6 +160,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
     ) -> Result<(), ImapError> {
         let offers = |name: &str| capabilities.iter().any(|known| known == name);
         match secret {
+            Secret::Administrator(name, password) => {
+                self.command("AUTHENTICATE PLAIN", &[&plain(user, name, password)]).await.map(drop)
+            }
             Secret::Password(password) if offers("AUTH=PLAIN") => self.log_in(user, password).await,
             Secret::Password(_) if offers("LOGINDISABLED") => {
                 Err(ImapError::Unable("password login is disabled; the server may require TLS or OAuth 2.0"))
@@ -391,6 +396,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Imap<S> {
             response.literals.push(bytes);
         }
     }
+}
+
+/// The message of SASL PLAIN (RFC 4616 2).
+fn plain(acts_as: &str, user: &str, password: &str) -> String {
+    STANDARD.encode(format!("{acts_as}\0{user}\0{password}"))
 }
 
 /// A quoted string (RFC 9051 9); none for what cannot be in one.

@@ -330,14 +330,35 @@ pub(crate) fn namespaces(response: &Response) -> Option<Namespaces> {
 
 /// The numbers of a STATUS response (RFC 9051 7.3.4): messages, and their size where the server tells it (RFC 8438).
 pub fn status(response: &Response) -> Option<(u64, Option<u64>)> {
+    Some((status_item(response, "MESSAGES")?, status_item(response, "SIZE")))
+}
+
+/// One number of a STATUS response.
+pub fn status_item(response: &Response, name: &str) -> Option<u64> {
     let mut tokens = Tokens::new(after(response, "STATUS")?);
     tokens.string(response)?;
-    let list = tokens.atoms()?;
-    let value = |wanted: &str| {
-        let mut pairs = list.chunks_exact(2);
-        pairs.find(|pair| pair[0].eq_ignore_ascii_case(wanted)).and_then(|pair| pair[1].parse().ok())
-    };
-    Some((value("MESSAGES")?, value("SIZE")))
+    tokens.atoms()?.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name))?[1].parse().ok()
+}
+
+/// The folder of an LSUB response, as the server writes it.
+pub fn subscribed(response: &Response) -> Option<String> {
+    let mut tokens = Tokens::new(after(response, "LSUB")?);
+    tokens.pass()?;
+    tokens.pass()?;
+    tokens.string(response)
+}
+
+/// The identifiers and rights of an ACL response (RFC 4314 3.6).
+pub fn acl(response: &Response) -> Option<Vec<(String, String)>> {
+    let mut tokens = Tokens::new(after(response, "ACL")?);
+    tokens.string(response)?;
+    Some(std::iter::from_fn(|| tokens.string(response).zip(tokens.string(response))).collect())
+}
+
+/// The strings that a response begins with.
+pub(crate) fn strings(response: &Response) -> Vec<String> {
+    let mut tokens = Tokens::new(&response.text);
+    std::iter::from_fn(|| tokens.string(response)).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! MailBackup: from what was observed of a run to its status. Pure.
 
+mod directories;
 pub mod job;
 pub(crate) mod resources;
 

@@ -8,15 +8,17 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt as _};
 use quorumail_backup::MAX_RESOURCES;
 use quorumail_core::{
-    backup_resources::{Accounts, List, Members, Wanted, part_of},
+    backup_resources::{Accounts, List, Members, Wanted, cleaned, part_of},
     names::Key,
 };
-use quorumail_crds::mailbackup::KeptResources;
+use quorumail_crds::{MailDirectory, mailbackup::KeptResources};
 use quorumail_mail_controller::{
     accounts::{CONCURRENCY, secrets::is_ours},
     runtime::run_state::{MAX_PROBLEMS, problems},
 };
 use tokio::time::{Instant, timeout_at};
+
+use super::directories;
 
 /// For reading all Secrets; ten thousand take some seconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
@@ -49,7 +51,7 @@ pub(crate) async fn gather(
         async move { api.get_opt(&name).await.map_err(|error| in_words(&error)) }
     };
     let bounds = Bounds { bytes: MAX_RESOURCES, time: READ_TIMEOUT.min(deadline / 4) };
-    gather_from(members, include_secrets, bounds, read).await
+    gather_from(members, &directories::of(client, members).await, include_secrets, bounds, read).await
 }
 
 /// Of an answer that is not understood nothing is shown: it may hold what the Secret does.
@@ -80,7 +82,13 @@ impl LeftOut {
     }
 }
 
-async fn gather_from<R, F>(members: &Members, include_secrets: bool, bounds: Bounds, read: R) -> Gathered
+async fn gather_from<R, F>(
+    members: &Members,
+    directories: &[Result<MailDirectory, String>],
+    include_secrets: bool,
+    bounds: Bounds,
+    read: R,
+) -> Gathered
 where
     R: Fn(Key) -> F,
     F: Future<Output = Result<Option<Secret>, String>>,
@@ -100,7 +108,9 @@ where
     // Before what other namespaces have, so that nobody takes their room.
     if include_secrets {
         let home = members.cluster.namespace().unwrap_or_default();
-        let own = members.secrets().into_iter().map(|(name, wanted)| ((home.clone(), name), wanted));
+        let own = directories::with_secrets(members, directories)
+            .into_iter()
+            .map(|(name, wanted)| ((home.clone(), name), wanted));
         let whose = "of the MailCluster's own namespace";
         kept.secrets +=
             add_secrets(&mut list, own.collect(), whose, (begun, bounds), &read, &mut left_out).await;
@@ -112,6 +122,14 @@ where
         let whose = "of other namespaces";
         kept.secrets +=
             add_secrets(&mut list, made.collect(), whose, (begun, bounds), &read, &mut left_out).await;
+    }
+    for directory in directories {
+        match directory.clone().and_then(|one| {
+            list.add(&cleaned(&one)).map_err(|error| format!("MailDirectory {}: {error}", one.name_any()))
+        }) {
+            Ok(_) => kept.objects += 1,
+            Err(why) => left_out.add(why),
+        }
     }
     kept.left_out = left_out.in_words();
     Gathered { json: Some(list.finish()), kept }
@@ -264,12 +282,12 @@ mod tests {
     #[tokio::test]
     async fn secrets_are_read_only_when_they_are_asked_for() {
         let mut members = members(2);
-        let gathered = gather_from(&members, false, BOUNDS, async |_| panic!("nobody asked")).await;
+        let gathered = gather_from(&members, &[], false, BOUNDS, async |_| panic!("nobody asked")).await;
         assert_eq!(gathered.kept, KeptResources { objects: 3, secrets: 0, left_out: None });
         assert_eq!(read_list(&gathered.json.unwrap()).unwrap().objects.len(), 3);
         members.left_out = vec!["Mailbox carol: it cannot be read".to_owned()];
         add_tenant(&mut members, "team", 2);
-        let kept = gather_from(&members, false, BOUNDS, async |_| panic!("nobody asked")).await.kept;
+        let kept = gather_from(&members, &[], false, BOUNDS, async |_| panic!("nobody asked")).await.kept;
         assert_eq!((kept.objects, kept.left_out.as_deref()), (5, Some("Mailbox carol: it cannot be read")));
     }
 
@@ -293,7 +311,7 @@ mod tests {
             }
             Ok(Some(secret))
         };
-        let gathered = gather_from(&members, true, BOUNDS, answer).await;
+        let gathered = gather_from(&members, &[], true, BOUNDS, answer).await;
         assert_eq!(gathered.kept, KeptResources { objects: 4, secrets: 3, left_out: None });
         let found = read_list(&gathered.json.unwrap()).unwrap();
         let keys = |name: &str| -> Option<Vec<&String>> {
@@ -312,7 +330,7 @@ mod tests {
         add_tenant(&mut members, "a-hog", 100);
         add_tenant(&mut members, "team", 2);
         let bounds = Bounds { bytes: 10_000, ..BOUNDS };
-        let gathered = gather_from(&members, false, bounds, async |_| panic!("nobody asked")).await;
+        let gathered = gather_from(&members, &[], false, bounds, async |_| panic!("nobody asked")).await;
         assert_eq!(gathered.kept.objects, 5);
         assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace a-hog: "));
         let found = read_list(&gathered.json.unwrap()).unwrap();
@@ -326,7 +344,7 @@ mod tests {
         let answer =
             async |(_, name): Key| Ok(Some(secret(&name, &["tls.crt", "tls.key", "password"], 1_000)));
         // Each of the two fits with the objects of the MailCluster, and both together do not.
-        let gathered = gather_from(&members, true, Bounds { bytes: 10_000, ..BOUNDS }, answer).await;
+        let gathered = gather_from(&members, &[], true, Bounds { bytes: 10_000, ..BOUNDS }, answer).await;
         assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 3));
         assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace team: "));
     }
@@ -340,7 +358,7 @@ mod tests {
             "people-2" => Err("the API server refused the request: no".to_owned()),
             _ => Ok(Some(secret(&name, &["password", "other"], 10))),
         };
-        let gathered = gather_from(&members(4), true, BOUNDS, answer).await;
+        let gathered = gather_from(&members(4), &[], true, BOUNDS, answer).await;
         let expected = "Secret people-0, referenced by Mailbox m0: it does not exist; \
              key `password` of Secret people-1, referenced by Mailbox m1: it does not exist; \
              Secret people-2, referenced by Mailbox m2: the API server refused the request: no";
@@ -356,13 +374,13 @@ mod tests {
     async fn what_is_too_large_is_left_out_and_told() {
         let answer = async |(_, name): Key| Ok(Some(secret(&name, &["tls.crt", "tls.key", "password"], 400)));
         let bounds = Bounds { bytes: 2_000, ..BOUNDS };
-        let gathered = gather_from(&members(2), true, bounds, answer).await;
+        let gathered = gather_from(&members(2), &[], true, bounds, answer).await;
         assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 0));
         assert!(
             gathered.kept.left_out.unwrap().starts_with("all Secrets of the MailCluster's own namespace: ")
         );
         assert_eq!(read_list(&gathered.json.unwrap()).unwrap().secrets(), 0);
-        let gathered = gather_from(&members(20), true, bounds, answer).await;
+        let gathered = gather_from(&members(20), &[], true, bounds, answer).await;
         assert_eq!((gathered.kept.objects, gathered.json), (0, None));
         assert!(gathered.kept.left_out.unwrap().starts_with("all resources: "));
     }
@@ -370,7 +388,8 @@ mod tests {
     #[tokio::test]
     async fn an_api_server_that_does_not_answer_holds_nothing_up_for_long() {
         let bounds = Bounds { time: Duration::from_secs(1), ..BOUNDS };
-        let gathered = gather_from(&members(1), true, bounds, async |_| std::future::pending().await).await;
+        let gathered =
+            gather_from(&members(1), &[], true, bounds, async |_| std::future::pending().await).await;
         let expected = "the Secrets of the MailCluster's own namespace that were not read within 1 s";
         assert_eq!(gathered.kept.left_out.as_deref(), Some(expected));
         assert!(gathered.json.is_some());

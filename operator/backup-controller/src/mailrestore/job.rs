@@ -183,7 +183,8 @@ async fn keep_passwords(
         let is_its = listing.mailbox_owner(&address).is_some_and(|owner| owner == tenancy.owner(&**mailbox));
         let is_wanted = is_its && tenancy.allows(&**mailbox) && mailbox.spec.password_secret_ref.is_none();
         let record: &Arc<MailboxRecord> = records.get(&address)?;
-        (is_wanted && !record.password_hash.is_empty()).then(|| (mailbox.clone(), record.clone()))
+        (is_wanted && !quorumail_ldap::is_marker(&record.password_hash) && !record.password_hash.is_empty())
+            .then(|| (mailbox.clone(), record.clone()))
     };
     let wanted: Vec<_> = mailboxes.iter().filter_map(with_record).collect();
     let put = async |(mailbox, record): (Arc<Mailbox>, Arc<MailboxRecord>)| {

@@ -12,6 +12,7 @@ mod growth;
 mod import;
 mod inspect;
 mod mailbox_data;
+mod migration;
 mod moves;
 mod quarantine;
 mod references;

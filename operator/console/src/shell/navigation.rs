@@ -25,6 +25,7 @@ const STAFF: &[Entries] = &[
             ("Domains", "/domains/"),
             ("Lists", "/lists/"),
             ("Unused mailboxes", "/unused/"),
+            ("Migrations", "/migrations/"),
         ],
     ),
     (

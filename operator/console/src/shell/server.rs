@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use quorumail_desk::Desks;
+use quorumail_onboarding::{Host, scim};
 use quorumail_pages::{
     metrics::HttpMetrics,
     server::{Limits, Server},
@@ -30,7 +31,20 @@ pub async fn serve(
     settings: Settings,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let router = router::build(crate::routes::all(), desks, settings.clone());
+    serve_with_scim(listener, tls, desks, None, settings, stop).await
+}
+
+/// As [`serve`], with the SCIM service of a host's MailDirectories, which needs no desk.
+pub async fn serve_with_scim(
+    listener: TcpListener,
+    tls: Option<Arc<ServerConfig>>,
+    desks: Arc<dyn Desks>,
+    host: Option<Arc<dyn Host>>,
+    settings: Settings,
+    stop: CancellationToken,
+) -> std::io::Result<()> {
+    let router = router::build(crate::routes::all(), desks, settings.clone())
+        .merge(host.map(scim::router).unwrap_or_default());
     let server = Server::new(tls, router, Limits::CONSOLE, HttpMetrics::unexported());
     server.with_proxies(settings.trusted_proxies).serve(listener.into(), stop).await
 }

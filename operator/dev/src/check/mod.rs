@@ -16,8 +16,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::{CustomResourceExt as _, core::Selector};
 use quorumail_crds::{
-    MailCluster, MailClusterSpec, MailDomain, MailDomainSpec, MailIncident, Mailbox, MailboxSpec,
-    MailingList, MailingListSpec, SupportDesk, SupportDeskSpec,
+    MailCluster, MailClusterSpec, MailDirectory, MailDomain, MailDomainSpec, MailIncident, MailMigration,
+    Mailbox, MailboxSpec, MailingList, MailingListSpec, SupportDesk, SupportDeskSpec,
 };
 use quorumail_desk::{
     assessment::calendar_problems,
@@ -26,12 +26,16 @@ use quorumail_desk::{
 };
 use serde_json::Value;
 
+pub(crate) use self::rules::problems;
+
 // Generating a definition takes longer than checking an object against it.
 pub(crate) static CLUSTER: LazyLock<CustomResourceDefinition> = LazyLock::new(MailCluster::crd);
 pub(crate) static DOMAIN: LazyLock<CustomResourceDefinition> = LazyLock::new(MailDomain::crd);
 pub(crate) static MAILBOX: LazyLock<CustomResourceDefinition> = LazyLock::new(Mailbox::crd);
 pub(crate) static LIST: LazyLock<CustomResourceDefinition> = LazyLock::new(MailingList::crd);
 pub(crate) static DESK: LazyLock<CustomResourceDefinition> = LazyLock::new(SupportDesk::crd);
+pub(crate) static MIGRATION: LazyLock<CustomResourceDefinition> = LazyLock::new(MailMigration::crd);
+pub(crate) static DIRECTORY: LazyLock<CustomResourceDefinition> = LazyLock::new(MailDirectory::crd);
 pub(crate) static INCIDENT: LazyLock<CustomResourceDefinition> = LazyLock::new(MailIncident::crd);
 
 fn spec_schema(crd: &CustomResourceDefinition) -> Option<&JSONSchemaProps> {

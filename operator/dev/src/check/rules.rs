@@ -13,7 +13,7 @@ use super::{
 };
 
 /// The violations in a parsed spec, which has its defaults.
-pub(super) fn problems(crd: &CustomResourceDefinition, spec: &impl Serialize) -> Vec<String> {
+pub(crate) fn problems(crd: &CustomResourceDefinition, spec: &impl Serialize) -> Vec<String> {
     match serde_json::to_value(spec) {
         Ok(spec) => spec_schema(crd).map(|schema| walk("spec", &spec, schema)).unwrap_or_default(),
         Err(error) => vec![error.to_string()],

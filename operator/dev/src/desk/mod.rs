@@ -1,5 +1,5 @@
 //! Support desks under `quorumail dev`: the console, the background work and the probes. Nothing runs, and the
-//! console's port is not taken, until the files have a SupportDesk.
+//! console's port is not taken, until the files have a SupportDesk or a MailDirectory with SCIM.
 //!
 //! ```text
 //! console/resources.json   the resources with their status, for the CLI
@@ -46,7 +46,7 @@ use self::{
     platform::FilePlatform,
     snapshot::{Observations, Snapshot},
 };
-use crate::{DevError, layout, resources::Resources, state};
+use crate::{DevError, layout, onboarding::Local, resources::Resources, state};
 
 const DIR: &str = "console";
 const SNAPSHOT: &str = "resources.json";
@@ -131,6 +131,7 @@ impl Desks for Shared {
 /// The console and the work of all desks. They end when it is dropped.
 pub(crate) struct Console {
     shared: Arc<Shared>,
+    onboarding: Arc<Local>,
     address: SocketAddr,
     dns_servers: Vec<SocketAddr>,
     applied: watch::Sender<u64>,
@@ -156,6 +157,7 @@ impl Console {
         };
         let mut console = Self {
             shared: Arc::new(shared),
+            onboarding: Arc::new(Local::new(dir)),
             address: layout::console(options.base_port),
             dns_servers: options.dns_servers.clone(),
             applied: watch::Sender::new(0),
@@ -165,6 +167,8 @@ impl Console {
             problems: Vec::new(),
             incident_problems: Vec::new(),
         };
+        console.tasks.spawn(quorumail_onboarding::migration::run(console.onboarding.clone()));
+        console.tasks.spawn(quorumail_onboarding::directory::run(console.onboarding.clone()));
         if !resources.desks.is_empty() {
             console.listen().map_err(DevError::Usage)?;
         }
@@ -190,7 +194,14 @@ impl Console {
         is_applied: bool,
     ) {
         self.problems.clone_from(&self.incident_problems);
+        if is_applied {
+            self.onboarding.publish(resources, addresses, || connect(&self.shared.dir, addresses).ok());
+        }
         if resources.desks.is_empty() {
+            if resources.directories.iter().any(|directory| directory.spec.scim.is_some()) {
+                let listening = self.listen();
+                self.problems.extend(listening.err());
+            }
             // A mistake in a file does not take the console away.
             if resources.problems.is_empty() {
                 *self.shared.current.write() = None;
@@ -261,6 +272,7 @@ impl Console {
     /// Ends the console and the background work. Their calls would otherwise delay the shutdown of the nodes.
     pub(crate) async fn stop(&mut self) {
         self.tasks.shutdown().await;
+        self.onboarding.stop_jobs();
     }
 
     fn listen(&mut self) -> Result<(), String> {
@@ -277,10 +289,18 @@ impl Console {
             )
         })?;
         let (desks, settings) = (self.shared.clone(), quorumail_console::Settings::default());
+        let host = self.onboarding.clone();
         self.tasks.spawn(async move {
             let stop = CancellationToken::new();
-            if let Err(error) =
-                quorumail_console::serve(listener, Some(Arc::new(tls)), desks, settings, stop).await
+            if let Err(error) = quorumail_console::serve_with_scim(
+                listener,
+                Some(Arc::new(tls)),
+                desks,
+                Some(host),
+                settings,
+                stop,
+            )
+            .await
             {
                 eprintln!("the console stopped: {error}");
             }

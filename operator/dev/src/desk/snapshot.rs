@@ -161,6 +161,7 @@ impl Snapshot {
     fn assess(&mut self, desks: &[Arc<SupportDesk>], tenancy: &Tenancy, now: Timestamp) {
         let resources = self.resources();
         for desk in desks {
+            let desk = &quorumail_desk::labelled_staff::add_to(desk.clone(), &resources.mailboxes);
             let status = assess(desk, desks, tenancy, &resources).status(desk, Some(&self.url), now);
             let mut desk = SupportDesk { status: Some(status), ..(**desk).clone() };
             desk.metadata.creation_timestamp = None;

@@ -9,7 +9,7 @@ use quorumail_core::{
     accounts::Members,
     directory::BATCH,
     dkim::{self, StoredKey},
-    mailbox::{PASSWORD_KEY, credentials, credentials_name},
+    mailbox::{PASSWORD_KEY, credentials, credentials_name, directory_credential},
     names::{FIELD_MANAGER, dkim_secret_name},
     tenancy::Tenancy,
 };
@@ -53,6 +53,7 @@ async fn passwords(
     for mailbox in &members.mailboxes {
         let (spec, owner) = (&mailbox.spec, Some(members.tenancy.owner(&**mailbox)));
         if spec.password_secret_ref.is_none()
+            && directory_credential(mailbox).is_none()
             && lacks(context, &**mailbox, &members.tenancy, credentials_name(mailbox))
         {
             let mut names = std::iter::once(&spec.address).chain(&spec.previous_addresses);

@@ -19,7 +19,7 @@ use kube::{
 use parking_lot::Mutex;
 use quorumail_core::{
     directory::Credential,
-    mailbox::{ADDRESS_KEY, PASSWORD_KEY, credentials, credentials_name, is_generated},
+    mailbox::{ADDRESS_KEY, PASSWORD_KEY, credentials, credentials_name, directory_credential, is_generated},
     names::{FIELD_MANAGER, Key},
 };
 use quorumail_crds::{
@@ -66,6 +66,9 @@ impl Secrets {
 
     /// The credential of a mailbox, or why it has none. Makes a Secret where the mailbox refers to none.
     pub async fn credential(&self, mailbox: &Mailbox) -> Result<Result<Credential, Observed>, kube::Error> {
+        if let Some(credential) = directory_credential(mailbox) {
+            return Ok(Ok(credential));
+        }
         let namespace = mailbox.namespace().unwrap_or_default();
         let Some(reference) = &mailbox.spec.password_secret_ref else {
             return self.generated(mailbox, namespace).await;

@@ -3,16 +3,38 @@
 use std::{error::Error, sync::Arc};
 
 use kube::Client;
+use quorumail_onboarding::Host;
 use tokio_util::sync::CancellationToken;
 
 use super::certificate::Certificate;
-use crate::runtime::{settings::Settings, stores::Stores};
+use crate::{
+    onboarding::Kubernetes,
+    runtime::{settings::Settings, stores::Stores},
+};
 
 /// Serves the console until the process ends, if the settings ask for it. Returns once it listens.
 pub async fn start(
     client: &Client,
     stores: &Stores,
     settings: &Settings,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    listen(client, stores, settings, None).await
+}
+
+/// As [`start`], with the SCIM service.
+pub async fn start_with_scim(
+    client: &Client,
+    stores: &Arc<Stores>,
+    settings: &Settings,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    listen(client, stores, settings, Some(Kubernetes::new(client, stores, settings))).await
+}
+
+async fn listen(
+    client: &Client,
+    stores: &Stores,
+    settings: &Settings,
+    host: Option<Arc<dyn Host>>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let Some(address) = settings.console_listen else { return Ok(()) };
     let listener = quorumail_listener::bind(address)
@@ -25,7 +47,8 @@ pub async fn start(
     tokio::spawn(async move {
         let stop = CancellationToken::new();
         if let Err(error) =
-            quorumail_console::serve(listener, Some(Arc::new(tls)), desks, options, stop).await
+            quorumail_console::serve_with_scim(listener, Some(Arc::new(tls)), desks, host, options, stop)
+                .await
         {
             tracing::error!(%error, "the console stopped");
         }

@@ -22,6 +22,7 @@ use quorumail_desk::{
     Desk, DeskError, Resources, Scope,
     assessment::{Assessment, assess},
     kubernetes::{KubernetesPlatform, View, probe_from_status},
+    labelled_staff,
     platform::ProbeResult,
 };
 use tokio::time::{sleep, timeout};
@@ -122,8 +123,13 @@ impl Builder {
 
     async fn add_cluster(&mut self, cluster: Arc<MailCluster>, snapshot: &mut DeskSnapshot) {
         let connection = self.connection(&cluster).await;
-        let (desks, tenancy) = (Arc::new(self.stores.desks_of(&cluster)), Tenancy::of(&cluster));
-        let all = Arc::new(resources(&self.stores, &cluster));
+        let (all, tenancy) = (Arc::new(resources(&self.stores, &cluster)), Tenancy::of(&cluster));
+        let desks = self
+            .stores
+            .desks_of(&cluster)
+            .into_iter()
+            .map(|desk| labelled_staff::add_to(desk, &all.mailboxes));
+        let desks = Arc::new(desks.collect::<Vec<_>>());
         for resource in desks.iter() {
             let mut assessment = assess(resource, &desks, &tenancy, &all);
             match (assessment.scope.clone(), &connection) {

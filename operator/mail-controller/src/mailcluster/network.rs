@@ -22,6 +22,8 @@ use super::objects::{metadata, selector};
 
 /// Which Kubernetes puts on every namespace.
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
+/// On the pods of migrations: the name of their MailCluster.
+pub(crate) const MIGRATES_TO_LABEL: &str = "quorumail.io/migrates-to";
 /// Ports for everybody: those of mail clients, of other mail servers, and what the public may read.
 const PUBLIC: [u16; 7] =
     [port::SMTP, port::SUBMISSION, port::SUBMISSIONS, port::IMAP, port::IMAPS, port::WEB, port::HTTPS];
@@ -54,6 +56,8 @@ pub fn policy(cluster: &MailCluster, operator_namespace: &str) -> Option<Network
     let asked = cluster.spec.network_policy.as_ref().filter(|asked| asked.enabled)?;
     let mut admins = vec![own_pods(cluster), operator(operator_namespace)];
     admins.extend(asked.admin_from.clone().map(namespaces));
+    let migrations = labels([(MIGRATES_TO_LABEL.to_owned(), cluster.name_any())].into());
+    admins.push(NetworkPolicyPeer { pod_selector: Some(migrations), ..NetworkPolicyPeer::default() });
     let optional = super::service::optional_listeners(cluster).map(|(_, port)| port);
     let public: Vec<u16> = PUBLIC.into_iter().chain(optional).collect();
     let mut rules = vec![

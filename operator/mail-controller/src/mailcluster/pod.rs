@@ -40,14 +40,14 @@ use super::{
 /// read, so that a pod goes back to the configuration of its template.
 pub const CONFIG_HASH: &str = "quorumail.io/config-hash";
 /// User and group of the mailnode; also the group of its volumes.
-const USER: i64 = 10_001;
+pub(crate) const USER: i64 = 10_001;
 /// A mailnode hands over its leaderships and ends its sessions within 25 s; the rest is for a slow disk.
 const TERMINATION_SECONDS: i64 = 60;
 /// For how long a pod that is to end serves on: connections are sent to it until every Kubernetes node has heard that it ends.
 /// Servers that do not know this way of waiting (before Kubernetes 1.30) leave it out.
 const LINGER_SECONDS: i64 = 3;
 /// Secrets are readable for the group only.
-pub(super) const SECRET_MODE: i32 = 0o440;
+pub(crate) const SECRET_MODE: i32 = 0o440;
 
 /// What of the configuration a mailnode reads only when it starts: all but the list of nodes.
 pub fn hash(config: &MailnodeConfig) -> String {

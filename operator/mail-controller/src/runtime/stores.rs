@@ -27,8 +27,8 @@ use quorumail_core::{
     tenancy::{admitted, out_of_sight},
 };
 use quorumail_crds::{
-    BackupPolicy, ClusterRef, MailBackup, MailCluster, MailDomain, MailRestore, Mailbox, MailingList,
-    PAUSED_ANNOTATION, SupportDesk,
+    BackupPolicy, ClusterRef, MailBackup, MailCluster, MailDirectory, MailDomain, MailMigration, MailRestore,
+    Mailbox, MailingList, PAUSED_ANNOTATION, SupportDesk,
     backup::is_rehearsal,
     condition::{Observed, kind, reason},
 };
@@ -48,7 +48,9 @@ const FIRST_WAIT: Duration = Duration::from_millis(500);
 /// Longest wait. Nothing is seen until it is over, though the API server may be back; kube's own is half a minute and more.
 const LONGEST_WAIT: Duration = Duration::from_secs(4);
 
-/// Pause before SupportDesks are listed again while their CRD or the permission is missing.
+/// The kinds that the operator can run without.
+const OPTIONAL_KINDS: [&str; 3] = ["SupportDesk", "MailMigration", "MailDirectory"];
+/// Pause before they are listed again while their CRD or the permission is missing.
 const MISSING_KIND_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long watches wait before they are tried again: there are few operators, and a wish that is made when the API server is back
@@ -110,6 +112,9 @@ pub struct Stores {
     pub restores: Store<MailRestore>,
     /// All SupportDesks; none while their CRD or the permission to list them is missing.
     pub desks: Store<SupportDesk>,
+    /// Likewise.
+    pub(crate) migrations: Store<MailMigration>,
+    pub(crate) directories: Store<MailDirectory>,
     /// The desks in service, as built from these stores by [`desks::follow`](crate::desks::follow).
     pub registry: Arc<DeskRegistry>,
     /// Whether the SupportDesks were found to be unavailable.
@@ -139,6 +144,7 @@ impl Stores {
     /// Starts the watches; they run until the process ends. `unreadable` counts by kind what cannot be read.
     pub fn start(client: &Client, namespace: &str, unreadable: IntGaugeVec) -> Arc<Self> {
         let (clusters, domains, mailboxes) = (Writer::default(), Writer::default(), Writer::default());
+        let (migrations, directories) = (Writer::default(), Writer::default());
         let (lists, desks) = (Writer::default(), Writer::default());
         let (policies, backups, restores) = (Writer::default(), Writer::default(), Writer::default());
         let stores = Arc::new(Self {
@@ -151,6 +157,8 @@ impl Stores {
             backups: backups.as_reader(),
             restores: restores.as_reader(),
             desks: desks.as_reader(),
+            migrations: migrations.as_reader(),
+            directories: directories.as_reader(),
             registry: Arc::default(),
             lacks_desks: watch::Sender::new(false),
             events: watch::Sender::new(()),
@@ -174,6 +182,12 @@ impl Stores {
         tokio::spawn(stores.clone().follow(restores, api(client, namespace), |_| Changed::Backups));
         tokio::spawn(
             stores.clone().follow(desks, api(client, namespace), |d| account(d, &d.spec.cluster_ref)),
+        );
+        tokio::spawn(
+            stores.clone().follow(migrations, api(client, namespace), |m| account(m, &m.spec.cluster_ref)),
+        );
+        tokio::spawn(
+            stores.clone().follow(directories, api(client, namespace), |d| account(d, &d.spec.cluster_ref)),
         );
         let secrets =
             watcher::watcher(api::<PartialObjectMeta<Secret>>(client, namespace), watcher::Config::default());
@@ -307,6 +321,7 @@ impl Stores {
         let reader = writer.as_reader();
         let events = watcher::watcher(api, watcher::Config::default()).backoff(WatchBackoff::default());
         let mut events = std::pin::pin!(events);
+        let mut is_missing = false;
         let mut filter = DecodeFilter::new(self.unreadable.clone());
         loop {
             let event = match events.try_next().await {
@@ -314,13 +329,16 @@ impl Stores {
                 Ok(None) => return,
                 // The operator may have been upgraded without its CRDs or its RBAC rules.
                 Err(watcher::Error::InitialListFailed(kube::Error::Api(status)))
-                    if K::kind(&()) == SupportDesk::kind(&()) && matches!(status.code, 403 | 404) =>
+                    if OPTIONAL_KINDS.contains(&&*K::kind(&())) && matches!(status.code, 403 | 404) =>
                 {
-                    if !self.lacks_desks.send_replace(true) {
+                    if !std::mem::replace(&mut is_missing, true) {
+                        self.lacks_desks
+                            .send_modify(|lacks| *lacks |= K::kind(&()) == SupportDesk::kind(&()));
                         let why = status.message.trim();
                         tracing::warn!(
                             why,
-                            "SupportDesks cannot be listed and are ignored; upgrade the CRDs and RBAC rules"
+                            "{} cannot be listed and are ignored; upgrade the CRDs and RBAC rules",
+                            K::plural(&())
                         );
                     }
                     // This lasts until an administrator acts.
@@ -457,6 +475,8 @@ mod tests {
             backups: Writer::default().as_reader(),
             restores: Writer::default().as_reader(),
             desks: Writer::default().as_reader(),
+            migrations: Writer::default().as_reader(),
+            directories: Writer::default().as_reader(),
             registry: Arc::default(),
             lacks_desks: watch::Sender::new(false),
             events: watch::Sender::new(()),

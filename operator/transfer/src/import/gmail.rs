@@ -8,6 +8,7 @@ use quorumail_imap_client::syntax::Listed;
 pub(super) const CAPABILITY: &str = "X-GM-EXT-1";
 
 /// The part of "All Mail" that no other imported folder shows.
+#[derive(Clone)]
 pub(super) struct Archived {
     pub(super) all_mail: Listed,
     /// The labels of the other folders. A user can hide any label from IMAP.

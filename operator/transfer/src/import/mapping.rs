@@ -64,6 +64,23 @@ pub async fn plan_with_problems(
     Ok((planned, problems.map(printable).collect()))
 }
 
+/// The messages and bytes of a planned folder. They are counted if the source did not state them.
+pub async fn size(source: &mut dyn Source, folder: &Planned) -> Result<(u64, u64), ImportError> {
+    if let Some(stated) = folder.messages.zip(folder.bytes) {
+        return Ok(stated);
+    }
+    source.open(folder.number).await?;
+    let (mut messages, mut bytes) = (0, 0);
+    loop {
+        let page = source.page().await?;
+        if page.is_empty() {
+            return Ok((messages, bytes));
+        }
+        messages += page.len() as u64;
+        bytes = page.iter().map(|message| message.size).fold(bytes, u64::saturating_add);
+    }
+}
+
 impl ImportRequest {
     /// The full name in the mailbox for a folder.
     pub(super) fn destination(&self, folder: &str) -> String {

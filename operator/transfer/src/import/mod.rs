@@ -18,6 +18,7 @@ mod message_file;
 mod run;
 pub mod server;
 mod stream;
+pub mod sync;
 #[cfg(test)]
 mod testing;
 mod tree;
@@ -28,7 +29,7 @@ use quorumail_client::admin::AdminError;
 use tokio::sync::mpsc;
 
 pub use self::{
-    mapping::{plan, plan_with_problems},
+    mapping::{plan, plan_with_problems, size},
     run::import,
 };
 use crate::migration::MAX_MESSAGE;

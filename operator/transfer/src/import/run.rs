@@ -1,13 +1,12 @@
-//! Runs an import folder by folder: looks up which messages are new, sends them, and retries on other mailnodes.
+//! Runs an import folder by folder: looks up which messages are new, and sends them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::Mutex;
 use quorumail_client::admin::{AdminClient, AdminError};
 
 use super::{
     Candidate, ImportError, ImportProgress, ImportRequest, PAGE, Source, plan_with_problems,
-    stream::{Attempt, Broken, End, State},
+    stream::{End, Sender},
 };
 use crate::migration::{ATTEMPTS, Moved, PAUSE, Planned};
 
@@ -28,16 +27,10 @@ pub async fn import(
 ) -> Result<Moved, ImportError> {
     let (planned, problems) = plan_with_problems(source, request).await?;
     let total_bytes = planned.iter().filter_map(|folder| folder.bytes).sum();
-    let mut import = Import {
-        admin,
-        request,
-        dropped_keywords: BTreeSet::new(),
-        address: request.address.to_lowercase(),
-        turn: 0,
-        imported: Moved::default(),
-        status: ImportProgress { total_bytes, ..ImportProgress::default() },
-        progress,
-    };
+    let status = ImportProgress { total_bytes, ..ImportProgress::default() };
+    let sender = Sender { admin, address: request.address.to_lowercase(), turn: 0, status, progress };
+    let mut import =
+        Import { sender, request, dropped_keywords: BTreeSet::new(), imported: Moved::default() };
     for problem in problems {
         import.imported.problem(problem);
     }
@@ -60,23 +53,18 @@ pub async fn import(
 type Refused = BTreeMap<String, (u64, String)>;
 
 struct Import<'a> {
-    admin: &'a AdminClient,
+    sender: Sender<'a>,
     request: &'a ImportRequest,
-    address: String,
     /// Those that have been reported.
     dropped_keywords: BTreeSet<String>,
-    /// Which node is tried.
-    turn: usize,
     imported: Moved,
-    status: ImportProgress,
-    progress: &'a (dyn Fn(&ImportProgress) + Send + Sync),
 }
 
 impl Import<'_> {
     async fn folder(&mut self, source: &mut dyn Source, folder: &Planned) -> Result<(), ImportError> {
         source.open(folder.number).await?;
         self.imported.folders += 1;
-        self.status.folder.clone_from(&folder.from);
+        self.sender.status.folder.clone_from(&folder.from);
         let mut refused = Refused::new();
         let done = self.pages(source, folder, &mut refused).await;
         for (reason, (count, first)) in refused {
@@ -106,7 +94,7 @@ impl Import<'_> {
             };
             let known = looked_at - unknown.len() as u64;
             self.imported.already_there += known;
-            self.status.messages += known;
+            self.sender.status.messages += known;
             // An empty folder is created as well.
             if !unknown.is_empty() || (is_last && is_first) {
                 let asked = unknown.len() as u64;
@@ -165,10 +153,10 @@ impl Import<'_> {
     async fn find(&self, folder: &str, sources: &[[u8; 16]]) -> Result<Vec<bool>, ImportError> {
         let mut failures = 0;
         loop {
-            match self.admin.find_imported(&self.address, folder, sources).await {
+            match self.sender.admin.find_imported(&self.sender.address, folder, sources).await {
                 Ok(known) => return Ok(known),
                 Err(AdminError::Unreachable(reason)) if failures + 1 < ATTEMPTS => {
-                    tracing::warn!(mailbox = self.address, reason, "import is waiting for a mailnode");
+                    tracing::warn!(mailbox = self.sender.address, reason, "import is waiting for a mailnode");
                     failures += 1;
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -194,64 +182,31 @@ impl Import<'_> {
         &mut self,
         source: &mut dyn Source,
         folder: &Planned,
-        mut left: Vec<Candidate>,
+        candidates: Vec<Candidate>,
         refused: &mut Refused,
     ) -> Result<Option<String>, ImportError> {
-        let mut failures = 0;
-        loop {
-            let attempt = Attempt {
-                address: &self.address,
-                folder,
-                candidates: &left,
-                state: Mutex::new(State::new(left.len())),
-                status: Mutex::new(&mut self.status),
-                progress: self.progress,
-            };
-            let outcome = attempt.run(self.admin, self.turn, source).await;
-            let state = attempt.state.into_inner();
-            let mut rest = Vec::new();
-            let answered = state.ended.iter().flatten().count();
-            for (candidate, ended) in left.into_iter().zip(state.ended) {
-                match ended {
-                    Some(End::Added(bytes)) => {
-                        self.imported.messages += 1;
-                        self.imported.bytes += bytes;
-                        self.check_keywords(folder, &candidate);
-                    }
-                    Some(End::There) => self.imported.already_there += 1,
-                    Some(End::Refused(reason)) => {
-                        refused.entry(reason).or_insert((0, candidate.label)).0 += 1;
-                    }
-                    Some(End::Unreadable(reason)) => {
-                        self.imported.problem(format!("folder {}, {}: {reason}", folder.to, candidate.label));
-                    }
-                    None => rest.push(candidate),
+        let mut results = Vec::new();
+        let outcome = self.sender.send(source, folder, candidates, &mut results).await;
+        for (candidate, end) in results {
+            match end {
+                End::Added(_, bytes) => {
+                    self.imported.messages += 1;
+                    self.imported.bytes += bytes;
+                    self.check_keywords(folder, &candidate);
+                }
+                End::There(_) => self.imported.already_there += 1,
+                End::Refused(reason) => refused.entry(reason).or_insert((0, candidate.label)).0 += 1,
+                End::Unreadable(reason) => {
+                    self.imported.problem(format!("folder {}, {}: {reason}", folder.to, candidate.label));
                 }
             }
-            left = rest;
-            if state.folder_refused.is_some() {
-                return Ok(state.folder_refused);
-            }
-            let reason = match outcome {
-                Ok(()) if left.is_empty() => return Ok(None),
-                Ok(()) => "the response stream ended early".to_owned(),
-                Err(Broken::Again(reason)) => reason,
-                Err(Broken::Failed(error)) => return Err(error),
-            };
-            failures = if answered > 0 { 1 } else { failures + 1 };
-            if failures == ATTEMPTS {
-                let text = format!("{}: failed after {ATTEMPTS} attempts; {reason}", self.address);
-                return Err(AdminError::Unreachable(text).into());
-            }
-            tracing::warn!(mailbox = self.address, reason, "import is resuming on another mailnode");
-            self.turn += 1;
-            tokio::time::sleep(PAUSE).await;
         }
+        outcome
     }
 }
 
 /// The keywords among `flags` that a mailnode drops: those that are no atom (RFC 9051 9), too long, or too many.
-fn dropped_keywords(flags: &[String]) -> Vec<String> {
+pub(super) fn dropped_keywords(flags: &[String]) -> Vec<String> {
     let is_atom_char = |byte: u8| byte.is_ascii_graphic() && !b"(){%*\"\\]".contains(&byte);
     let keywords = flags.iter().filter(|flag| !flag.starts_with('\\'));
     let (valid, invalid): (Vec<_>, Vec<_>) =

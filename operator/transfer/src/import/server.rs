@@ -1,6 +1,11 @@
 //! A mailbox of another server, read by IMAP (RFC 3501 as RFC 9051 keeps it). Nothing is changed there, not even a flag.
 
-use std::collections::{BTreeMap, HashMap};
+pub(super) mod state;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -29,6 +34,8 @@ const BATCH: usize = 100;
 const BATCH_BYTES: u64 = 8 << 20;
 /// Times that one message is tried by itself.
 const TRIES: usize = 3;
+/// Ends the text of an error that [`ImportError::is_over_limit`].
+pub(super) const OVER_LIMIT: &str = "; a later run resumes here";
 
 /// The folder that is read.
 struct Open {
@@ -54,7 +61,24 @@ pub struct Server {
     problems: Vec<String>,
     /// The folder after all of `folders`.
     archived: Option<Archived>,
-    renew: Option<Box<dyn Fn() -> Option<Login> + Send + Sync>>,
+    renewal: Option<Arc<dyn Renewal>>,
+    administrator: Option<String>,
+    sieve_port: Option<u16>,
+    capabilities: Vec<String>,
+}
+
+/// Supplies the secret for each connection, because tokens expire.
+#[async_trait]
+pub trait Renewal: Send + Sync {
+    /// The current secret for a user, or why there is none.
+    async fn login(&self, user: &str) -> Result<Login, String>;
+}
+
+impl ImportError {
+    /// Whether the source takes no more requests for now.
+    pub fn is_over_limit(&self) -> bool {
+        matches!(self, Self::Source(text) if text.ends_with(OVER_LIMIT))
+    }
 }
 
 impl Server {
@@ -68,18 +92,27 @@ impl Server {
             is_selected: false,
             problems: Vec::new(),
             archived: None,
-            renew: None,
+            renewal: None,
+            administrator: None,
+            sieve_port: None,
+            capabilities: Vec::new(),
         }
     }
 
-    /// Gets the current secret before each connection, because tokens expire. `None` keeps the last one.
+    /// Replaces the account's secret before each connection.
     #[must_use]
-    pub fn with_renewal(self, renew: impl Fn() -> Option<Login> + Send + Sync + 'static) -> Self {
-        Self { renew: Some(Box::new(renew)), ..self }
+    pub fn with_renewal(self, renewal: Option<Arc<dyn Renewal>>) -> Self {
+        Self { renewal, ..self }
+    }
+
+    /// Logs in as an administrator, whose password the account has. `sieve_port` is that of ManageSieve.
+    #[must_use]
+    pub fn with_administrator(self, name: String, sieve_port: Option<u16>) -> Self {
+        Self { administrator: Some(name), sieve_port, ..self }
     }
 
     fn failed(&self, error: &ImapError) -> ImportError {
-        let advice = if error.is_over_limit() { "; run the import again later to resume it" } else { "" };
+        let advice = if error.is_over_limit() { OVER_LIMIT } else { "" };
         ImportError::Source(format!("IMAP at {}: {error}{advice}", self.account.host))
     }
 
@@ -93,11 +126,11 @@ impl Server {
     /// A session. A broken connection is made again; what is refused is not.
     async fn connected(&mut self) -> Result<&mut Session, ImportError> {
         if self.session.is_none() {
-            if let Some(login) = self.renew.as_ref().and_then(|renew| renew()) {
-                self.account.login = login;
+            if let Some(renewal) = &self.renewal {
+                self.account.login = renewal.login(&self.account.user).await.map_err(ImportError::Source)?;
             }
             let attempts = if self.open.is_some() { ATTEMPTS } else { 1 };
-            let session = self.account.session(attempts).await;
+            let session = self.account.session_by(self.administrator.as_deref(), attempts).await;
             let mut session = session.map_err(|error| self.failed(&error))?;
             session.allow_literals(usize::try_from(MAX_MESSAGE).unwrap_or(usize::MAX));
             self.session = Some(session);
@@ -192,6 +225,30 @@ impl Server {
         Ok(Some(found))
     }
 
+    fn candidate(&self, message: Fetched) -> Option<Candidate> {
+        let (open, uid) = (self.open.as_ref()?, message.uid?);
+        let (user, host) = (self.account.user.to_lowercase(), self.account.host.to_lowercase());
+        let (uid_validity, number) = (open.uid_validity.to_be_bytes(), uid.to_be_bytes());
+        let parts = [user.as_bytes(), host.as_bytes(), open.wire.as_bytes(), &uid_validity, &number];
+        Some(Candidate {
+            source: source_of("imap", &parts),
+            label: format!("UID {uid}"),
+            place: uid.into(),
+            flags: message.flags.unwrap_or_default(),
+            internal_date: message.internal_date.unwrap_or(0),
+            size: message.size.unwrap_or(0),
+        })
+    }
+
+    /// The server's name for a folder, and whether only its [`Archived`] mail is meant.
+    pub(super) fn wire(&self, folder: usize) -> (String, bool) {
+        let archived = self.archived.as_ref().filter(|_| folder == self.folders.len());
+        (
+            archived.map_or_else(|| &self.folders[folder], |part| &part.all_mail).wire.clone(),
+            archived.is_some(),
+        )
+    }
+
     /// Fetches the octets of messages with one command.
     async fn octets(&mut self, uids: &[u32]) -> Result<HashMap<u32, Bytes>, Failure> {
         let session = self.selected().await?;
@@ -260,6 +317,7 @@ impl Server {
     async fn list(&mut self) -> Result<Vec<(Listed, Option<(u64, Option<u64>)>)>, ImapError> {
         let session = self.session.as_mut().ok_or(ImapError::Silent)?;
         let capabilities = session.capabilities().await?;
+        self.capabilities.clone_from(&capabilities);
         let offers = |name: &str| capabilities.iter().any(|known| known == name);
         let folders = Folders::list(session, &capabilities).await?;
         let what = if offers("STATUS=SIZE") || offers("IMAP4REV2") { "MESSAGES SIZE" } else { "MESSAGES" };
@@ -341,16 +399,8 @@ impl Source for Server {
     }
 
     async fn open(&mut self, folder: usize) -> Result<(), ImportError> {
-        let archived = self.archived.as_ref().filter(|_| folder == self.folders.len());
-        let wire = archived.map_or_else(|| &self.folders[folder], |part| &part.all_mail).wire.clone();
-        self.open = Some(Open {
-            wire,
-            uid_validity: 0,
-            next: 1,
-            exists: 0,
-            last: 0,
-            only_archived: archived.is_some(),
-        });
+        let (wire, only_archived) = self.wire(folder);
+        self.open = Some(Open { wire, uid_validity: 0, next: 1, exists: 0, last: 0, only_archived });
         self.is_selected = false;
         self.selected().await.map(drop)
     }
@@ -371,22 +421,7 @@ impl Source for Server {
                 Err(Failure::Import(error)) => return Err(error),
             }
         };
-        let Some(open) = &self.open else { return Ok(Vec::new()) };
-        let (user, host) = (self.account.user.to_lowercase(), self.account.host.to_lowercase());
-        let candidate = |message: Fetched| {
-            let uid = message.uid?;
-            let (uid_validity, number) = (open.uid_validity.to_be_bytes(), uid.to_be_bytes());
-            let parts = [user.as_bytes(), host.as_bytes(), open.wire.as_bytes(), &uid_validity, &number];
-            Some(Candidate {
-                source: source_of("imap", &parts),
-                label: format!("UID {uid}"),
-                place: uid.into(),
-                flags: message.flags.unwrap_or_default(),
-                internal_date: message.internal_date.unwrap_or(0),
-                size: message.size.unwrap_or(0),
-            })
-        };
-        Ok(fetched.into_iter().filter_map(candidate).collect())
+        Ok(fetched.into_iter().filter_map(|message| self.candidate(message)).collect())
     }
 
     fn former_import(&self, candidate: &Candidate) -> Option<FormerImport> {

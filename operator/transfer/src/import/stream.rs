@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorumail_client::admin::{AdminClient, ImportFailure};
+use quorumail_client::admin::{AdminClient, AdminError, ImportFailure};
 use quorumail_proto::admin::{
     ImportFolder, ImportItem, ImportResult, ImportStart, MailFolder, MailMessage, import_folder::Uids,
     import_item, import_result, message_imported::Outcome,
@@ -10,25 +10,29 @@ use quorumail_proto::admin::{
 use tokio::sync::mpsc;
 
 use super::{Candidate, ImportError, ImportProgress, Read, Source};
-use crate::migration::Planned;
+use crate::migration::{ATTEMPTS, PAUSE, Planned};
 
 /// Items that are queued for the mailnode.
 const UNSENT: usize = 16;
 /// Bytes of a body in one item.
 const PIECE: usize = 512 << 10;
 
+/// Where a message was put: the UIDVALIDITY of the folder, and the UID.
+pub(super) type Place = (u32, u32);
+
 /// The result for a message.
 #[derive(Debug, Clone)]
 pub(super) enum End {
-    Added(u64),
-    There,
+    /// With its size.
+    Added(Place, u64),
+    There(Place),
     /// By the mailbox.
     Refused(String),
     /// It was not sent.
     Unreadable(String),
 }
 
-pub(super) enum Broken {
+enum Broken {
     /// The call is retried.
     Again(String),
     Failed(ImportError),
@@ -44,39 +48,97 @@ impl From<ImportFailure> for Broken {
 }
 
 #[derive(Default)]
-pub(super) struct State {
+struct State {
     /// The result for each candidate.
-    pub(super) ended: Vec<Option<End>>,
+    ended: Vec<Option<End>>,
     /// Of each message that was sent: which candidate, and how long.
     sent: Vec<(usize, u64)>,
     answered: usize,
-    pub(super) folder_refused: Option<String>,
+    folder_refused: Option<String>,
+    uid_validity: u32,
 }
 
 impl State {
-    pub(super) fn new(candidates: usize) -> Self {
+    fn new(candidates: usize) -> Self {
         Self { ended: vec![None; candidates], ..Self::default() }
     }
 }
 
-/// One stream.
-pub(super) struct Attempt<'a> {
-    pub(super) address: &'a str,
-    pub(super) folder: &'a Planned,
-    pub(super) candidates: &'a [Candidate],
-    pub(super) state: Mutex<State>,
-    pub(super) status: Mutex<&'a mut ImportProgress>,
+/// Copies messages into one mailbox.
+pub(super) struct Sender<'a> {
+    pub(super) admin: &'a AdminClient,
+    pub(super) address: String,
+    /// Which node is tried.
+    pub(super) turn: usize,
+    pub(super) status: ImportProgress,
     pub(super) progress: &'a (dyn Fn(&ImportProgress) + Send + Sync),
+}
+
+impl Sender<'_> {
+    /// Creates the folder and copies messages, retrying on other mailnodes. `results` is filled even if it fails.
+    /// Returns the reason if the folder itself is refused.
+    pub(super) async fn send(
+        &mut self,
+        source: &mut dyn Source,
+        folder: &Planned,
+        mut left: Vec<Candidate>,
+        results: &mut Vec<(Candidate, End)>,
+    ) -> Result<Option<String>, ImportError> {
+        let mut failures = 0;
+        loop {
+            let attempt = Attempt {
+                address: &self.address,
+                folder,
+                candidates: &left,
+                state: Mutex::new(State::new(left.len())),
+                status: Mutex::new(&mut self.status),
+                progress: self.progress,
+            };
+            let outcome = attempt.run(self.admin, self.turn, source).await;
+            let state = attempt.state.into_inner();
+            let mut rest = Vec::new();
+            let answered = state.ended.iter().flatten().count();
+            for (candidate, ended) in left.into_iter().zip(state.ended) {
+                match ended {
+                    Some(end) => results.push((candidate, end)),
+                    None => rest.push(candidate),
+                }
+            }
+            left = rest;
+            if state.folder_refused.is_some() {
+                return Ok(state.folder_refused);
+            }
+            let reason = match outcome {
+                Ok(()) if left.is_empty() => return Ok(None),
+                Ok(()) => "the response stream ended early".to_owned(),
+                Err(Broken::Again(reason)) => reason,
+                Err(Broken::Failed(error)) => return Err(error),
+            };
+            failures = if answered > 0 { 1 } else { failures + 1 };
+            if failures == ATTEMPTS {
+                let text = format!("{}: failed after {ATTEMPTS} attempts; {reason}", self.address);
+                return Err(AdminError::Unreachable(text).into());
+            }
+            tracing::warn!(mailbox = self.address, reason, "import is resuming on another mailnode");
+            self.turn += 1;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+/// One stream.
+struct Attempt<'a> {
+    address: &'a str,
+    folder: &'a Planned,
+    candidates: &'a [Candidate],
+    state: Mutex<State>,
+    status: Mutex<&'a mut ImportProgress>,
+    progress: &'a (dyn Fn(&ImportProgress) + Send + Sync),
 }
 
 impl Attempt<'_> {
     /// Sends messages and receives results until both are complete.
-    pub(super) async fn run(
-        &self,
-        admin: &AdminClient,
-        turn: usize,
-        source: &mut dyn Source,
-    ) -> Result<(), Broken> {
+    async fn run(&self, admin: &AdminClient, turn: usize, source: &mut dyn Source) -> Result<(), Broken> {
         let (send, items) = mpsc::channel(UNSENT);
         let waits = || {
             let state = self.state.lock();
@@ -159,6 +221,7 @@ impl Attempt<'_> {
             Some(import_result::Result::Message(message)) => message,
             Some(import_result::Result::Folder(folder)) => {
                 if folder.refused.is_empty() {
+                    state.uid_validity = folder.uid_validity;
                     return Ok(());
                 }
                 state.folder_refused = Some(folder.refused.clone());
@@ -172,9 +235,10 @@ impl Attempt<'_> {
             let text = "received a result for a message that was not sent".to_owned();
             return Err(Broken::Failed(ImportError::Refused(text)));
         };
+        let place = (state.uid_validity, message.uid);
         state.ended[number] = Some(match message.outcome() {
-            Outcome::Added => End::Added(size),
-            Outcome::AlreadyThere | Outcome::Gone => End::There,
+            Outcome::Added => End::Added(place, size),
+            Outcome::AlreadyThere | Outcome::Gone => End::There(place),
             Outcome::Refused | Outcome::Unspecified => End::Refused(message.reason),
         });
         state.answered += 1;

@@ -1,0 +1,156 @@
+//! `quorumail migration run`, the program of a MailMigration's Job: decides which mailbox is next.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use quorumail_desk::DeskError;
+use quorumail_onboarding::migration::{Assignment, Board, JobConfig, Progress};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::{MissedTickBehavior, interval},
+};
+
+use super::worker::Worker;
+use crate::{Failure, connect::Target};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest pause after a failure, and the shortest after the source has reached a limit.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const LIMIT_INTERVAL: Duration = Duration::from_secs(3600);
+
+pub(super) async fn run(target: &Target, file: &Path) -> Result<(), Failure> {
+    let is_piped = file.as_os_str() == "-";
+    quorumail_logging::start(if is_piped { "warn" } else { "info" });
+    let text = if is_piped {
+        io::stdin().lines().next().transpose().map(Option::unwrap_or_default)
+    } else {
+        std::fs::read_to_string(file)
+    };
+    let config: JobConfig = text
+        .ok()
+        .and_then(|text| serde_json::from_str(&text).ok())
+        .ok_or_else(|| Failure::Usage(format!("{} is not the configuration of a Job", file.display())))?;
+    let admin = Arc::new(target.connect().await?);
+    let worker = Arc::new(Worker { board: Board::new(&admin, config.migration.clone()), admin, config });
+    let schedule = Schedule {
+        worker,
+        started: Timestamp::now(),
+        revision: None,
+        mailboxes: BTreeMap::new(),
+        tasks: JoinSet::new(),
+        running: HashMap::new(),
+    };
+    let closed = async { tokio::task::spawn_blocking(|| io::copy(&mut io::stdin(), &mut io::sink())).await };
+    tokio::select! {
+        failure = schedule.run() => Err(failure),
+        _ = closed, if is_piped => Ok(()),
+    }
+}
+
+/// What is due for a mailbox, the most urgent first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Due {
+    Cutover,
+    Measure,
+    Pass(Option<Timestamp>),
+}
+
+/// Mailboxes are known by their user at the source.
+struct Schedule {
+    worker: Arc<Worker>,
+    started: Timestamp,
+    revision: Option<String>,
+    mailboxes: BTreeMap<String, (Assignment, Progress)>,
+    tasks: JoinSet<(String, Progress)>,
+    running: HashMap<String, AbortHandle>,
+}
+
+impl Schedule {
+    async fn run(mut self) -> Failure {
+        let [mut poll, mut heartbeat] = [POLL_INTERVAL, HEARTBEAT_INTERVAL].map(|period| {
+            let mut timer = interval(period);
+            timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            timer
+        });
+        loop {
+            let result = tokio::select! {
+                _ = poll.tick() => self.reload().await,
+                _ = heartbeat.tick() => self.worker.board.heartbeat().await,
+                Some(ended) = self.tasks.join_next() => match ended {
+                    Ok((user, progress)) => {
+                        self.running.remove(&user);
+                        self.mailboxes.entry(user).and_modify(|known| known.1 = progress);
+                        Ok(())
+                    }
+                    Err(error) if error.is_cancelled() => Ok(()),
+                    Err(error) => return Failure::Failed(error.to_string()),
+                },
+            };
+            match result {
+                Ok(()) => self.start_due(),
+                Err(error) => tracing::warn!(%error, "the migration is waiting for the mailnodes"),
+            }
+        }
+    }
+
+    async fn reload(&mut self) -> Result<(), DeskError> {
+        let revision = Some(self.worker.board.revision().await?);
+        if revision != self.revision {
+            let all =
+                self.worker.board.mailboxes().await?.into_iter().filter(|(one, _)| one.conflict.is_none());
+            (self.mailboxes, self.revision) = (all.map(|one| (one.0.user.clone(), one)).collect(), revision);
+            self.running
+                .extract_if(|user, _| !self.mailboxes.contains_key(user))
+                .for_each(|(_, task)| task.abort());
+        }
+        Ok(())
+    }
+
+    fn due(&self, assignment: &Assignment, progress: &Progress, now: Timestamp) -> Option<Due> {
+        let JobConfig { interval, dry_run, .. } = self.worker.config;
+        if !dry_run && assignment.cutover.is_some() && assignment.cutover != progress.attempted_cutover {
+            return Some(Due::Cutover);
+        }
+        let pause = match progress {
+            Progress { over_limit: true, .. } => interval.max(LIMIT_INTERVAL),
+            // The cause may have been corrected, which replaces the Job.
+            Progress { error: Some(_), .. } if progress.attempted_at < Some(self.started) => Duration::ZERO,
+            Progress { error: Some(_), finished_cutover: None, .. } => interval.min(RETRY_INTERVAL),
+            Progress { folders: 0, .. } => return Some(Due::Measure),
+            _ if dry_run => return None,
+            Progress { passes: 0, .. } => Duration::ZERO,
+            _ => interval,
+        };
+        progress
+            .attempted_at
+            .is_none_or(|at| now.duration_since(at).unsigned_abs() >= pause)
+            .then_some(Due::Pass(progress.attempted_at))
+    }
+
+    fn start_due(&mut self) {
+        let (now, limit) = (Timestamp::now(), self.worker.config.concurrency);
+        let idle = self.mailboxes.iter().filter(|(user, _)| !self.running.contains_key(*user));
+        let mut due: Vec<_> = idle
+            .filter_map(|(user, (assignment, progress))| Some((self.due(assignment, progress, now)?, user)))
+            .collect();
+        due.sort();
+        for (due, user) in due {
+            // A cut-over does not wait for the first passes of others.
+            if self.running.len() >= limit + usize::from(due == Due::Cutover) {
+                break;
+            }
+            let (worker, (assignment, progress)) = (self.worker.clone(), self.mailboxes[user].clone());
+            let task = async move {
+                (assignment.user.clone(), Box::pin(worker.attempt(&assignment, progress)).await)
+            };
+            self.running.insert(user.clone(), self.tasks.spawn(task));
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The calls of `migration.proto`.
+
+use quorumail_proto::admin::{self, migration_client::MigrationClient};
+
+use super::{AdminClient, AdminError, MAX_ANSWER, WRITE_DEADLINE, timed};
+
+macro_rules! calls {
+    ($($name:ident($request:ident) -> $response:ident;)*) => {
+        impl AdminClient {$(
+            /// The call of this name in `migration.proto`.
+            pub async fn $name(&self, request: admin::$request) -> Result<admin::$response, AdminError> {
+                let call = self.any_node(WRITE_DEADLINE, |node, deadline| {
+                    let mut node = MigrationClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);
+                    let request = timed(request.clone(), deadline);
+                    async move { node.$name(request).await }
+                });
+                Ok(Box::pin(call).await?.1)
+            }
+        )*}
+    };
+}
+
+calls! {
+    open_target(OpenTargetRequest) -> MigrationTarget;
+    read_ledger(ReadLedgerRequest) -> LedgerPage;
+    write_ledger(WriteLedgerRequest) -> MigrationDone;
+    list_target_uids(TargetMessages) -> TargetUids;
+    read_target_headers(TargetMessages) -> TargetHeaders;
+    change_target_messages(ChangeTargetMessagesRequest) -> ChangeTargetMessagesResponse;
+    delete_target_folder(TargetMessages) -> MigrationDone;
+    merge_setting(MergeSettingRequest) -> MigrationDone;
+}

@@ -1,0 +1,192 @@
+//! The Job of a MailMigration, and the Secret with its configuration. Both are in the MailCluster's namespace, out of a
+//! tenant's reach, because the Job has the operator's certificate. Their name changes with their content.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::{Duration, Instant},
+};
+
+use k8s_openapi::api::{batch::v1::Job, core::v1::Secret};
+use kube::{
+    Api, Client, Resource as _, ResourceExt as _,
+    api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams},
+};
+use parking_lot::Mutex;
+use quorumail_core::{
+    mailnode_config::port,
+    names::{FIELD_MANAGER, Key, Names, addresses, mailnodes},
+};
+use quorumail_crds::MailCluster;
+use quorumail_desk::{DeskError, kubernetes::request};
+use serde_json::json;
+
+use crate::{
+    mailcluster::{
+        network::MIGRATES_TO_LABEL,
+        pod::{SECRET_MODE, USER, image_pull_secrets},
+    },
+    runtime::{settings::Settings, stores::api, user_ids::leave_to_platform},
+};
+
+/// The namespace and the name of the MailMigration.
+const NAMESPACE_LABEL: &str = "quorumail.io/migration-namespace";
+const NAME_LABEL: &str = "quorumail.io/migration";
+/// How soon a deleted or failed Job is replaced.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
+pub(super) struct Jobs {
+    client: Client,
+    settings: Settings,
+    /// The name of each migration's Job, and when that was last checked.
+    checked: Mutex<HashMap<Key, (Option<String>, Instant)>>,
+}
+
+impl Jobs {
+    pub(super) fn new(client: Client, settings: Settings) -> Self {
+        Self { client, settings, checked: Mutex::default() }
+    }
+
+    /// `certificate` is the version of the operator's certificate, which the Job reads only when it starts.
+    pub(super) fn build<'a>(
+        &self,
+        (namespace, name): &Key,
+        cluster: &MailCluster,
+        config: &'a str,
+        certificate: Option<String>,
+    ) -> (Job, &'a str) {
+        let mut arguments =
+            ["migration", "run", "/config/job.json", "--tls-dir=/tls"].map(str::to_owned).to_vec();
+        arguments.extend(
+            addresses(cluster, mailnodes(cluster), port::ADMIN).iter().map(|node| format!("--admin={node}")),
+        );
+        let mut pod = json!({
+            "restartPolicy": "OnFailure",
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "terminationGracePeriodSeconds": 1,
+            "nodeSelector": cluster.spec.scheduling.node_selector,
+            "tolerations": cluster.spec.scheduling.tolerations,
+            "imagePullSecrets": image_pull_secrets(cluster),
+            "securityContext": {
+                "runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER, "fsGroup": USER,
+                "seccompProfile": {"type": "RuntimeDefault"},
+            },
+            "containers": [{
+                "name": "migration",
+                "image": self.settings.mailnode_image,
+                "imagePullPolicy": self.settings.image_pull_policy,
+                "command": ["/usr/bin/quorumail"],
+                "args": arguments,
+                "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}},
+                "volumeMounts": [{"name": "config", "mountPath": "/config"}, {"name": "tls", "mountPath": "/tls"}],
+                "securityContext": {
+                    "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
+                    "capabilities": {"drop": ["ALL"]},
+                },
+            }],
+        });
+        let hash =
+            blake3::hash(json!([pod, config, certificate, cluster.uid()]).to_string().as_bytes()).to_hex();
+        let job_name = format!("migration-{:.36}-{:.8}", name.replace('.', "-"), hash.as_str());
+        let volumes = [("config", job_name.clone()), ("tls", Names::new(&cluster.name_any()).operator_tls)];
+        let volume = |(name, secret)| {
+            let source = json!({"secretName": secret, "defaultMode": SECRET_MODE});
+            json!({"name": name, "secret": source})
+        };
+        pod["volumes"] = json!(volumes.map(volume));
+        let labels = json!({
+            "app.kubernetes.io/name": "migration", "app.kubernetes.io/part-of": "quorumail",
+            NAMESPACE_LABEL: namespace, NAME_LABEL: name, MIGRATES_TO_LABEL: cluster.name_any(),
+        });
+        let mut job: Job = serde_json::from_value(json!({
+            "metadata": {"name": job_name, "namespace": cluster.namespace(), "labels": labels},
+            "spec": {"template": {"metadata": {"labels": labels}, "spec": pod}},
+        }))
+        .expect("it has the form of a Job");
+        job.metadata.owner_references = cluster.owner_ref(&()).map(|owner| vec![owner]);
+        if let Some(spec) = job.spec.as_mut().filter(|_| self.settings.assigned_user_ids) {
+            leave_to_platform(&mut spec.template);
+        }
+        (job, config)
+    }
+
+    pub(super) async fn ensure(&self, migration: &Key, wanted: Option<(Job, &str)>) -> Result<(), DeskError> {
+        let name = wanted.as_ref().map(|(job, _)| job.name_any());
+        if self
+            .checked
+            .lock()
+            .get(migration)
+            .is_some_and(|(known, at)| *known == name && at.elapsed() < CHECK_INTERVAL)
+        {
+            return Ok(());
+        }
+        let is_wanted = |job: &Job| {
+            let mut conditions = job.status.iter().flat_map(|status| status.conditions.iter().flatten());
+            let has_ended = conditions
+                .any(|one| matches!(one.type_.as_str(), "Failed" | "Complete") && one.status == "True");
+            !has_ended
+                && wanted.as_ref().is_some_and(|(wanted, _)| {
+                    (wanted.namespace(), wanted.name_any()) == (job.namespace(), job.name_any())
+                })
+        };
+        let running = self
+            .prune(&format!("{NAMESPACE_LABEL}={},{NAME_LABEL}={}", migration.0, migration.1), is_wanted)
+            .await?;
+        if let Some((job, config)) = wanted {
+            let home = job.namespace().unwrap_or_default();
+            let created = match running {
+                Some(running) => running,
+                None => {
+                    request(Api::namespaced(self.client.clone(), &home).create(&PostParams::default(), &job))
+                        .await?
+                }
+            };
+            let metadata = ObjectMeta {
+                owner_references: created.owner_ref(&()).map(|owner| vec![owner]),
+                ..job.metadata
+            };
+            let data = Some([("job.json".to_owned(), k8s_openapi::ByteString(config.into()))].into());
+            let secret = Patch::Apply(Secret { metadata, data, ..Secret::default() });
+            request(api::<Secret>(&self.client, &home).patch(
+                &created.name_any(),
+                &PatchParams::apply(FIELD_MANAGER).force(),
+                &secret,
+            ))
+            .await?;
+        }
+        self.checked.lock().insert(migration.clone(), (name, Instant::now()));
+        Ok(())
+    }
+
+    pub(super) async fn retain(&self, migrations: &BTreeSet<Key>) -> Result<(), DeskError> {
+        let label = |job: &Job, name| job.labels().get(name).cloned().unwrap_or_default();
+        self.prune(NAME_LABEL, |job| {
+            migrations.contains(&(label(job, NAMESPACE_LABEL), label(job, NAME_LABEL)))
+        })
+        .await?;
+        self.checked.lock().clear();
+        Ok(())
+    }
+
+    /// Deletes the selected Jobs that are not kept, and returns one that is.
+    async fn prune(&self, selector: &str, is_kept: impl Fn(&Job) -> bool) -> Result<Option<Job>, DeskError> {
+        let all = request(
+            api::<Job>(&self.client, &self.settings.watch_namespace)
+                .list(&ListParams::default().labels(selector)),
+        )
+        .await?;
+        let (mut kept, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_kept);
+        for job in others {
+            match request(
+                api::<Job>(&self.client, &job.namespace().unwrap_or_default())
+                    .delete(&job.name_any(), &DeleteParams::background()),
+            )
+            .await
+            {
+                Ok(_) | Err(DeskError::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(kept.pop())
+    }
+}

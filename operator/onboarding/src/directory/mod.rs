@@ -1,0 +1,196 @@
+//! Reconciles MailDirectories: lists the directory, plans the changes, and applies them unless they need confirmation.
+
+mod ldap;
+pub(crate) mod listing;
+mod plan;
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use quorumail_core::names::key;
+use quorumail_crds::{
+    MailDirectory,
+    condition::{Observed, kind, merge, reason},
+    maildirectory::{CONFIRM_ANNOTATION, Ldap, MailDirectoryStatus},
+    remote::Security,
+};
+use quorumail_desk::{DeskError, records::Records};
+use quorumail_ldap::{Login, Server, login_prefix};
+
+use self::listing::{Listing, comparable};
+use crate::{
+    Host, Site,
+    host::{certificates, not_ready, pending, secret, unless_paused},
+    scim, space,
+    supervisor::{TICK, current, publish, supervise},
+};
+
+/// The pause after a first failure, and after changes, which can make further ones possible. It doubles each time.
+const FIRST_RETRY: Duration = Duration::from_secs(2);
+/// Bounds of the status.
+const MAX_PLAN_LINES: usize = 1000;
+const MAX_PROBLEMS: usize = 100;
+const MAX_LINE: usize = 500;
+
+/// Runs until it is dropped.
+pub async fn run(host: Arc<dyn Host>) {
+    supervise(|| host.directories(), |directory| follow(host.clone(), directory)).await;
+}
+
+async fn follow(host: Arc<dyn Host>, first: Arc<MailDirectory>) {
+    let mut written = first.status.clone().unwrap_or_default();
+    let (mut status, mut records, mut seen) = (written.clone(), None, None);
+    let (mut finished, mut pause, mut retry) = (Instant::now(), Duration::ZERO, FIRST_RETRY);
+    while let Some(directory) = current(host.directories(), &first) {
+        let pushed = match records.clone().filter(|_| directory.spec.scim.is_some()) {
+            Some(records) => scim::Store::new(records, &directory).revision().await.ok(),
+            None => None,
+        };
+        let inputs = Some((directory.spec.clone(), directory.annotations().clone(), pushed));
+        if inputs != seen || finished.elapsed() >= pause {
+            (status.plan_id, status.plan) = (None, Vec::new());
+            let result = Box::pin(reconcile(&*host, &directory, &mut records, &mut status)).await;
+            let interval = directory.spec.interval.duration();
+            retry = if inputs == seen { retry } else { FIRST_RETRY };
+            (pause, retry) = if result == Ok(0) {
+                (interval, FIRST_RETRY)
+            } else {
+                (retry.min(interval), retry.saturating_mul(2))
+            };
+            let ready = result.err().unwrap_or_else(|| {
+                Observed::yes(kind::READY, reason::SYNCED, "the resources follow the directory")
+            });
+            if [reason::NOT_ALLOWED, reason::HOST_NOT_ALLOWED].contains(&ready.reason) {
+                end_logins(records.as_ref(), &directory).await;
+            }
+            status.observed_generation = directory.metadata.generation;
+            status.conditions =
+                merge(&status.conditions, &[ready], status.observed_generation, Timestamp::now());
+            (seen, finished) = (inputs, Instant::now());
+        }
+        publish(&*host, &*directory, &mut written, &status).await;
+        tokio::time::sleep(TICK).await;
+    }
+    end_logins(records.as_ref(), &first).await;
+}
+
+/// Text from the directory, fit for a status and a terminal.
+fn line(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(MAX_LINE).collect()
+}
+
+fn unreadable(text: String) -> Observed {
+    not_ready(reason::LISTING_FAILED, line(&text))
+}
+
+/// Returns the number of changes.
+async fn reconcile(
+    host: &dyn Host,
+    directory: &MailDirectory,
+    records: &mut Option<Records>,
+    status: &mut MailDirectoryStatus,
+) -> Result<usize, Observed> {
+    let ((namespace, name), cluster) = (key(directory), directory.spec.cluster_ref.as_ref());
+    let site = host.site(&namespace, cluster).await?;
+    let records = records.insert(space::open(&site.admin));
+    let listing = match &directory.spec.ldap {
+        Some(spec) => read_ldap(host, &site, directory, spec).await?,
+        None => {
+            unless_paused(directory)?;
+            scim::token(host, directory).await?;
+            scim::Store::new(records.clone(), directory).listing().await.map_err(pending)?
+        }
+    };
+    // The listing may have taken minutes.
+    let (members, resource) = (host.site(&namespace, cluster).await?.members, directory.clone());
+    status.users = listing.users.len() as u32;
+    let plan = tokio::task::spawn_blocking(move || plan::plan(&resource, &listing, &members));
+    let plan = plan.await.map_err(pending)?.map_err(unreadable)?;
+    status.problems = plan.problems.iter().take(MAX_PROBLEMS).map(|text| line(text)).collect();
+    let count = plan.changes.len();
+    if let Some((id, why)) =
+        plan.confirmation.filter(|(id, _)| directory.annotations().get(CONFIRM_ANNOTATION) != Some(id))
+    {
+        status.plan = plan.changes.iter().take(MAX_PLAN_LINES).map(|change| line(&change.summary)).collect();
+        let text = format!("plan {id} (changes: {count}) needs confirmation, because {why}");
+        status.plan_id = Some(id);
+        return Err(not_ready(reason::NOT_CONFIRMED, text));
+    }
+    let mut failures = Vec::new();
+    let results = if count > 0 { host.apply(&namespace, &plan.changes).await } else { Vec::new() };
+    for (change, result) in plan.changes.iter().zip(results) {
+        match result {
+            Ok(()) => tracing::info!(namespace, name, change = change.summary, "followed the directory"),
+            Err(error) => failures.push(format!("failed to {}: {error}", change.summary)),
+        }
+    }
+    failures.first().map_or(Ok(count), |first| {
+        Err(not_ready(reason::APPLY_FAILED, line(&format!("{} of {count} changes: {first}", failures.len()))))
+    })
+}
+
+fn server_key(directory: &MailDirectory) -> String {
+    let (namespace, name) = key(directory);
+    format!("ldap/{namespace}/{name}")
+}
+
+async fn end_logins(records: Option<&Records>, directory: &MailDirectory) {
+    if let Some(records) = records
+        && let Err(error) = space::set::<Server>(records, &server_key(directory), None).await
+    {
+        tracing::warn!(%error, name = directory.name_any(), "failed to end the logins of a MailDirectory");
+    }
+}
+
+async fn read_ldap(
+    host: &dyn Host,
+    site: &Site,
+    directory: &MailDirectory,
+    spec: &Ldap,
+) -> Result<Listing, Observed> {
+    let (name, port, security) = (&spec.server.host, spec.server.port_or(636, 389), spec.server.security);
+    site.allow_host(directory, name, port)?;
+    unless_paused(directory)?;
+    let scheme = if security == Security::Tls { "ldaps" } else { "ldap" };
+    let url = if name.contains(':') {
+        format!("{scheme}://[{name}]:{port}")
+    } else {
+        format!("{scheme}://{name}:{port}")
+    };
+    let server = Server {
+        url,
+        start_tls: security == Security::StartTls,
+        ca: certificates(host, directory, &spec.server).await?,
+    };
+    let password = secret(host, directory, &spec.password_secret_ref).await?;
+    let listing = ldap::list(&server, spec, &password).await.map_err(unreadable)?;
+    if spec.password_login && !listing.users.is_empty() {
+        publish_logins(site, directory, server, &listing).await.map_err(pending)?;
+    }
+    Ok(listing)
+}
+
+/// Lets the mailnodes know each user's DN. A user who is missing from the listing keeps it until somebody else has it.
+async fn publish_logins(
+    site: &Site,
+    directory: &MailDirectory,
+    server: Server,
+    listing: &Listing,
+) -> Result<(), DeskError> {
+    let (records, prefix, key) =
+        (space::open(&site.admin), login_prefix(&site.tenant(directory)), server_key(directory));
+    let old: BTreeMap<String, Login> = space::all(&records, &prefix).await?;
+    let (mut new, in_use) =
+        (old.clone(), listing.users.values().map(|user| comparable(&user.name)).collect::<HashSet<_>>());
+    new.retain(|_, login| login.server != key || !in_use.contains(&comparable(&login.dn)));
+    new.extend(listing.users.iter().map(|(id, user)| {
+        (plan::login_key(directory, id), Login { dn: user.name.clone(), server: key.clone() })
+    }));
+    space::update(&records, &prefix, &old, &new).await?;
+    space::set(&records, &key, Some(server)).await
+}

@@ -1,0 +1,13 @@
+//! Moves an organisation in ([`migration`]) and follows its directory of users ([`directory`], [`scim`]).
+//!
+//! The operator and `quorumail dev` run the same reconcilers, each with its own [`Host`]. The state is in a record space
+//! of the mail cluster (docs/adr/0051-onboarding.md).
+
+pub mod directory;
+mod host;
+pub mod migration;
+pub mod scim;
+mod space;
+mod supervisor;
+
+pub use host::{Change, Host, SecretData, Site};

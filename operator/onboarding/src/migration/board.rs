@@ -1,0 +1,231 @@
+//! The records of a migration. The reconciler writes its header and assignments, and its Job everything else.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use jiff::{SignedDuration, Timestamp};
+use quorumail_client::admin::AdminClient;
+use quorumail_core::names::Key;
+use quorumail_desk::{
+    DeskError,
+    records::{Batch, Records},
+};
+use serde::{Deserialize, Serialize};
+
+use super::overview::Overview;
+use crate::space;
+
+/// The obstacle of a migration whose Job does not report.
+pub const WAITING_FOR_JOB: &str = "waiting for its Job, in the namespace of the MailCluster";
+const HEADERS: &str = "migrations/";
+/// Lines of a report in one record.
+const REPORT_PAGE: usize = 100;
+/// A Job that has not reported for this long counts as stopped.
+const HEARTBEAT_TIMEOUT: SignedDuration = SignedDuration::from_secs(45);
+
+/// A MailMigration, as the mail cluster knows it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Header {
+    pub(super) source: String,
+    pub(super) concurrency: u8,
+    pub(super) dry_run: bool,
+    /// Changes with the assignments.
+    pub(super) revision: String,
+    /// Why it does not run.
+    pub(super) obstacle: Option<String>,
+}
+
+/// A mailbox to copy.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Assignment {
+    /// Its address here.
+    pub address: String,
+    /// Its user name at the source.
+    pub user: String,
+    /// The name of its Mailbox.
+    pub resource: String,
+    /// Whether its `delivery` is `Legacy`.
+    pub legacy: bool,
+    /// The cut-over that is asked for.
+    pub cutover: Option<String>,
+    /// Why it must not be copied.
+    pub conflict: Option<String>,
+}
+
+/// How far a mailbox is.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Progress {
+    /// Folders at the source; zero until it has been measured.
+    pub folders: u64,
+    /// Messages at the source.
+    pub messages: u64,
+    /// Their size when it was measured.
+    pub bytes: u64,
+    /// Messages that have been copied.
+    pub copied: u64,
+    /// Messages that the last pass could not copy.
+    pub missing: u64,
+    /// The bytes that the first pass has copied.
+    pub first_pass_bytes: u64,
+    /// Its duration so far.
+    pub first_pass_seconds: f64,
+    /// Passes that have ended.
+    pub passes: u64,
+    /// The duration of the last one.
+    pub last_pass_seconds: f64,
+    /// Whether it has copied everything.
+    pub complete: bool,
+    /// When the last attempt ended.
+    pub attempted_at: Option<Timestamp>,
+    /// Why that failed.
+    pub error: Option<String>,
+    /// Whether the cause is a limit of the source.
+    pub over_limit: bool,
+    /// The first problem in its [`Report`].
+    pub problem: Option<String>,
+    /// The cut-over that was last attempted.
+    pub attempted_cutover: Option<String>,
+    /// The cut-over whose last pass has ended.
+    pub finished_cutover: Option<String>,
+}
+
+/// The details of a mailbox's last pass, or of its cut-over.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// What was not copied, and why.
+    pub problems: Vec<String>,
+    /// The comparison of both sides.
+    pub folders: Vec<FolderCounts>,
+}
+
+/// The messages of one folder.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FolderCounts {
+    /// Its name at the source.
+    pub name: String,
+    /// At the source.
+    pub source: u64,
+    /// In the same folder here.
+    pub here: u64,
+    /// Copied, and moved or deleted since.
+    pub moved_or_deleted: u64,
+    /// Not copied.
+    pub missing: u64,
+}
+
+/// The records of one migration.
+#[derive(Clone)]
+pub struct Board {
+    pub(super) records: Records,
+    /// The namespace and name of the MailMigration.
+    pub key: Key,
+}
+
+impl Board {
+    /// Nothing is read yet.
+    pub fn new(admin: &Arc<AdminClient>, key: Key) -> Self {
+        Self { records: space::open(admin), key }
+    }
+
+    /// All migrations of a cluster.
+    pub async fn all(admin: &Arc<AdminClient>) -> Result<Vec<Self>, DeskError> {
+        let headers = space::all::<Header>(&space::open(admin), HEADERS).await?;
+        let keys = headers.keys().filter_map(|key| key.split_once('/'));
+        Ok(keys.map(|(namespace, name)| Self::new(admin, (namespace.to_owned(), name.to_owned()))).collect())
+    }
+
+    pub(super) fn header_key(&self) -> String {
+        format!("{HEADERS}{}/{}", self.key.0, self.key.1)
+    }
+
+    pub(super) fn path(&self, rest: &str) -> String {
+        format!("migration/{}/{}/{rest}", self.key.0, self.key.1)
+    }
+
+    /// Progress belongs to the user at the source, whatever happens to the Mailbox.
+    fn of_user(&self, what: &str, user: &str) -> String {
+        self.path(&format!("{what}/{}", space::digest(user)))
+    }
+
+    async fn header(&self) -> Result<Header, DeskError> {
+        Ok(space::get(&self.records, &self.header_key()).await?.unwrap_or_default())
+    }
+
+    /// A text that changes with the assignments.
+    pub async fn revision(&self) -> Result<String, DeskError> {
+        Ok(self.header().await?.revision)
+    }
+
+    /// The mailboxes, sorted by address.
+    pub async fn mailboxes(&self) -> Result<Vec<(Assignment, Progress)>, DeskError> {
+        let mut assignments: Vec<Assignment> =
+            space::all(&self.records, &self.path("mailbox/")).await?.into_values().collect();
+        assignments.sort_by(|a, b| a.address.cmp(&b.address));
+        let mut all: BTreeMap<String, Progress> = space::all(&self.records, &self.path("progress/")).await?;
+        let with_progress = |one: Assignment| {
+            let progress = match &one.conflict {
+                None => all.remove(&space::digest(&one.user)).unwrap_or_default(),
+                conflict => Progress { error: conflict.clone(), ..Progress::default() },
+            };
+            (one, progress)
+        };
+        Ok(assignments.into_iter().map(with_progress).collect())
+    }
+
+    /// Everything that is shown of the migration.
+    pub async fn overview(&self) -> Result<Overview, DeskError> {
+        let mut header = self.header().await?;
+        let seen: Option<Timestamp> = space::get(&self.records, &self.path("heartbeat")).await?;
+        if seen.is_none_or(|seen| seen + HEARTBEAT_TIMEOUT < Timestamp::now()) {
+            header.obstacle.get_or_insert_with(|| WAITING_FOR_JOB.to_owned());
+        }
+        Ok(Overview::new(self.key.clone(), header, self.mailboxes().await?))
+    }
+
+    /// Records that the Job is running.
+    pub async fn heartbeat(&self) -> Result<(), DeskError> {
+        space::set(&self.records, &self.path("heartbeat"), Some(Timestamp::now())).await
+    }
+
+    /// Stores a user's progress.
+    pub async fn save(&self, user: &str, progress: &Progress) -> Result<(), DeskError> {
+        let mut batch = Batch::new();
+        batch.put(self.of_user("progress", user), progress);
+        self.records.commit(batch).await
+    }
+
+    /// A user's report.
+    pub async fn report(&self, user: &str) -> Result<Report, DeskError> {
+        let mut all = Report::default();
+        space::each(&self.records, &self.of_user("report", user), |_, page: Report| {
+            all.problems.extend(page.problems);
+            all.folders.extend(page.folders);
+        })
+        .await?;
+        Ok(all)
+    }
+
+    /// Replaces it.
+    pub async fn save_report(&self, user: &str, report: &Report) -> Result<(), DeskError> {
+        let problems = report
+            .problems
+            .chunks(REPORT_PAGE)
+            .map(|page| Report { problems: page.to_vec(), folders: Vec::new() });
+        let folders = report
+            .folders
+            .chunks(REPORT_PAGE)
+            .map(|page| Report { problems: Vec::new(), folders: page.to_vec() });
+        let pages = problems
+            .chain(folders)
+            .enumerate()
+            .map(|(number, page)| (format!("/{number:04}"), page))
+            .collect();
+        let prefix = self.of_user("report", user);
+        space::update(&self.records, &prefix, &space::all(&self.records, &prefix).await?, &pages).await
+    }
+}

@@ -1,0 +1,233 @@
+//! Reconciles MailMigrations: assigns the selected Mailboxes to a Job, and sums up its progress.
+
+mod board;
+mod config;
+mod overview;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+    time::Instant,
+};
+
+use jiff::Timestamp;
+use kube::{
+    ResourceExt as _,
+    core::{Selector, SelectorExt as _},
+};
+use quorumail_core::names::key;
+use quorumail_crds::{
+    MailMigration, Mailbox,
+    condition::{Observed, kind, merge, reason},
+    legacy::Delivery,
+    mailmigration::{CUTOVER_ANNOTATION, MailMigrationStatus, USER_ANNOTATION},
+};
+use quorumail_desk::DeskError;
+use serde_json::json;
+use tokio::time::sleep;
+
+use self::board::Header;
+pub use self::{
+    board::{Assignment, Board, FolderCounts, Progress, Report, WAITING_FOR_JOB},
+    config::{Credentials, JobConfig},
+    overview::{Overview, Phase, Row},
+};
+use crate::{
+    Host, Site,
+    host::{not_ready, pending, unless_paused},
+    space,
+    supervisor::{TICK, current, publish, supervise},
+};
+
+/// In the status.
+const MAX_PROBLEMS: usize = 20;
+/// Characters of an annotation that count.
+const MAX_ANNOTATION: usize = 320;
+
+/// Runs until it is dropped. The host must know all MailMigrations.
+pub async fn run(host: Arc<dyn Host>) {
+    tokio::join!(
+        supervise(|| host.migrations(), |migration| follow(host.clone(), migration)),
+        remove_jobs(&*host)
+    );
+}
+
+async fn remove_jobs(host: &dyn Host) {
+    let mut retained = None;
+    loop {
+        let keys: BTreeSet<_> = host.migrations().iter().map(|migration| key(&**migration)).collect();
+        if retained.as_ref() != Some(&keys) {
+            match host.retain_jobs(&keys).await {
+                Ok(()) => retained = Some(keys),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to remove the Jobs of deleted MailMigrations");
+                    sleep(30 * TICK).await;
+                }
+            }
+        }
+        sleep(TICK).await;
+    }
+}
+
+async fn follow(host: Arc<dyn Host>, first: Arc<MailMigration>) {
+    let (mut written, mut board) = (first.status.clone().unwrap_or_default(), None);
+    while let Some(migration) = current(host.migrations(), &first) {
+        let (started, mut status) = (Instant::now(), written.clone());
+        let ready = match Box::pin(reconcile(&*host, &migration, &mut board)).await {
+            Ok(overview) => summarize(&overview, &mut status),
+            Err(why) if why.reason == reason::PENDING => why,
+            Err(why) => {
+                stop(&*host, &migration, board.as_ref(), Some(&why)).await.map_or_else(pending, |()| why)
+            }
+        };
+        status.observed_generation = migration.metadata.generation;
+        status.conditions = merge(&status.conditions, &[ready], status.observed_generation, Timestamp::now());
+        publish(&*host, &*migration, &mut written, &status).await;
+        sleep((started.elapsed() * 5).clamp(TICK, 10 * TICK)).await;
+    }
+    if let Err(error) = stop(&*host, &first, board.as_ref(), None).await {
+        tracing::warn!(%error, name = first.name_any(), "failed to clean up after a deleted MailMigration");
+    }
+}
+
+/// Ends the Job. Without a reason, the migration is no longer listed.
+async fn stop(
+    host: &dyn Host,
+    migration: &MailMigration,
+    board: Option<&Board>,
+    why: Option<&Observed>,
+) -> Result<(), DeskError> {
+    host.run_job(migration, None).await?;
+    let Some(board) = board else { return Ok(()) };
+    let header = why.map(|why| Header { obstacle: Some(why.message.clone()), ..header(migration) });
+    space::set(&board.records, &board.header_key(), header).await
+}
+
+fn header(MailMigration { spec, .. }: &MailMigration) -> Header {
+    Header {
+        source: spec.server.host.clone(),
+        concurrency: spec.concurrency,
+        dry_run: spec.dry_run,
+        ..Header::default()
+    }
+}
+
+async fn reconcile(
+    host: &dyn Host,
+    migration: &MailMigration,
+    board: &mut Option<Board>,
+) -> Result<Overview, Observed> {
+    let site = host.site(&key(migration).0, migration.spec.cluster_ref.as_ref()).await?;
+    let board = board.insert(Board::new(&site.admin, key(migration)));
+    unless_paused(migration)?;
+    let config = json!(config::resolve(host, &site, migration).await?).to_string();
+    let wanted = assignments(&site, migration, host.migrations())?;
+    let revision = space::digest(&json!(wanted).to_string());
+    let work = async {
+        if board.revision().await? != revision {
+            let prefix = board.path("mailbox/");
+            space::update(&board.records, &prefix, &space::all(&board.records, &prefix).await?, &wanted)
+                .await?;
+        }
+        space::set(&board.records, &board.header_key(), Some(Header { revision, ..header(migration) }))
+            .await?;
+        host.run_job(migration, Some(&config)).await?;
+        board.overview().await
+    };
+    work.await.map_err(pending)
+}
+
+fn selector(migration: &MailMigration) -> Result<Selector, Observed> {
+    let selector = migration.spec.mailbox_selector.clone().unwrap_or_default().try_into();
+    selector.map_err(|error| not_ready(reason::INVALID_SPEC, format!("mailboxSelector: {error}")))
+}
+
+/// By the name of the Mailbox. One that several migrations select belongs to the oldest.
+fn assignments(
+    site: &Site,
+    migration: &MailMigration,
+    mut older: Vec<Arc<MailMigration>>,
+) -> Result<BTreeMap<String, Assignment>, Observed> {
+    let age = |one: &MailMigration| (one.creation_timestamp(), one.name_any());
+    let is_same_cluster = |other: &MailMigration| {
+        other
+            .spec
+            .cluster_ref
+            .as_ref()
+            .zip(migration.spec.cluster_ref.as_ref())
+            .is_none_or(|(a, b)| a.name == b.name)
+    };
+    older.retain(|other| {
+        other.namespace() == migration.namespace() && is_same_cluster(other) && age(other) < age(migration)
+    });
+    older.sort_by_key(|other| age(other));
+    let older: Vec<_> =
+        older.iter().filter_map(|other| Some((other.name_any(), selector(other).ok()?))).collect();
+    let (own, mut all, mut uses) = (selector(migration)?, BTreeMap::new(), HashMap::<String, usize>::new());
+    for mailbox in &site.members.mailboxes {
+        if mailbox.metadata.namespace == migration.metadata.namespace
+            && mailbox.metadata.deletion_timestamp.is_none()
+            && own.matches(mailbox.labels())
+        {
+            let mut one = assignment(mailbox, migration);
+            one.conflict = older
+                .iter()
+                .find(|(_, other)| other.matches(mailbox.labels()))
+                .map(|(name, _)| format!("MailMigration {name} selects it too"));
+            *uses.entry(one.user.clone()).or_default() += 1;
+            all.insert(mailbox.name_any(), one);
+        }
+    }
+    for one in all.values_mut().filter(|one| uses[&one.user] > 1) {
+        one.conflict = Some(format!(
+            "several Mailboxes have the user name {}; set the annotation {USER_ANNOTATION}",
+            one.user
+        ));
+    }
+    Ok(all)
+}
+
+fn assignment(mailbox: &Mailbox, migration: &MailMigration) -> Assignment {
+    let annotation = |name| {
+        mailbox
+            .annotations()
+            .get(name)
+            .map(|text| {
+                text.trim().chars().filter(|c| !c.is_control()).take(MAX_ANNOTATION).collect::<String>()
+            })
+            .filter(|text| !text.is_empty())
+    };
+    // A rename here does not rename the user there.
+    let mut user = mailbox.spec.previous_addresses.first().unwrap_or(&mailbox.spec.address).as_str();
+    if migration.spec.administrator.as_ref().is_some_and(|login| login.short_user_names) {
+        user = user.rsplit_once('@').map_or(user, |(local, _)| local);
+    }
+    let legacy = mailbox.spec.delivery == Some(Delivery::Legacy);
+    Assignment {
+        address: mailbox.served_address().to_owned(),
+        user: annotation(USER_ANNOTATION).unwrap_or_else(|| user.to_owned()),
+        resource: mailbox.name_any(),
+        legacy,
+        cutover: annotation(CUTOVER_ANNOTATION).filter(|_| !legacy),
+        conflict: None,
+    }
+}
+
+fn summarize(overview: &Overview, status: &mut MailMigrationStatus) -> Observed {
+    let problems = overview
+        .mailboxes
+        .iter()
+        .filter_map(|row| Some(format!("{}: {}", row.assignment.address, row.problem()?)));
+    [status.mailboxes, status.synced, status.done, status.with_problems] = [
+        overview.mailboxes.len(),
+        overview.count(Phase::Synced),
+        overview.count(Phase::Done),
+        problems.clone().count(),
+    ]
+    .map(|count| count as u32);
+    status.problems = problems.take(MAX_PROBLEMS).collect();
+    overview.obstacle.as_ref().map_or_else(
+        || Observed::yes(kind::READY, reason::RUNNING, "`quorumail migration status` shows each mailbox"),
+        pending,
+    )
+}

@@ -1,0 +1,114 @@
+//! The mailbox that a pass changes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use quorumail_client::admin::AdminClient;
+use quorumail_proto::admin::{
+    ChangeTargetMessagesRequest, MailFolder, OpenTargetRequest, TargetMessages,
+    change_target_messages_request::Action,
+};
+
+use super::{identity::fingerprint, ledger::Flags};
+use crate::import::{ImportError, PAGE, stream::Place};
+
+pub(super) struct Target<'a> {
+    pub(super) admin: &'a AdminClient,
+    pub(super) mailbox: String,
+    pub(super) folders: Vec<MailFolder>,
+}
+
+/// Changes of messages, grouped into requests: by action, folder and flags.
+#[derive(Default)]
+pub(super) struct Changes(BTreeMap<(Action, u32, Vec<String>), Vec<u32>>);
+
+impl Changes {
+    pub(super) fn add(&mut self, action: Action, (folder, uid): Place, flags: Vec<String>) {
+        if uid != 0 {
+            self.0.entry((action, folder, flags)).or_default().push(uid);
+        }
+    }
+
+    /// Only the difference is applied, so other flags stay as the user has set them.
+    pub(super) fn flags(&mut self, place: Place, old: &Flags, new: &Flags) {
+        for (action, flags) in
+            [(Action::AddFlags, without(new, old)), (Action::RemoveFlags, without(old, new))]
+        {
+            if !flags.is_empty() {
+                self.add(action, place, flags);
+            }
+        }
+    }
+}
+
+pub(super) fn without(flags: &str, others: &str) -> Vec<String> {
+    flags
+        .split_whitespace()
+        .filter(|flag| !others.split(' ').any(|other| other.eq_ignore_ascii_case(flag)))
+        .map(str::to_owned)
+        .collect()
+}
+
+impl Target<'_> {
+    pub(super) async fn refresh(&mut self) -> Result<(), ImportError> {
+        self.folders =
+            self.admin.open_target(OpenTargetRequest { address: self.mailbox.clone() }).await?.folders;
+        Ok(())
+    }
+
+    pub(super) fn folder(&self, uid_validity: u32) -> Option<&MailFolder> {
+        self.folders.iter().find(|folder| folder.uid_validity == uid_validity)
+    }
+
+    pub(super) fn messages(&self, folder: u32, uids: &[u32]) -> TargetMessages {
+        TargetMessages { mailbox: self.mailbox.clone(), folder, uids: uids.to_vec() }
+    }
+
+    pub(super) async fn uids(&self, folder: u32) -> Result<BTreeSet<u32>, ImportError> {
+        let listed = self.admin.list_target_uids(self.messages(folder, &[])).await?;
+        Ok(listed.bounds.chunks_exact(2).flat_map(|range| range[0]..=range[1]).collect())
+    }
+
+    /// The fingerprint and UID of each message.
+    pub(super) async fn fingerprints(
+        &self,
+        folder: u32,
+        mut uids: &[u32],
+    ) -> Result<BTreeSet<(u64, u32)>, ImportError> {
+        let mut all = BTreeSet::new();
+        while !uids.is_empty() {
+            let found = self
+                .admin
+                .read_target_headers(self.messages(folder, &uids[..uids.len().min(PAGE)]))
+                .await?
+                .messages;
+            uids = &uids[found.len().clamp(1, uids.len())..];
+            all.extend(found.iter().filter(|found| found.uid != 0).map(|found| {
+                (
+                    fingerprint(&String::from_utf8_lossy(&found.header), found.size, found.internal_date),
+                    found.uid,
+                )
+            }));
+        }
+        Ok(all)
+    }
+
+    /// `to` is the folder of moves. Returns their new places by the old ones, and the number of deleted messages.
+    pub(super) async fn apply(
+        &self,
+        changes: Changes,
+        to: u32,
+    ) -> Result<(HashMap<Place, Place>, u64), ImportError> {
+        let (mut moved, mut deleted) = (HashMap::new(), 0);
+        for ((action, folder, flags), uids) in changes.0 {
+            for uids in uids.chunks(PAGE) {
+                let messages = Some(self.messages(folder, uids));
+                let request =
+                    ChangeTargetMessagesRequest { messages, action: action.into(), flags: flags.clone(), to };
+                let done = self.admin.change_target_messages(request).await?;
+                moved.extend(done.moved.into_iter().map(|(old, new)| ((folder, old), (to, new))));
+                deleted += u64::from(done.deleted);
+            }
+        }
+        Ok((moved, deleted))
+    }
+}

@@ -1,0 +1,179 @@
+"""Repeated passes from Dovecot, one at a time through `mailbox import --sync`."""
+
+import random
+
+import pytest
+
+import mail
+from console import PASSWORD, eventually
+from dev import Dev, people
+from old_system import USERS_PASSWORD, OldImap, edit, put, state
+from test_import import exported, imported
+from test_password_reset import cli
+
+NAMES = ["random", "busy", "rebuilt", "imported", "moved", "locked", "emptied"]
+
+
+def cluster(directory, resources):
+    dev = Dev(directory, resources, nodes=1).wait_ready()
+    eventually(lambda: dev.status()["formatLevel"] >= 4)
+    return dev
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("sync")
+    with (
+        OldImap(directory / "old", NAMES) as old,
+        cluster(directory / "dev", {"people.yaml": people(NAMES, password=PASSWORD)}) as dev,
+    ):
+        yield dev, old
+
+
+class User:
+    def __init__(self, servers, name):
+        self.dev, self.old = servers
+        self.address = self.old_address = f"{name}@example.org"
+        self.server = [f"127.0.0.1:{self.old.imap}", "--security=none", "--password-file=-", "--user", self.address]
+
+    def here(self):
+        return mail.login(self.dev.node(0)["imaps"], self.address, PASSWORD)
+
+    def there(self):
+        return self.old.login(self.old_address)
+
+    def sync(self):
+        """The counts that are not zero."""
+        done = imported(self.dev, self.address, "--sync", "--from-imap", *self.server, stdin=USERS_PASSWORD)
+        return {name: done[name] for name in ["copied", "flagged", "moved", "deleted"] if done[name]}
+
+
+def test_passes_converge_whatever_happens_at_the_source(servers):
+    user, choose, folders = User(servers, "random"), random.Random(50).choice, ["INBOX", "A", "B"]
+    for turn in range(8):
+        with user.there() as imap:
+            for folder in folders:
+                put(imap, folder, f"{folder}{turn}")
+            for folder, token, _ in state(user.there()):
+                other, flag = choose([name for name in folders if name != folder]), choose(["(\\Seen)", "(work)"])
+                commands = [("MOVE", other), ("STORE", "+FLAGS", flag), ("STORE", "FLAGS", flag)]
+                edit(imap, folder, token, *choose([*commands, *commands, ()]))
+            if turn % 3 == 1:
+                assert imap.rename(folders.pop(), f"C{turn}")[0] == "OK"
+                folders.append(f"C{turn}")
+        before = state(user.there())
+        assert user.sync().get("copied", 0) <= len(folders)
+        assert state(user.here()) == state(user.there()) == before
+    assert user.sync() == {}
+    assert [name for name in mail.folders(user.here())[0] if len(name) < 3] == folders[1:]
+
+
+def test_a_pass_never_undoes_what_the_user_has_done_here(servers):
+    user = User(servers, "busy")
+    with user.there() as there, user.here() as here:
+        put(there, "INBOX", "deleted", "filed", "starred", "kept")
+        put(there, "Work", "old")
+        put(there, "Unwanted", "unwanted")
+        user.sync()
+        edit(here, "INBOX", "deleted")
+        edit(here, "INBOX", "filed", "MOVE", "Archive")
+        for token in ["starred", "kept"]:
+            edit(here, "INBOX", token, "STORE", "+FLAGS", "(\\Flagged)")
+        assert here.rename("Work", "Job")[0] == here.delete("Unwanted")[0] == "OK"
+        edit(there, "INBOX", "starred", "STORE", "FLAGS", "(\\Seen)")
+        edit(there, "Unwanted", "unwanted", "STORE", "FLAGS", "(\\Seen)")
+        for token in ["deleted", "filed", "starred"]:
+            edit(there, "INBOX", token, "MOVE", "Work")
+        edit(there, "INBOX", "kept")
+        put(there, "Work", "new")
+        assert [user.sync(), user.sync()] == [{"copied": 1, "flagged": 1, "moved": 1}, {}]
+        assert not {"Work", "Unwanted"} & set(mail.folders(here)[0])
+    job = [("Job", "new", ""), ("Job", "old", ""), ("Job", "starred", "\\Flagged \\Seen")]
+    assert state(user.here()) == [("Archive", "filed", ""), ("INBOX", "kept", "\\Flagged"), *job]
+
+
+def test_a_changed_uidvalidity_or_missing_storage_duplicates_and_deletes_nothing(servers):
+    user = User(servers, "rebuilt")
+    with user.there() as there:
+        put(there, "INBOX", "twin", "twin", "lost", "other")
+        put(there, "Work", "twin")
+    user.sync()
+    expected, maildir = state(user.here()), user.old.maildir("rebuilt")
+
+    def renumber(validity):
+        for file in maildir.rglob("dovecot*index*"):
+            file.unlink()
+        for file in maildir.rglob("dovecot-uidlist"):
+            file.write_text(f"3 V{validity} N7\n")
+
+    saved = maildir.rename(maildir.with_name("saved"))
+    state(user.there())
+    renumber(1)
+    assert user.sync() == {}
+    maildir.rename(maildir.with_name("empty"))
+    saved.rename(maildir)
+    with user.there() as there:
+        edit(there, "INBOX", "lost")
+    renumber(2)
+    assert [user.sync(), user.sync(), state(user.here())] == [{}, {}, expected]
+    edit(user.there(), "INBOX", "other")
+    assert user.sync() == {"deleted": 1}
+
+
+def test_nothing_is_deleted_while_a_folder_cannot_be_read(servers):
+    user = User(servers, "locked")
+    with user.there() as there:
+        put(there, "INBOX", "filed")
+        put(there, "Work", "old")
+        user.sync()
+        edit(there, "INBOX", "filed", "MOVE", "Work")
+        there.setacl("Work", "owner", "la")
+        with pytest.raises(AssertionError, match="folder Work"):
+            user.sync()
+        there.deleteacl("Work", "owner")
+    assert user.sync() == {"moved": 1}
+
+
+def test_the_copies_stay_when_the_old_account_is_emptied(servers):
+    user = User(servers, "emptied")
+    user.old.fill("emptied", 600, 10)
+    assert user.sync() == {"copied": 600}
+    with user.there() as there:
+        there.select()
+        there.store("2:*", "+FLAGS", "\\Deleted")
+        there.expunge()
+    with pytest.raises(AssertionError, match="599 messages"):
+        user.sync()
+    assert mail.tokens(user.here()).total() == 600
+
+
+def test_mail_of_an_earlier_import_or_export_is_recognized(servers):
+    user = User(servers, "imported")
+    put(user.there(), "INBOX", "theirs")
+    put(user.here(), "INBOX", "ours")
+    imported(user.dev, user.address, "--from-imap", *user.server, stdin=USERS_PASSWORD)
+    exported(user.dev, user.address, "--to-imap", *user.server, stdin=USERS_PASSWORD)
+    assert user.sync() == {}
+    edit(user.there(), "INBOX", "theirs")
+    assert user.sync() == {"deleted": 1}
+
+
+def test_passes_continue_after_a_move_a_rename_and_a_restore(servers, tmp_path, monkeypatch):
+    (tmp_path / "key").write_text("7a" * 32)
+    monkeypatch.setenv("QUORUMAIL_BACKUP_KEY_FILE", str(tmp_path / "key"))
+    user = User(servers, "moved")
+    put(user.there(), "INBOX", "first", "second", "third")
+    user.sync()
+    edit(user.here(), "INBOX", "first")
+    user.address = "renamed@example.org"
+    for command in [
+        ["mailbox", "move", user.old_address],
+        ["mailbox", "rename", user.old_address, user.address],
+        ["backup", "now", "--to", f"file://{tmp_path}/backups"],
+    ]:
+        assert (done := cli(user.dev, *command)).returncode == 0, done.stderr
+    edit(user.there(), "INBOX", "second")
+    assert user.sync() == {"deleted": 1}
+    with cluster(tmp_path / "new", {}) as user.dev:
+        assert cli(user.dev, "restore", "--from", f"file://{tmp_path}/backups", "--all").returncode == 0
+        assert (user.sync(), state(user.here())) == ({"deleted": 1}, [("INBOX", "third", "")])

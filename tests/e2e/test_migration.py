@@ -1,0 +1,192 @@
+"""MailMigration under `quorumail dev`, from Dovecot with Postfix."""
+
+import contextlib
+import itertools
+import json
+import os
+import signal
+import subprocess
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import mail
+import managesieve
+from console import ALICE, BOB, PASSWORD, VIEWER, Console, documents, eventually, mailbox, manifest, passwords
+from old_system import USERS_PASSWORD, OldImap, edit, job_of, put, rows, state
+from test_import import certificate as certificate
+from test_legacy_route import OldServer, cluster, domain, queue, running, send
+from test_password_reset import cli
+from test_remote import free_port
+
+FULL, LEAVER, SENDER = "full@example.org", "leaver@example.org", "friend@elsewhere.test"
+SCRIPT = 'require "fileinto";\r\nif header :contains "subject" "Bücher" { fileinto "Work"; }\r\n'
+PILOT = {"matchLabels": {"wave": "pilot"}}
+
+
+def pilot(address, **spec):
+    resource = mailbox(address, **spec)
+    resource["metadata"]["labels"] = PILOT["matchLabels"]
+    return resource
+
+
+def after_a_whole_pass(dev, name):
+    passes = rows(dev)[name]["passes"]
+    eventually(lambda: rows(dev)[name]["passes"] >= passes + 2)
+
+
+@pytest.fixture(scope="module")
+def moving(tmp_path_factory, certificate):
+    directory = tmp_path_factory.mktemp("migration")
+    with OldImap(directory / "old", ["alice", "full", "leaver"], certificate=certificate) as old:
+        with old.login(ALICE) as imap:
+            put(imap, "Work", "work")
+            put(imap, "Gesendet", "sent")
+            assert imap.subscribe("Gesendet")[0] == imap.setacl("Work", BOB, "lr")[0] == "OK"
+        with managesieve.login(f"127.0.0.1:{old.sieve}", ALICE, USERS_PASSWORD) as sieve:
+            sieve.ok('PUTSCRIPT "rules"', SCRIPT)
+            sieve.ok('SETACTIVE "rules"')
+        put(old.login(FULL), "INBOX", "small")
+        put(old.login(FULL), "INBOX", "large", size=30_000)
+        put(old.login(LEAVER), "INBOX", "private")
+        migration = old.migration(mailboxSelector=PILOT, dryRun=True)
+        migration["spec"]["server"] |= {"security": "StartTls", "caSecretRef": {"name": "people"}}
+        resources = [pilot(ALICE), pilot(BOB), pilot(FULL, quota={"storage": "20Ki"}), migration]
+        resources.append(passwords(**{"ca.crt": certificate[0].read_text()}))
+        with Console(directory / "dev", resources=resources, nodes=1) as console:
+            eventually(lambda: all(rows(console.dev).get(name, {}).get("folders") for name in ["alice", "full"]))
+            console.plan, console.early = console.run("migration", "plan"), console.run("migration", "cutover", ALICE)
+            console.after_dry_run = state(here(console.dev, ALICE))
+            migration["spec"]["dryRun"] = False
+            console.apply()
+            eventually(lambda: all(rows(console.dev)[name]["passes"] for name in ["alice", "full"]))
+            yield console, old
+
+
+def here(dev, address):
+    return mail.login(dev.node(0)["imaps"], address, PASSWORD)
+
+
+def test_a_dry_run_shows_sizes_and_problems_and_copies_nothing(moving):
+    console, _ = moving
+    assert console.plan.returncode == 1 and "4 messages" in console.plan.stdout
+    assert "do not fit into its quota" in console.plan.stdout and "check the user name" in console.plan.stdout
+    assert console.after_dry_run == [] and "nothing was changed" in console.early.stderr
+    assert PASSWORD not in (console.dev.directory / "dev.log").read_text()
+
+
+def test_scripts_subscriptions_and_acls_come_along_and_stay_as_the_user_changes_them(moving):
+    dev = moving[0].dev
+    assert state(here(dev, ALICE)) == [("Sent", "sent", ""), ("Work", "work", "")]
+    assert mail.tokens(here(dev, BOB), f"#users/{ALICE}/Work") == {"work": 1}
+    with here(dev, ALICE) as imap, managesieve.login(dev.node(0)["managesieve"], ALICE, PASSWORD) as sieve:
+        assert {"Sent", "Work"} & set(mail.folders(imap)[1]) == {"Sent"}
+        assert sieve.ok("LISTSCRIPTS") == ['"rules" ACTIVE'] and "Bücher" in sieve.ok('GETSCRIPT "rules"')[0]
+        sieve.ok('SETACTIVE ""')
+        assert imap.deleteacl("Work", BOB)[0] == moving[1].login(ALICE).setacl("Work", BOB, "lrs")[0] == "OK"
+        after_a_whole_pass(dev, "alice")
+        assert sieve.ok("LISTSCRIPTS") == ['"rules"'] and BOB not in str(imap.getacl("Work"))
+
+
+def test_a_cutover_names_what_is_missing_and_later_passes_only_add(moving):
+    console, old = moving
+    done = console.run("migration", "cutover", FULL)
+    assert done.returncode == 1 and "<large@old.test>" in done.stdout and "small" not in done.stdout, done
+    with console.browser(VIEWER) as browser:
+        for name, path in [("migrations", "/migrations/"), ("migration", f"/migrations/{FULL}")]:
+            browser.open(path)
+            assert "<large@old.test>" in browser.text
+            browser.audit_page()
+            browser.screenshot(name)
+    edit(old.login(FULL), "INBOX", "small")
+    put(old.login(FULL), "INBOX", "late")
+    console.apply(pilot(FULL))
+    eventually(lambda: rows(console.dev)["full"]["phase"] == "Done")
+    after_a_whole_pass(console.dev, "full")
+    assert mail.tokens(here(console.dev, FULL)) == {"small": 1, "large": 1, "late": 1}
+
+
+def test_a_suspended_user_is_copied_and_the_next_holder_of_the_address_gets_nothing(moving):
+    dev = moving[0].dev
+    dev.write("leaver.yaml", documents([pilot(LEAVER, suspended=True)]))
+    eventually(lambda: rows(dev).get("leaver", {}).get("phase") == "Synced")
+    dev.write("leaver.yaml", "")
+    eventually(lambda: LEAVER in cli(dev, "mailbox", "deleted").stdout)
+    dev.write("leaver.yaml", documents([pilot(LEAVER, holder="next")]))
+    eventually(lambda: "earlier mailbox" in str(rows(dev).get("leaver")))
+    assert state(here(dev, LEAVER)) == []
+
+
+def test_a_tenant_reaches_only_allowed_hosts_and_its_own_mailboxes(moving, tmp_path):
+    old, home = moving[1], {"clusterRef": {"name": "mail", "namespace": "default"}}
+    owner = cluster(allowedNamespaces=["club"])
+    resources = [owner, manifest("MailDomain", "d", {"domain": "example.org"}), passwords(), mailbox(ALICE)]
+    resources += [passwords("club"), mailbox(ALICE, "club", **home), old.migration("old", "club", **home)]
+    with running(tmp_path, {"all.yaml": documents(resources)}) as dev:
+        for port in [old.sieve, old.imap]:
+            eventually(lambda port=port: f"may not use 127.0.0.1:{port}" in cli(dev, "migration", "status").stdout)
+            assert job_of(dev) is None
+            hosts = sorted({f"127.0.0.1:{old.sieve}", f"127.0.0.1:{port}"})
+            owner["spec"]["allowedHosts"] = [{"namespace": "club", "hosts": hosts}]
+            dev.write("all.yaml", documents(resources))
+        eventually(lambda: "another namespace" in str(rows(dev)))
+        assert state(here(dev, ALICE)) == [] and job_of(dev)
+        dev.write("all.yaml", documents(resources[:-1]))
+        eventually(lambda: job_of(dev) is None)
+
+
+@pytest.mark.long
+def test_twenty_users_move_while_mail_flows_both_ways_and_the_job_is_killed(tmp_path):
+    names, port, stop = [f"user{number:02}" for number in range(20)], free_port(), threading.Event()
+    expected = {f"{name}@example.org": Counter(f"{name}-{number}" for number in range(300)) for name in names}
+    users = list(expected)
+    resources = [cluster(), domain("example.org", port), passwords(), *(mailbox(u, delivery="Legacy") for u in users)]
+    with contextlib.ExitStack() as stack:
+        old = OldImap(tmp_path / "dovecot", names, lmtp=True)
+        old.config.write_text(old.config.read_text().replace("sdbox:~/dbox", "maildir:~/Maildir"))
+        stack.enter_context(old)
+        dev = stack.enter_context(running(tmp_path / "dev", {"all.yaml": documents(resources)}))
+        postfix, routes = OldServer(tmp_path / "postfix", port, dev), tmp_path / "routes"
+
+        def route(moved):
+            routes.write_text("".join("{} smtp:[{}]:{}\n".format(u, *mail.split(dev.node(0)["smtp"])) for u in moved))
+            subprocess.run(["postmap", "-c", postfix.etc, routes], check=True)
+
+        def traffic():
+            for number, user in enumerate(itertools.cycle(users)):
+                if stop.wait(0.05):
+                    return
+                token = send(dev, user, sender=SENDER) if number % 3 else postfix.take(SENDER, user, "192.0.2.1")
+                expected[user][token] += 1
+
+        settings = [f"virtual_transport=lmtp:inet:127.0.0.1:{old.lmtp}", f"transport_maps=hash:{routes}"]
+        subprocess.run(["postconf", "-c", postfix.etc, "-e", "virtual_mailbox_maps=static:all", *settings], check=True)
+        route([])
+        stack.enter_context(postfix)
+        for name in names:
+            old.fill(name, 300, 4000)
+        flow = stack.enter_context(ThreadPoolExecutor()).submit(traffic)
+        stack.callback(stop.set)
+        dev.write("migration.yaml", documents([old.migration(interval="3s")]))
+        for copied in [1, 2000]:
+            eventually(lambda least=copied: sum(row["copied"] for row in rows(dev).values()) >= least)
+            os.kill(eventually(lambda: job_of(dev)), signal.SIGKILL)
+            assert not all(row["passes"] for row in rows(dev).values())
+        eventually(lambda: all(row["passes"] for row in rows(dev).values()), within=180)
+        for selection, moved in [(users[:5], users[:5]), (["--all"], users)]:
+            done = cli(dev, "-o", "json", "migration", "cutover", *selection)
+            assert done.returncode == 0, done
+            for [inbox] in (row["report"]["folders"] for row in json.loads(done.stdout)):
+                assert inbox["source"] == inbox["here"] >= 300
+            route(moved)
+        stop.set()
+        flow.result()
+        eventually(lambda: not subprocess.check_output(["postqueue", "-c", postfix.etc, "-j"]))
+        eventually(lambda: "example.org" not in str(queue(dev)))
+        after_a_whole_pass(dev, names[-1])
+        for user, tokens in expected.items():
+            with here(dev, user) as imap:
+                eventually(lambda imap=imap, tokens=tokens: mail.tokens(imap) >= tokens)
+                assert mail.tokens(imap) == tokens

@@ -1,0 +1,120 @@
+"""SCIM under `quorumail dev`, with the requests that the documentation of Entra ID and Okta shows."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlencode
+
+import pytest
+
+from console import Session, documents, eventually, manifest, passwords
+from directories import confirm, status
+from test_directory import ANN
+from test_legacy_route import cluster, reply_to, running
+from test_password_reset import cli
+
+TOKEN, CLUB_TOKEN = "t" * 32, "c" * 32
+ENTERPRISE = "urn:ietf:params:scim:schemas:extension:enterprise:2.0:User"
+
+
+def scim_directory(namespace=None, **spec):
+    spec["scim"] = {"tokenSecretRef": {"name": "people", "key": "token"}}
+    return manifest("MailDirectory", "scim", spec, namespace)
+
+
+class Client:
+    def __init__(self, address, token=TOKEN):
+        self.session, self.token = Session(address if "://" in address else f"https://{address}"), token
+
+    def __call__(self, method, path, body=None, expect=200):
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/scim+json"}
+        response = self.session.request(method, f"/scim/v2/{path}", body and json.dumps(body), headers)
+        assert response.status == expect, response.text
+        return json.loads(response.body or "null")
+
+    def create(self, collection, **body):
+        return self("POST", collection, body, 201)["id"]
+
+    def patch(self, path, *operations, expect=200):
+        named = [dict(zip(["op", "path", "value"], operation, strict=False)) for operation in operations]
+        return self("PATCH", path, {"Operations": named}, expect)
+
+    def find(self, collection, **query):
+        return [found["id"] for found in self("GET", f"{collection}?{urlencode(query)}")["Resources"]]
+
+
+@pytest.fixture(scope="module")
+def dev(tmp_path_factory):
+    resources = [cluster(allowedNamespaces=["club"]), manifest("MailDomain", "d", {"domain": "example.org"})]
+    resources += [passwords(token=TOKEN), scim_directory(groups=[{"group": "Team", "list": "team@example.org"}])]
+    with running(tmp_path_factory.mktemp("scim"), {"all.yaml": documents(resources)}) as dev:
+        dev.scim = Client(dev.node(0)["console"])
+        dev.users = [dev.scim.create("Users", userName=f"user{number}@example.org") for number in range(20)]
+        eventually(lambda: status(dev)["users"] == 20)
+        confirm(dev)
+        yield dev
+
+
+def spec_of(dev, address):
+    entries = json.loads((dev.directory / "data" / "overlay.json").read_text())["entries"].values()
+    return next((spec for entry in entries if (spec := entry["object"]["spec"]).get("address") == address), {})
+
+
+def test_entra_creates_renames_and_disables_a_user(dev):
+    user = dev.scim.create("Users", userName="ann@tenant.test", externalId="ann", active=True)
+    work = 'emails[type eq "work"].value'
+    dev.scim.patch(f"Users/{user}", ("Add", work, ANN), ("Add", f"{ENTERPRISE}:department", "Sales"))
+    eventually(lambda: reply_to(dev, ANN) == 250)
+    for query in ['userName eq "Ann@tenant.test"', 'externalId eq "ann"', f'{work} eq "{ANN}"']:
+        assert dev.scim.find("Users", filter=query) == [user]
+    names = {"name.givenName": "Anna", "name.familyName": "Lee", work: "anna@example.org", "userName": "anna"}
+    assert dev.scim.patch(f"Users/{user}", ("replace", None, names))[ENTERPRISE] == {"department": "Sales"}
+    assert dev.scim.find("Users", filter='userName eq "ann@tenant.test"') == []
+    spec = eventually(lambda: spec_of(dev, "anna@example.org"))
+    assert (spec["previousAddresses"], spec["displayName"]) == ([ANN], "Anna Lee")
+    assert dev.scim.patch(f"Users/{user}", ("Replace", "active", "False"))["active"] is False
+    eventually(lambda: spec_of(dev, "anna@example.org").get("suspended"))
+
+
+def test_okta_replaces_a_user_and_a_deleted_one_is_only_suspended(dev):
+    emails = [{"value": "alias@example.org"}, {"value": "ben@example.org", "primary": True}]
+    path = f"Users/{dev.scim.create('Users', userName='ben@example.org', password='hunter2')}"
+    assert "hunter2" not in str(user := dev.scim("GET", path))
+    dev.scim("PUT", path, user | {"emails": emails})
+    eventually(lambda: reply_to(dev, "alias@example.org") == 250)
+    dev.scim("DELETE", path, expect=204)
+    dev.scim("GET", path, expect=404)
+    eventually(lambda: spec_of(dev, "ben@example.org").get("suspended"))
+
+
+def test_concurrent_changes_of_a_group_reach_its_list(dev):
+    path, users = f"Groups/{dev.scim.create('Groups', displayName='Team')}", dev.users
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda user: dev.scim.patch(path, ("Add", "members", [{"value": user}])), users[:4]))
+    dev.scim.patch(path, ("Remove", "members", [{"value": users[0]}]), ("remove", f'members[value eq "{users[1]}"]'))
+    wanted = [{"address": f"user{number}@example.org", "role": "Member"} for number in (2, 3)]
+    eventually(lambda: spec_of(dev, "team@example.org").get("members") == wanted)
+    assert "members" not in dev.scim("GET", f"{path}?excludedAttributes=members")
+    assert dev.scim.find("Users", count=7) + dev.scim.find("Users", startIndex=8) == dev.scim.find("Users")
+
+
+def test_bad_requests_change_nothing(dev):
+    path = f"Users/{dev.users[5]}"
+    before = dev.scim("GET", path)
+    for token in ["", "wrong"]:
+        Client(dev.scim.session.url, token)("DELETE", path, expect=401)
+    assert dev.scim("POST", "Users", {"userName": "USER5@example.org"}, 409)["scimType"] == "uniqueness"
+    dev.scim("PUT", path, ["no object"], 400)
+    dev.scim("GET", "Users?filter=userName", expect=400)
+    for bad in [("move", "active"), ("add", "[", 1), ("remove", "userName"), ("add", "title", "x" * 20_000)]:
+        dev.scim.patch(path, ("replace", "active", False), bad, expect=400)
+    assert dev.scim("GET", path) == before
+
+
+def test_a_tenant_has_its_own_users_and_only_its_own_domains(dev):
+    directory = scim_directory("club", clusterRef={"name": "mail", "namespace": "default"})
+    dev.write("club.yaml", documents([passwords("club", token=CLUB_TOKEN), directory]))
+    eventually(lambda: "not read yet" not in cli(dev, "directory", "plan").stdout)
+    club = Client(dev.scim.session.url, CLUB_TOKEN)
+    club("DELETE", f"Users/{dev.users[6]}", expect=404)
+    club.create("Users", userName="boss@example.org")
+    eventually(lambda: "boss@example.org is in no MailDomain" in cli(dev, "directory", "plan").stdout)
