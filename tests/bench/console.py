@@ -1,6 +1,16 @@
 """The console's pages with 10,000 mailboxes and 50,000 tickets against those of an empty desk, and its memory.
 
-BENCH_MAILBOXES, BENCH_TICKETS, BENCH_NODES and BENCH_REQUESTS set the sizes. A missed goal is reported, not raised."""
+BENCH_MAILBOXES, BENCH_TICKETS, BENCH_NODES and BENCH_REQUESTS set the sizes. A missed goal is reported, not raised.
+
+`console.py` starts `quorumail dev` twice, with three nodes (`BENCH_NODES`). The empty desk has six mailboxes and one
+ticket. The full one also has 10,000 mailboxes without mail (`BENCH_MAILBOXES`) and 50,000 imported tickets of two years
+(`BENCH_TICKETS`), of which the newest 2% are open. An Admin requests each page 30 times (`BENCH_REQUESTS`) on one TLS
+connection, and the script compares the medians. Queues, quarantine, lists and approvals are empty in both runs.
+
+The memory is that of the `quorumail dev` process, which serves the console and runs the desk's background work. It also
+holds the parsed resource files, and no Kubernetes caches, so it only approximates the operator's, which has not been
+measured with a full desk.
+"""
 
 import http.client
 import json

@@ -2,7 +2,12 @@
 
     QUORUMAIL_BIN=target/release python3 tests/bench/filtered.py [--seconds 10] [--rounds 3] [--nodes 1 3]
 
-A run fails unless the logs of both filters show a scan for each accepted message. Postfix and Dovecot need root."""
+A run fails unless the logs of both filters show a scan for each accepted message. Postfix and Dovecot need root.
+
+- Quorumail calls the filters directly. Postfix uses rspamd's milter and clamav-milter, and delivers to Dovecot.
+- The filters have the same configuration for both: one scanning rspamd worker with two test rules, and clamd with two
+  test signatures and no cache. Production rule sets cost more per message and narrow any difference.
+"""
 
 import re
 import sys

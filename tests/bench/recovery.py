@@ -3,7 +3,13 @@
     QUORUMAIL_CLUSTER_BIN=$(out/cluster bin) QUORUMAIL_BIN=target/release python3 tests/bench/recovery.py
 
 Times run from starting the new cluster, or from setting `promote`, until a delivery, a login and a read of old mail
-have succeeded. It needs about eight times `--mib` of disk."""
+have succeeded. It needs about eight times `--mib` of disk.
+
+recovery: 2 GiB of 100 KiB messages, against bodies of a tenth the size and a logical restore.
+replay: a quarter of that mail is only in the archive.
+promotion: the primary is killed, with 50,000 and 500,000 messages of 1 KiB.
+cold: volume per byte with 90% cold, a refill, and a bucket outage.
+"""
 
 import argparse
 import contextlib

@@ -2,7 +2,12 @@
 
     QUORUMAIL_BIN=target/release python3 tests/bench/signed.py [--messages 5000] [--rounds 3] [--nodes 1 3]
 
-A run fails unless every message arrives with one signature and dkimpy verifies a sample. Postfix needs root."""
+A run fails unless every message arrives with one signature and dkimpy verifies a sample. Postfix needs root.
+
+- Both add one RSA-2048 signature (relaxed/relaxed). Quorumail's default second signature, Ed25519, is turned off.
+- Both may deliver over 30 connections in total, which they reuse, without TLS.
+- Clients use STARTTLS, and connect before the clock starts. They log in to Quorumail; Postfix trusts their address.
+"""
 
 import queue
 import smtplib
