@@ -81,10 +81,14 @@ def remove_files_of_a_passed_module(request, tmp_path_factory):
     """The clusters of a whole run would take up some 20 GB."""
     base, failures = tmp_path_factory.getbasetemp(), request.session.testsfailed
     before = set(base.iterdir())
-    yield
-    if request.session.testsfailed == failures and not request.config.keeps_files:
-        for directory in set(base.iterdir()) - before:
-            shutil.rmtree(directory, ignore_errors=True)
+
+    def remove():
+        if request.session.testsfailed == failures and not request.config.keeps_files:
+            for directory in set(base.iterdir()) - before:
+                shutil.rmtree(directory, ignore_errors=True)
+
+    # Not `yield`: pytest 7 tears fixtures down in the order of their last use, so servers could still be running.
+    request.node.addfinalizer(remove)
 
 
 def pytest_sessionfinish(session):
