@@ -103,7 +103,7 @@ class Workload:
     def audit_copy(self, action: str, copy: Service, teams: list[Team]) -> None:
         self.history.add(op=action, outcome="ok", detail="the next audits read the new cluster")
         for team in teams:
-            team.service = Service(copy.dev, self.service.relay, copy.bucket)
+            team.service = Service(copy.dev, self.service.relay, self.service.relay_port, copy.bucket)
         at_once(partial(self.guarded, team.name, partial(audit, team, Random(self.seed))) for team in teams)
 
     def promote(self, teams: list[Team], directory: Path) -> None:
