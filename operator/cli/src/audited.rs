@@ -157,13 +157,14 @@ mod tests {
     use crate::Cli;
 
     /// Commands and groups of commands that change nothing in a cluster, or write their own entries. A standby has
-    /// no audit trail before its promotion.
+    /// no audit trail before its promotion. `migration.run` is the Job that the operator starts for a MailMigration.
     const OTHERS: &str = "approval audit backup.archive.status backup.archive.window backup.key.list backup.key.new \
         backup.list backup.show backup.verify check dev diagnose domain.dns domain.reports incident list.held \
         list.members list.status mailbox.access mailbox.archive mailbox.deleted mailbox.move mailbox.moves \
         mailbox.reset mailbox.secure mailbox.shares mailbox.unused mailbox.usage partition.list partition.rebalance \
         probe quarantine.list queue.list report standby.promote standby.status \
-        backup.pin.list status ticket trace volume";
+        backup.pin.list status ticket trace volume \
+        directory.plan mailbox.from-csv migration.plan migration.run migration.status";
 
     fn names(command: &Command, prefix: &str, found: &mut Vec<String>) {
         for inner in command.get_subcommands() {
