@@ -16,6 +16,8 @@ pub const CONFIRM_ANNOTATION: &str = "quorumail.io/confirm";
 pub const LOGIN_LABEL: &str = "quorumail.io/directory-login";
 /// On a Mailbox: its user's role at the SupportDesk of the same namespace.
 pub const ROLE_LABEL: &str = "quorumail.io/staff-role";
+/// Names the MailDirectory that may change a resource.
+pub const OWNER_LABEL: &str = "quorumail.io/mail-directory";
 
 /// Keeps Mailboxes, aliases and list members equal to a directory of users.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]

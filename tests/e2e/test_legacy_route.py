@@ -167,7 +167,7 @@ def test_mail_through_a_gateway_is_judged_by_its_original_client(shared):
 
 def test_mail_in_a_loop_waits_for_the_other_half_of_the_cut_over(shared):
     dev, _ = shared
-    token = send(dev, EARLY, sender="friend@elsewhere.test")
+    token = send(dev, EARLY)
     eventually(lambda: "keeps returning" in str(queue(dev)))
     dev.write("early.yaml", documents([mailbox(EARLY, delivery="Local")]))
     eventually(lambda: not queue(dev))

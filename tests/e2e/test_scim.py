@@ -118,3 +118,13 @@ def test_a_tenant_has_its_own_users_and_only_its_own_domains(dev):
     club("DELETE", f"Users/{dev.users[6]}", expect=404)
     club.create("Users", userName="boss@example.org")
     eventually(lambda: "boss@example.org is in no MailDomain" in cli(dev, "directory", "plan").stdout)
+
+
+def test_deactivations_that_arrive_one_by_one_need_confirmation(dev):
+    def waits(number):
+        dev.scim.patch(f"Users/{dev.users[number]}", ("replace", "active", False))
+        eventually(lambda: "planId" in status(dev) or spec_of(dev, f"user{number}@example.org").get("suspended"))
+        return "planId" in status(dev)
+
+    assert any(waits(number) for number in range(15, 18))
+    assert "in the last hour" in str(status(dev)) and len(status(dev)["plan"]) <= 2

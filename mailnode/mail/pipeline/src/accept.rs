@@ -119,7 +119,13 @@ impl Pipeline {
         let is_mailbox =
             |to: &Address| matches!(self.groups.directory().resolve_from(to, None), Resolution::Mailbox(_));
         let must_keep = is_gateway && envelope.recipients.iter().all(is_mailbox);
-        let check = self.check(&envelope, &body, arrival, &mut assessment, &mut parameters, must_keep);
+        // In a half-done cut-over, mail comes back from the legacy server, and the detour makes SPF fail.
+        let is_account = |to: &Address| {
+            let directory = self.groups.directory();
+            is_mailbox(to) || directory.owner(to).or_else(|| directory.subaddress_owner(to)).is_some()
+        };
+        let is_lenient = is_gateway && envelope.recipients.iter().all(is_account);
+        let check = self.check(&envelope, &body, arrival, &mut assessment, &mut parameters, is_lenient);
         let (checked, mut client_name) = tokio::join!(check, self.client_name(&envelope));
         let (results, dmarc_failed) = checked?;
         if self.filter(id, &mut envelope, client_name.as_deref(), &mut body, &mut assessment).await?

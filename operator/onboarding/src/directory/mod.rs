@@ -109,7 +109,8 @@ async fn reconcile(
     // The listing may have taken minutes.
     let (members, resource) = (host.site(&namespace, cluster).await?.members, directory.clone());
     status.users = listing.users.len() as u32;
-    let plan = tokio::task::spawn_blocking(move || plan::plan(&resource, &listing, &members));
+    let plan =
+        tokio::task::spawn_blocking(move || plan::plan(&resource, &listing, &members, Timestamp::now()));
     let plan = plan.await.map_err(pending)?.map_err(unreadable)?;
     status.problems = plan.problems.iter().take(MAX_PROBLEMS).map(|text| line(text)).collect();
     let count = plan.changes.len();

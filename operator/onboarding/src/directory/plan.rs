@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt as _};
 use quorumail_client::ownership::domain_of;
 use quorumail_core::accounts::Members;
 use quorumail_crds::{
     MAX_LIST_LOCAL, MailDirectory, Mailbox, MailingList, is_paused,
-    maildirectory::{GroupRule, LOGIN_LABEL, ROLE_LABEL},
+    maildirectory::{GroupRule, LOGIN_LABEL, OWNER_LABEL, ROLE_LABEL},
     mailinglist::{ListMember, ListRole},
 };
 use serde_json::{Value, json};
@@ -15,13 +16,13 @@ use serde_json::{Value, json};
 use super::listing::{Listing, User, address, comparable};
 use crate::{Change, space::digest};
 
-/// The MailDirectory that may change a resource.
-const OWNER_LABEL: &str = "quorumail.io/mail-directory";
 const GROUP_LABEL_PREFIX: &str = "group.quorumail.io/";
 /// The id of its user or group.
 const ID_ANNOTATION: &str = "quorumail.io/directory-id";
-/// Present if the directory, and not an administrator, has suspended a Mailbox.
+/// When the directory, and not an administrator, suspended a Mailbox.
 const SUSPENDED_ANNOTATION: &str = "quorumail.io/suspended-by-directory";
+/// SCIM deactivates users one by one, so the suspensions of this period count together.
+const SCIM_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 /// Limits of a Mailbox.
 const MAX_ALIASES: usize = 64;
 const MAX_PREVIOUS: usize = 16;
@@ -54,6 +55,7 @@ struct Planner<'a> {
     /// The names and generations of the Mailboxes that are suspended.
     leavers: BTreeSet<(String, Option<i64>)>,
     plan: Plan,
+    now: Timestamp,
 }
 
 fn id_of<K: Resource>(object: &K) -> Option<&str> {
@@ -61,7 +63,12 @@ fn id_of<K: Resource>(object: &K) -> Option<&str> {
 }
 
 /// Fails if the listing cannot be trusted.
-pub(super) fn plan(directory: &MailDirectory, listing: &Listing, members: &Members) -> Result<Plan, String> {
+pub(super) fn plan(
+    directory: &MailDirectory,
+    listing: &Listing,
+    members: &Members,
+    now: Timestamp,
+) -> Result<Plan, String> {
     let namespace = &directory.metadata.namespace;
     let domains = members.domains.iter().filter(|domain| domain.metadata.namespace == *namespace);
     let mut mailboxes: Vec<&Mailbox> = members
@@ -94,6 +101,7 @@ pub(super) fn plan(directory: &MailDirectory, listing: &Listing, members: &Membe
         addresses: HashMap::new(),
         leavers: BTreeSet::new(),
         plan: Plan::default(),
+        now,
     };
     let (own, others): (Vec<&Mailbox>, Vec<_>) = mailboxes.into_iter().partition(|one| planner.owns(*one));
     let bound = own.iter().filter(|one| id_of(**one).is_some());
@@ -101,6 +109,12 @@ pub(super) fn plan(directory: &MailDirectory, listing: &Listing, members: &Membe
     if listing.users.is_empty() && (directory.spec.ldap.is_some() || !is_first) {
         return Err("the directory lists no users, so nothing was changed".to_owned());
     }
+    let recent = own
+        .iter()
+        .filter(|one| one.spec.suspended && directory.spec.scim.is_some())
+        .filter_map(|one| one.annotations().get(SUSPENDED_ANNOTATION)?.parse().ok())
+        .filter(|at| now.duration_since(*at) < SCIM_WINDOW)
+        .count();
     lists.retain(|list| planner.owns(*list));
     planner.find_groups();
     planner.users(&own, &others);
@@ -111,12 +125,20 @@ pub(super) fn plan(directory: &MailDirectory, listing: &Listing, members: &Membe
         .sort_by_cached_key(|change| (change.body["spec"]["suspended"] != true, change.summary.clone()));
     if is_first && !plan.changes.is_empty() {
         plan.confirmation = Some((
-            token(plan.changes.iter().map(|change| digest(&change.body.to_string())).collect()),
+            token(
+                plan.changes
+                    .iter()
+                    .map(|change| digest(&change.body.to_string().replace(&now.to_string(), "")))
+                    .collect(),
+            ),
             "it is the first one".to_owned(),
         ));
-    } else if leavers.len() * 10 > active {
-        plan.confirmation =
-            Some((token(json!(leavers)), format!("it suspends {} of {active} users", leavers.len())));
+    } else if !leavers.is_empty() && (leavers.len() + recent) * 10 > active + recent {
+        let earlier = if recent > 0 { format!(", after {recent} in the last hour") } else { String::new() };
+        plan.confirmation = Some((
+            token(json!(leavers)),
+            format!("it suspends {} of {active} users{earlier}", leavers.len()),
+        ));
     }
     Ok(plan)
 }
@@ -269,7 +291,7 @@ impl<'a> Planner<'a> {
             "spec": {"suspended": true},
         });
         if !mailbox.spec.suspended && !is_paused(mailbox) {
-            wanted["metadata"]["annotations"][SUSPENDED_ANNOTATION] = json!("true");
+            wanted["metadata"]["annotations"][SUSPENDED_ANNOTATION] = json!(self.now.to_string());
             self.leavers.insert((mailbox.name_any(), mailbox.metadata.generation));
         }
         self.change(
