@@ -90,6 +90,14 @@ for wanted in 'kind: Ingress' 'value: "https://support.test"' 'value: "10.0.0.0/
     exit 1
   fi
 done
+route=$("$helm" template quorumail "$chart" --kube-version "$kube" --set crds.install=false,console.enabled=true \
+  --set 'console.httpRoute.enabled=true,console.httpRoute.hostnames={support.test},console.httpRoute.parentRefs[0].name=public')
+for wanted in 'kind: HTTPRoute' 'name: quorumail-console-http, port: 80' CONSOLE_HTTP_LISTEN https://support.test; do
+  if ! grep -qF -- "$wanted" <<<"$route"; then
+    echo "with an HTTPRoute the chart renders no $wanted" >&2
+    exit 1
+  fi
+done
 # null: as after an upgrade with --reuse-values from a chart without a console.
 for off in console.enabled=false console=null; do
   without=$("$helm" template quorumail "$chart" --kube-version "$kube" --set "crds.install=false,$off")

@@ -55,7 +55,7 @@ operator:
 
 # The web console of the SupportDesks, served over TLS by the operator's pods. See docs/how-to/console.md.
 console:
-  # Also lets the operator create Mailboxes, MailingLists and MailRestores, and delete Mailboxes, for the staff.
+  # Also lets the operator create MailDomains and MailRestores, edit SupportDesks and delete Mailboxes, for the staff.
   enabled: false
   # URL at which users reach it, such as https://support.example.org; links in mail start with it. Defaults to the
   # first host of the Ingress, or else to https://localhost:8090 for kubectl port-forward.
@@ -73,6 +73,14 @@ console:
     type: ClusterIP
     annotations: {}
     loadBalancerSourceRanges: []
+  # Also serve plain HTTP within the cluster, for a proxy that terminates TLS. The Ingress then uses it.
+  plainHttp: false
+  # A Gateway API route to the plain HTTP port.
+  httpRoute:
+    enabled: false
+    # The Gateway's HTTPS listener, such as [{name: public, namespace: gateways, sectionName: https}].
+    parentRefs: []
+    hostnames: []
   ingress:
     enabled: false
     className: ""

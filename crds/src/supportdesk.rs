@@ -119,6 +119,11 @@ pub struct SupportDeskSpec {
     /// Who must approve changes. A kind of change without approvers takes effect at once.
     #[serde(default)]
     pub approvers: Approvers,
+    /// The sets of facts that verify a caller for a password reset, such as `[[postalAddress, phone], [memberNumber]]`.
+    /// One complete set is enough. By default, the caller must state all recorded facts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 7), inner(length(min = 1, max = 3)))]
+    pub reset_facts: Vec<Vec<IdentityFact>>,
 
     /// Set this if a GitOps tool manages the namespace. The console then shows the YAML of a change instead of applying
     /// it.
@@ -140,6 +145,17 @@ pub struct SupportDeskSpec {
     /// The monthly service report.
     #[serde(default)]
     pub monthly_report: MonthlyReport,
+}
+
+/// A field of a Mailbox's `identity`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[allow(missing_docs)]
+#[non_exhaustive]
+pub enum IdentityFact {
+    PostalAddress,
+    Phone,
+    MemberNumber,
 }
 
 /// A member of the staff.

@@ -33,6 +33,8 @@ ADDED_FIELDS = {
     ("quorumail_crds", "Sso"): {"token_address_claim", "subject_claim", "trust_unverified_addresses"},
     ("quorumail_proto", "Mailbox"): {"holder", "legal_hold", "legacy_delivery"},
     ("quorumail_proto", "Domain"): {"legacy_route"},
+    ("quorumail_proto", "NodeActivity"): {"warnings"},
+    ("quorumail_crds", "SupportDeskSpec"): {"reset_facts"},
 }
 
 

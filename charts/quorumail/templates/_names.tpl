@@ -36,8 +36,15 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- /* Without a URL or an Ingress, the address that `kubectl port-forward` in the notes gives. */}}
 {{- define "quorumail.consoleUrl" -}}
 {{- $ingress := .Values.console.ingress | default dict }}
+{{- $route := .Values.console.httpRoute | default dict }}
 {{- if .Values.console.url }}{{ .Values.console.url }}
+{{- else if and $route.enabled $route.hostnames }}https://{{ first $route.hostnames }}
 {{- else if and $ingress.enabled $ingress.hosts }}https://{{ first $ingress.hosts }}
 {{- else }}https://localhost:8090
 {{- end }}
+{{- end }}
+
+{{/* Not empty if the console is also served without TLS. */}}
+{{- define "quorumail.consolePlain" -}}
+{{- if or .Values.console.plainHttp (.Values.console.httpRoute | default dict).enabled }}true{{ end }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- $console := .Values.console | default dict }}
 {{- if $console.enabled }}
 {{- $name := include "quorumail.console" . }}
+{{- $plain := printf "%s-http" (trunc 58 $name) }}
 {{- $service := $console.service | default dict }}
 apiVersion: v1
 kind: Service
@@ -23,6 +24,35 @@ spec:
   selector: {{- include "quorumail.selector" . | nindent 4 }}
   ports:
     - {name: https, port: 443, targetPort: console, appProtocol: https}
+{{- if include "quorumail.consolePlain" $ }}
+---
+# A Service of its own, so that console.service.type never exposes it.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $plain }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "quorumail.consoleLabels" . | nindent 4 }}
+spec:
+  selector: {{- include "quorumail.selector" . | nindent 4 }}
+  ports:
+    - {name: http, port: 80, targetPort: console-http}
+{{- end }}
+{{- $route := $console.httpRoute | default dict }}
+{{- if $route.enabled }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "quorumail.consoleLabels" . | nindent 4 }}
+spec:
+  parentRefs: {{- required "console.httpRoute.enabled needs parentRefs" ($route.parentRefs | default nil) | toYaml | nindent 4 }}
+  hostnames: {{- required "console.httpRoute.enabled needs hostnames" ($route.hostnames | default nil) | toYaml | nindent 4 }}
+  rules:
+    - backendRefs: [{name: {{ $plain }}, port: 80}]
+{{- end }}
 {{- if not $console.tlsSecretName }}
 ---
 # The operator writes its self-signed certificate here. The Secret comes from the chart, so that the operator needs no
@@ -72,7 +102,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "quorumail.consoleLabels" . | nindent 4 }}
-  {{- with $ingress.annotations }}
+  {{- with omit ($ingress.annotations | default dict) (ternary "" "nginx.ingress.kubernetes.io/backend-protocol" (empty $console.plainHttp)) }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
@@ -91,7 +121,11 @@ spec:
         paths:
           - path: /
             pathType: Prefix
+            {{- if $console.plainHttp }}
+            backend: {service: {name: {{ $plain }}, port: {name: http}}}
+            {{- else }}
             backend: {service: {name: {{ $name }}, port: {name: https}}}
+            {{- end }}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -62,6 +62,10 @@ spec:
             {{- if $console.enabled }}
             - name: CONSOLE_LISTEN
               value: "[::]:8090"
+            {{- if include "quorumail.consolePlain" $ }}
+            - name: CONSOLE_HTTP_LISTEN
+              value: "[::]:8091"
+            {{- end }}
             - name: CONSOLE_URL
               value: {{ include "quorumail.consoleUrl" . | quote }}
             - name: CONSOLE_TLS_SECRET
@@ -79,6 +83,9 @@ spec:
             - {name: http, containerPort: 8080}
             {{- if $console.enabled }}
             - {name: console, containerPort: 8090}
+            {{- if include "quorumail.consolePlain" $ }}
+            - {name: console-http, containerPort: 8091}
+            {{- end }}
             {{- end }}
           livenessProbe:
             httpGet: {path: /livez, port: http}

@@ -23,6 +23,9 @@ spec:
     {{- if $console.enabled }}
     - ports:
         - {port: 8090, protocol: TCP}
+        {{- if include "quorumail.consolePlain" $ }}
+        - {port: 8091, protocol: TCP}
+        {{- end }}
       {{- with $console.allowFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -54,6 +54,12 @@ rules:
     resources: [mailrestores]
     verbs: [create]
   - apiGroups: [quorumail.io]
+    resources: [maildomains]
+    verbs: [create]
+  - apiGroups: [quorumail.io]
+    resources: [supportdesks]
+    verbs: [patch]
+  - apiGroups: [quorumail.io]
     resources: [mailboxes]
     verbs: [delete]
   {{- end }}

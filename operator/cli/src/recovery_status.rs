@@ -170,6 +170,12 @@ impl RecoveryStatus {
     /// Also returns the status of the cluster, which is empty until it has taken over.
     pub(super) async fn with_cluster(admin: &AdminClient) -> Result<(ClusterStatus, Self), Failure> {
         let cluster = match admin.cluster_status_soon().await {
+            // The silent nodes may only be slow.
+            Ok(cluster)
+                if 2 * cluster.nodes.iter().filter(|node| node.reachable).count() <= cluster.nodes.len() =>
+            {
+                quorumail_desk::diagnose::status(admin).await.unwrap_or(cluster)
+            }
             Ok(cluster) => cluster,
             Err(error) => {
                 let status = Self::read(admin).await.ok().filter(Self::is_waiting);

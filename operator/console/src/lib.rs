@@ -7,6 +7,7 @@
 mod approvals;
 mod audit;
 mod diagnose;
+mod edits;
 mod incidents;
 mod migrations;
 mod operations;

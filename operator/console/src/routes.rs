@@ -1,4 +1,4 @@
-//! The list of all routes. Nothing else is served, except SCIM.
+//! The list of all routes. Nothing else is served, except SCIM and `/healthz`.
 
 use crate::Route;
 
@@ -11,6 +11,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::shell::routes(),
         crate::tickets::routes(),
         crate::reset::routes(),
+        crate::edits::routes(),
         crate::migrations::routes(),
         crate::unused::routes(),
         crate::audit::routes(),

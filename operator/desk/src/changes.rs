@@ -27,7 +27,7 @@ pub fn complete(
     let (home, cluster) = (resources.cluster.namespace().unwrap_or_default(), resources.cluster.name_any());
     let is_allowed = scope.includes(&namespace)
         && match kind.as_str() {
-            "Mailbox" | "MailingList" => {
+            "Mailbox" | "MailingList" | "MailDomain" => {
                 Some(&namespace) == desk.metadata.namespace.as_ref()
                     || Tenancy::of(&resources.cluster).allows_namespace(&namespace)
             }
@@ -62,11 +62,6 @@ pub fn complete(
 
 /// Checks that an object that the desk is about to patch or delete is among its `resources`.
 pub fn check_target(resources: &Resources, kind: &str, namespace: &str, name: &str) -> Result<(), DeskError> {
-    fn has<K: kube::Resource>(all: &[Arc<K>], namespace: &str, name: &str) -> bool {
-        all.iter()
-            .map(|one| one.meta())
-            .any(|meta| meta.name.as_deref() == Some(name) && meta.namespace.as_deref() == Some(namespace))
-    }
     let is_found = match kind {
         "Mailbox" => has(&resources.mailboxes, namespace, name),
         "MailingList" => has(&resources.lists, namespace, name),
@@ -76,6 +71,27 @@ pub fn check_target(resources: &Resources, kind: &str, namespace: &str, name: &s
     is_found
         .then_some(())
         .ok_or_else(|| DeskError::NotFound(format!("there is no {kind} {namespace}/{name}")))
+}
+
+/// As [`check_target`] for a patch, which may also change a MailDomain or the desk itself.
+pub fn check_patch(
+    desk: &Arc<SupportDesk>,
+    resources: &Resources,
+    kind: &str,
+    namespace: &str,
+    name: &str,
+) -> Result<(), DeskError> {
+    match kind {
+        "MailDomain" if has(&resources.domains, namespace, name) => Ok(()),
+        "SupportDesk" if has(std::slice::from_ref(desk), namespace, name) => Ok(()),
+        _ => check_target(resources, kind, namespace, name),
+    }
+}
+
+fn has<K: kube::Resource>(all: &[Arc<K>], namespace: &str, name: &str) -> bool {
+    all.iter()
+        .map(|one| one.meta())
+        .any(|meta| meta.name.as_deref() == Some(name) && meta.namespace.as_deref() == Some(namespace))
 }
 
 #[cfg(test)]

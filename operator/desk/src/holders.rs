@@ -20,6 +20,19 @@ pub fn lapsed(desk: &Desk) -> BoxFuture<'_, Result<Vec<String>, AdminError>> {
     })
 }
 
+/// The staff to mail: those with at least this role, whose account is neither deleted nor suspended.
+pub(crate) async fn staff(desk: &Desk, least: crate::Role) -> Result<Vec<String>, DeskError> {
+    let (lapsed, resources) = (lapsed(desk).await?, desk.platform.resources().await?);
+    let mut all: Vec<String> = desk.spec().staff.iter().map(|member| member.address.clone()).collect();
+    all.retain(|address| {
+        desk.role_of(address) >= Some(least)
+            && !lapsed.contains(address)
+            && crate::outbox::is_address(address)
+            && resources.mailbox_named(address).is_some_and(|mailbox| !mailbox.spec.suspended)
+    });
+    Ok(all)
+}
+
 /// Whether the account that logs in as `address` is the one that [its role](Desk::role_of) was given to.
 pub fn is_staff<'a>(desk: &'a Desk, address: &'a str) -> BoxFuture<'a, Result<bool, AdminError>> {
     Box::pin(async move {

@@ -80,6 +80,8 @@ impl KubernetesPlatform {
         // `changes` has refused other kinds.
         let resource = match kind {
             "MailRestore" => ApiResource::erase::<MailRestore>(&()),
+            "MailDomain" => ApiResource::erase::<MailDomain>(&()),
+            "SupportDesk" => ApiResource::erase::<SupportDesk>(&()),
             "MailingList" => ApiResource::erase::<MailingList>(&()),
             _ => ApiResource::erase::<Mailbox>(&()),
         };
@@ -118,8 +120,13 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
+    async fn object(&self, kind: &str, namespace: &str, name: &str) -> Result<Value, DeskError> {
+        changes::check_patch(&self.desk, &*self.resources().await?, kind, namespace, name)?;
+        Ok(serde_json::json!(request(self.api(kind, namespace).get(name)).await?))
+    }
+
     async fn patch(&self, kind: &str, namespace: &str, name: &str, patch: Value) -> Result<(), DeskError> {
-        changes::check_target(&*self.resources().await?, kind, namespace, name)?;
+        changes::check_patch(&self.desk, &*self.resources().await?, kind, namespace, name)?;
         let api = self.api(kind, namespace);
         let patched =
             request(api.patch(name, &patch_params().validation_strict(), &Patch::Merge(patch))).await?;

@@ -12,6 +12,7 @@ pub mod deleted_mail;
 pub mod deleted_mailbox;
 mod desk;
 pub mod diagnose;
+pub mod edits;
 mod error;
 pub mod health;
 pub mod history;

@@ -32,7 +32,18 @@ pub trait Platform: Send + Sync {
     /// taken, `Invalid` if validation fails. [`resources`](Self::resources) may show it only a moment later.
     async fn create(&self, manifest: serde_json::Value) -> Result<(), DeskError>;
 
-    /// Applies a JSON merge patch (RFC 7386) to a Mailbox, MailingList or MailRestore.
+    /// An object that [`patch`](Self::patch) accepts, as it is declared at this moment.
+    async fn object(
+        &self,
+        kind: &str,
+        _namespace: &str,
+        _name: &str,
+    ) -> Result<serde_json::Value, DeskError> {
+        Err(DeskError::Failed(format!("this platform cannot read a {kind}")))
+    }
+
+    /// Applies a JSON merge patch (RFC 7386) to a Mailbox, MailingList, MailDomain, MailRestore or the desk itself.
+    /// `Conflict` if it has an outdated `metadata.resourceVersion`.
     async fn patch(
         &self,
         kind: &str,

@@ -137,6 +137,13 @@ impl Batch {
         self.writes.is_empty()
     }
 
+    /// Adds the conditions and writes of another batch.
+    pub(crate) fn append(&mut self, other: Self) {
+        self.conditions.extend(other.conditions);
+        self.writes.extend(other.writes);
+        self.error = self.error.take().or(other.error);
+    }
+
     /// Makes the commit fail.
     pub(crate) fn fail(&mut self, error: DeskError) {
         self.error.get_or_insert(error);

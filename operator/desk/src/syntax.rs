@@ -23,3 +23,21 @@ pub fn is_address(text: &str) -> bool {
     let atom = |atom: &str| !atom.is_empty() && atom.bytes().all(|b| ATOM.contains(&b));
     text.len() <= MAX_ADDRESS && local.len() <= 64 && local.split('.').all(atom) && is_host_name(domain)
 }
+
+/// The distinct addresses or domains in text as users type or paste it, such as `Doe, Jo <JO@example.org>; a@b.test`.
+/// They are in lower case, and not checked.
+pub fn typed_addresses(text: &str) -> Vec<String> {
+    let (mut found, mut seen) = (Vec::new(), std::collections::HashSet::new());
+    for part in text.split(['\n', ';', '>']) {
+        let (words, bracketed) =
+            part.rsplit_once('<').map_or((part, None), |(name, address)| (name, Some(address)));
+        let words = words.split(|c: char| c.is_whitespace() || c == ',');
+        let plain = words
+            .filter(|word| bracketed.is_none() || (word.contains('@') && !word.contains(['"', '\'', '('])));
+        let all = plain
+            .chain(bracketed)
+            .map(|word| word.trim().to_lowercase().trim_start_matches("mailto:").to_owned());
+        found.extend(all.filter(|word| !word.is_empty() && seen.insert(word.clone())));
+    }
+    found
+}

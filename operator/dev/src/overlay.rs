@@ -1,4 +1,4 @@
-//! Changes that the console and the CLI make to Mailboxes and MailingLists. The user's files are never rewritten: the
+//! Changes that the console and the CLI make to resources. The user's files are never rewritten: the
 //! changes are kept in the state directory and laid over the files whenever those are read.
 //!
 //! As with `kubectl apply`, a field that is later edited in a file takes the file's value, and other changes stay. The
@@ -47,6 +47,10 @@ pub(crate) struct Entry {
 impl Overlay {
     pub(crate) fn read(dir: &Path) -> Result<Self, StateError> {
         Ok(state::read_json(&dir.join(FILE))?.unwrap_or_default())
+    }
+
+    fn in_force(&self, uid: &str, base: &Option<Value>) -> Option<Value> {
+        self.entries.get(uid).filter(|entry| entry.base == *base).map_or(base, |entry| &entry.object).clone()
     }
 
     fn save(&self, dir: &Path) -> Result<(), StateError> {
@@ -148,14 +152,38 @@ pub fn create(dir: &Path, manifest: Value) -> Result<u64, DeskError> {
     })
 }
 
+/// An object as it is in force, with a `resourceVersion` for a conditional [`patch`].
+pub(crate) fn get(dir: &Path, kind: &str, namespace: &str, name: &str) -> Result<Value, DeskError> {
+    let (uid, mut resources) = (format!("{kind}/{namespace}/{name}"), resources(dir)?);
+    let mut object = resources
+        .overlay
+        .in_force(&uid, &resources.written.remove(&uid))
+        .ok_or_else(|| not_found(kind, name))?;
+    object["metadata"]["resourceVersion"] = version(&object).into();
+    Ok(object)
+}
+
+fn version(object: &Value) -> String {
+    blake3::hash(object.to_string().as_bytes()).to_string()
+}
+
 /// Applies a JSON merge patch to an object.
 pub fn patch(dir: &Path, kind: &str, namespace: &str, name: &str, patch: &Value) -> Result<u64, DeskError> {
     change(dir, kind, namespace, name, |current| {
         let before = current.ok_or_else(|| not_found(kind, name))?;
-        let mut object = before.clone();
-        merge_patch(&mut object, patch);
+        let (mut object, mut patch) = (before.clone(), patch.clone());
+        let expected = patch
+            .get_mut("metadata")
+            .and_then(|metadata| metadata.as_object_mut()?.remove("resourceVersion"));
+        if expected.is_some_and(|expected| expected != version(&before)) {
+            return Err(DeskError::Conflict(format!("{kind} {name} was changed concurrently")));
+        }
+        merge_patch(&mut object, &patch);
+        let is_rename = object["spec"]["previousAddresses"]
+            .as_array()
+            .is_some_and(|all| all.contains(&before["spec"]["address"]));
         for fixed in ["/kind", "/metadata/name", "/metadata/namespace", "/spec/address", "/spec/clusterRef"] {
-            if object.pointer(fixed) != before.pointer(fixed) {
+            if object.pointer(fixed) != before.pointer(fixed) && !(is_rename && fixed == "/spec/address") {
                 return Err(DeskError::Invalid(format!(
                     "{} cannot be changed",
                     fixed[1..].replace('/', ".")
@@ -192,7 +220,7 @@ fn change(
     edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
 ) -> Result<u64, DeskError> {
     match kind {
-        "Mailbox" | "MailingList" => {}
+        "Mailbox" | "MailingList" | "MailDomain" | "SupportDesk" => {}
         "MailRestore" => {
             let text = "a MailRestore has no effect under quorumail dev; use `quorumail restore`";
             return Err(DeskError::Invalid(text.to_owned()));
@@ -246,14 +274,7 @@ fn edit_loaded(
     edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
 ) -> Result<(), DeskError> {
     let base = written.get(&uid).cloned();
-    let object = edit(
-        overlay
-            .entries
-            .get(&uid)
-            .filter(|entry| entry.base == base)
-            .map_or(&base, |entry| &entry.object)
-            .clone(),
-    )?;
+    let object = edit(overlay.in_force(&uid, &base))?;
     let problems = object.clone().map(Resources::validate).unwrap_or_default();
     if !problems.is_empty() {
         return Err(DeskError::Invalid(problems.join("; ")));

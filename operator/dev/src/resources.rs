@@ -244,12 +244,12 @@ impl Resources {
             ["/spec/standby", "/spec/recovery"].iter().any(|field| value.pointer(field).is_some());
         let taken = match (version.as_str(), kind.as_str()) {
             ("v1", "Secret") => self.take_secret(&origin, value),
-            (version, "MailDomain" | "Mailbox" | "MailingList" | "MailDirectory") if is_ours(version) => {
-                self.take_account(&origin, value)
-            }
-            (version, "MailCluster" | "SupportDesk" | "MailIncident" | "MailMigration")
+            (version, "MailDomain" | "Mailbox" | "MailingList" | "MailDirectory" | "SupportDesk")
                 if is_ours(version) =>
             {
+                self.take_account(&origin, value)
+            }
+            (version, "MailCluster" | "MailIncident" | "MailMigration") if is_ours(version) => {
                 self.take_ours(&origin, value)
             }
             (version, "BackupPolicy") if is_ours(version) => {

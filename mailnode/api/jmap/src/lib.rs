@@ -20,6 +20,7 @@ mod limits;
 mod mailbox;
 mod methods;
 pub mod metrics;
+mod notices;
 pub mod parts;
 mod patch;
 mod push;

@@ -69,6 +69,7 @@ static METHODS: &[Method] = methods! {
     QUOTA "Quota/query" => crate::quota::query,
     QUOTA "Quota/queryChanges" => crate::quota::query_changes,
     WEBMAIL "Contact/suggest" => crate::contacts::suggest,
+    WEBMAIL "Notice/get" => crate::notices::get,
     WEBMAIL "Settings/get" => crate::settings::get,
     WEBMAIL "Settings/set" => crate::settings::set,
 };

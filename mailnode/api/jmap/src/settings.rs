@@ -15,8 +15,8 @@ const MAX_BYTES: usize = 16 << 10;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Get {
-    account_id: String,
+pub(crate) struct Get {
+    pub(crate) account_id: String,
 }
 
 #[derive(Deserialize)]

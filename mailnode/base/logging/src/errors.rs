@@ -1,19 +1,9 @@
 //! Remembers the errors that this process has logged, for readers without access to its log.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Mutex, PoisonError},
-    time::SystemTime,
-};
-
-use tracing::{Event, field::Field};
+use std::time::SystemTime;
 
 /// Characters that are kept of a message.
 const MAX_MESSAGE_CHARS: usize = 200;
-
-/// By event name, which is a file and a line. The program's size bounds their number.
-static ERRORS: Mutex<BTreeMap<&'static str, LoggedError>> = Mutex::new(BTreeMap::new());
 
 /// The errors that one place in the code has logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,18 +18,13 @@ pub struct LoggedError {
 
 /// The errors since the process started.
 pub fn logged_errors() -> Vec<LoggedError> {
-    ERRORS.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
-}
-
-pub(crate) fn remember(event: &Event<'_>) {
-    let mut message = String::new();
-    event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-        if field.name() == "message" {
-            message = format!("{value:?}").chars().take(MAX_MESSAGE_CHARS).collect();
-        }
-    });
-    let name = event.metadata().name();
-    let mut errors = ERRORS.lock().unwrap_or_else(PoisonError::into_inner);
-    let count = errors.get(name).map_or(0, |known| known.count) + 1;
-    errors.insert(name, LoggedError { message, count, last_at: SystemTime::now() });
+    crate::logged_warnings()
+        .into_iter()
+        .filter(|line| line.is_error)
+        .map(|line| LoggedError {
+            message: line.message.chars().take(MAX_MESSAGE_CHARS).collect(),
+            count: line.count,
+            last_at: line.last_at,
+        })
+        .collect()
 }

@@ -2,6 +2,7 @@
 //! somebody who does not read them knows that there is something to read.
 
 mod errors;
+mod warnings;
 
 use std::{io, sync::LazyLock};
 
@@ -13,7 +14,10 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-pub use crate::errors::{LoggedError, logged_errors};
+pub use crate::{
+    errors::{LoggedError, logged_errors},
+    warnings::{LoggedWarning, logged_warnings},
+};
 
 /// Levels that are counted.
 const COUNTED: [(Level, &str); 2] = [(Level::WARN, "warn"), (Level::ERROR, "error")];
@@ -103,9 +107,7 @@ impl<S: Subscriber> Layer<S> for Count {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         if let Some((_, name)) = COUNTED.iter().find(|(level, _)| level == event.metadata().level()) {
             RECORDS.with_label_values(&[name]).inc();
-        }
-        if *event.metadata().level() == Level::ERROR {
-            errors::remember(event);
+            warnings::remember(event);
         }
     }
 }

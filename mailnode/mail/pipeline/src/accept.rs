@@ -161,7 +161,10 @@ impl Pipeline {
             request;
         let directory = self.groups.directory();
         self.replace_recipients(&directory, &mut envelope.recipients);
-        if let Some(reason) = self.exceeded_sending_limit(envelope).await {
+        // A desk's notices to its staff or to all users must not use up the limit that its replies need.
+        let is_notice = matches!(handling, Handling::Once(_))
+            && envelope.recipients.iter().all(|to| directory.owner(to).is_some());
+        if !is_notice && let Some(reason) = self.exceeded_sending_limit(envelope).await {
             return self.enqueue(&request, &directory, &results, Some(reason)).await;
         }
         let (checks, is_delayed) = ((results.as_str(), dmarc_failed), handling.due().is_some());

@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use axum::Form;
-use quorumail_crds::{
-    Size,
-    mailinglist::{ListRole, Posting, Subscription},
-};
+use quorumail_crds::mailinglist::{ListRole, Posting, Subscription};
 use quorumail_desk::{
     Desk, DeskError,
     approvals::{self, Draft, InForce, MAX_COMMENT, Rights, State, Topic, posting_label, subscription_label},
     deleted_mailbox::new_holder,
     diagnose::normalize,
+    edits::{Editor, Typed, joiner, quota},
+    syntax::typed_addresses,
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -46,6 +45,10 @@ pub(super) struct Fields {
     aliases: String,
     send_as: String,
     forward_to: String,
+    lists: String,
+    shared: String,
+    /// The [`summary`](Self::summary) of the rights that the form was opened with.
+    seen: String,
 }
 
 /// What every form shows.
@@ -97,8 +100,7 @@ fn choice<T: DeserializeOwned + Default>(name: &str) -> Result<T, DeskError> {
 
 /// Addresses that are separated by line breaks, blanks, commas or semicolons.
 fn addresses(text: &str) -> BTreeSet<String> {
-    let words = text.split(|c: char| c.is_whitespace() || ",;".contains(c));
-    words.filter(|word| !word.is_empty()).map(normalize).collect()
+    typed_addresses(text).iter().map(|address| normalize(address)).collect()
 }
 
 fn lines(addresses: &BTreeSet<String>) -> String {
@@ -181,6 +183,22 @@ impl Fields {
         Ok(Draft::Rights(address, rights))
     }
 
+    fn summary(&self) -> String {
+        if !self.posting.is_empty() {
+            return format!("who may post: {}", self.posting);
+        }
+        let flags = [("send", &self.send), ("receive", &self.receive), ("log in", &self.login)];
+        let flags =
+            flags.map(|(right, flag)| format!("may {}{right}", if flag.is_some() { "" } else { "not " }));
+        let lists =
+            [("aliases", &self.aliases), ("sends as", &self.send_as), ("forwards to", &self.forward_to)];
+        let lists = lists
+            .into_iter()
+            .filter(|(_, text)| !text.is_empty())
+            .map(|(name, text)| format!("{name} {}", text.replace('\n', ", ")));
+        flags.into_iter().chain(lists).collect::<Vec<_>>().join("; ")
+    }
+
     fn of(address: String, in_force: &InForce) -> Self {
         let ticked = |allowed: bool| allowed.then(String::new);
         match in_force {
@@ -196,16 +214,6 @@ impl Fields {
                 ..Self::default()
             },
         }
-    }
-}
-
-/// A size as people write it: `5 GB`, `500MiB` and `2Gi` are all accepted.
-fn quota(text: &str) -> Result<String, DeskError> {
-    let compact: String = text.split_whitespace().collect::<String>().to_uppercase();
-    let size = compact.trim_end_matches('B').replace('I', "i");
-    match size.parse::<Size>() {
-        Ok(_) if size.ends_with(['M', 'G', 'T', 'i']) => Ok(size),
-        _ => Err(DeskError::Invalid(format!("{text:?} is not a quota; write it as 500 MB or 5 GB"))),
     }
 }
 
@@ -258,10 +266,16 @@ async fn submit<T: Template>(
     draft: fn(&Fields) -> Result<Draft, DeskError>,
     form: fn(&Staff, Fields, Option<String>) -> T,
 ) -> PageResult {
-    let result = match draft(&fields) {
-        Ok(draft) => approvals::submit(&staff.desk, &staff.address, draft, &fields.reason).await,
-        Err(error) => Err(error),
-    };
+    let memberships = Typed::from([
+        ("lists".to_owned(), fields.lists.clone()),
+        ("shared".to_owned(), fields.shared.clone()),
+    ]);
+    let result = async {
+        Editor::new(&staff.desk, &staff.address, String::new()).typed_targets(&memberships).await?;
+        let request = approvals::submit(&staff.desk, &staff.address, draft(&fields)?, &fields.reason).await?;
+        joiner::schedule(&staff.desk, &request, &memberships).await.map(|()| request)
+    }
+    .await;
     match result {
         Ok(request) => {
             let done = if request.state == State::Pending {
@@ -302,13 +316,26 @@ pub(super) async fn permissions(staff: Staff) -> PageResult {
         return render(ask(address, None));
     }
     match approvals::in_force(&staff.desk, &address).await {
-        Ok(in_force) => render(new_permissions(&staff, Fields::of(address, &in_force), None)),
+        Ok(in_force) => {
+            let fields = Fields::of(address, &in_force);
+            render(new_permissions(&staff, Fields { seen: fields.summary(), ..fields }, None))
+        }
         Err(DeskError::NotFound(error)) => refused(ask(address, Some(error))),
         Err(error) => Err(error.into()),
     }
 }
 
 pub(super) async fn submit_permissions(staff: Staff, Form(fields): Form<Fields>) -> PageResult {
+    if !fields.seen.is_empty()
+        && let Ok(now) = approvals::in_force(&staff.desk, &normalize(&fields.address)).await
+    {
+        let seen = Fields::of(String::new(), &now).summary();
+        if seen != fields.seen {
+            let error =
+                format!("This has just been changed to: {seen}. Send the form again to replace that.");
+            return refused(new_permissions(&staff, Fields { seen, ..fields }, Some(error)));
+        }
+    }
     submit(&staff, fields, Fields::permissions, new_permissions).await
 }
 

@@ -27,6 +27,8 @@ struct DetailPage {
     unsaved: String,
     verification: Option<Verification>,
     has_confirmed: bool,
+    /// Whether all users get its notices by mail.
+    is_mailed: bool,
     now: Timestamp,
 }
 
@@ -41,9 +43,22 @@ impl DetailPage {
             Phase::Verify => Some(incidents::verify(&staff.desk, &incident, VERIFY_TIMEOUT).await),
             _ => None,
         };
+        let is_mailed = crate::operations::extra(incidents::users::is_mailed(&staff.desk, &incident.name))
+            .await
+            == Some(true);
         let has_confirmed = incident.status.confirmations.iter().any(|one| one.by == staff.address);
         let page = staff.page.titled(&incident.spec.title);
-        Self { page, incident, form, error, unsaved, verification, has_confirmed, now: Timestamp::now() }
+        Self {
+            page,
+            incident,
+            form,
+            error,
+            unsaved,
+            verification,
+            has_confirmed,
+            is_mailed,
+            now: Timestamp::now(),
+        }
     }
 
     /// The label of each step, whether it is done, and whether it is due.
@@ -137,4 +152,12 @@ pub(super) async fn act(staff: Staff, Path(name): Path<String>, Form(form): Form
         Err(error @ DeskError::NotFound(_)) => Err(error.into()),
         Err(error) => refused(DetailPage::new(&staff, incident, form, Some(error.to_string())).await),
     }
+}
+
+pub(super) async fn mail_all(staff: Staff, Path(name): Path<String>) -> PageResult {
+    incidents::users::mail_all(&staff.desk, &staff.address, &name).await?;
+    Ok(staff.page.redirect(
+        format!("/incidents/{name}"),
+        "All users are mailed as soon as the mail service accepts it.",
+    ))
 }

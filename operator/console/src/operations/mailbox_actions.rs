@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_core::standby::accounts_paused;
 use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, SupportDesk, VERSION};
-use quorumail_desk::{audit, deleted_mailbox};
+use quorumail_desk::{audit, deleted_mailbox, edits::leaver::ARCHIVE_ANNOTATION};
 use serde_json::{Value, json};
 
 use super::{
@@ -141,10 +141,18 @@ async fn set_suspended(staff: Staff, mailbox: &Mailbox, path: &str, suspended: b
         return show_for_git(staff.page, &instruction, object, path);
     }
     audit::log_or_defer(desk, entry(&staff, &format!("mailbox.{verb}"), address)).await;
-    let (namespace, patch) =
+    let (namespace, mut patch) =
         (mailbox.namespace().unwrap_or_default(), json!({ "spec": { "suspended": suspended } }));
+    let mut text = format!("{address} is {done}. This takes effect within moments.");
+    // Otherwise, a later suspension would archive the mailbox at once.
+    if suspended != mailbox.spec.suspended && mailbox.annotations().contains_key(ARCHIVE_ANNOTATION) {
+        patch["metadata"]["annotations"][ARCHIVE_ANNOTATION] = Value::Null;
+    }
+    if !suspended && (mailbox.spec.auto_reply.is_some() || !mailbox.spec.permissions.receive) {
+        text += " Check its out-of-office reply, rights and shares.";
+    }
     desk.platform.patch("Mailbox", &namespace, &mailbox.name_any(), patch).await?;
-    Ok(staff.page.redirect(path, format!("{address} is {done}. This takes effect within moments.")))
+    Ok(staff.page.redirect(path, text))
 }
 
 /// Enough of a Mailbox to find it in a repository.

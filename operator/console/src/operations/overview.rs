@@ -68,7 +68,7 @@ struct NodeRow {
 pub(super) async fn show(staff: Staff) -> PageResult {
     let (desk, page, now) = (&staff.desk, staff.page.titled("Overview"), Timestamp::now());
     let cluster = async {
-        let status = extra(desk.admin.cluster_status_soon()).await;
+        let status = quorumail_desk::diagnose::status(&desk.admin).await.ok();
         let has_quorum = status.as_ref().is_some_and(history::has_quorum);
         (work_tiles(desk, has_quorum, now).await, status, has_quorum)
     };

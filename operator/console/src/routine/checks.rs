@@ -7,6 +7,7 @@ use quorumail_desk::{
     DeskError,
     routine::{
         checks::{self, Check, MAX_NOTES, Schedule},
+        log::{self, Line},
         observations::{self, Item, State},
     },
 };
@@ -114,4 +115,22 @@ pub(super) async fn show(staff: Staff, Path(number): Path<String>) -> PageResult
     let number = number.parse().map_err(|_| PageError::not_found("There is no such weekly check."))?;
     let check = checks::get(&staff.desk, number).await?;
     render(CheckPage { page: staff.page.titled(format!("Weekly check {number}")), check })
+}
+
+#[derive(Template)]
+#[template(path = "routine/log.html")]
+struct LogPage {
+    page: Page,
+    since: Option<Timestamp>,
+    lines: Vec<Line>,
+    gaps: Vec<String>,
+    pager: Pager,
+}
+
+pub(super) async fn node_log(staff: Staff) -> PageResult {
+    let schedule = crate::operations::extra(checks::schedule(&staff.desk, Timestamp::now())).await;
+    let since = schedule.map(|schedule| schedule.since).filter(|_| staff.page.query("all").is_none());
+    let log = log::read(&staff.desk, since.unwrap_or_default()).await;
+    let (lines, pager) = Pager::slice(&staff.page, log.lines, PER_PAGE);
+    render(LogPage { page: staff.page.titled("Warnings of all nodes"), since, lines, gaps: log.gaps, pager })
 }

@@ -12,6 +12,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/checks/", viewer, checks::current),
         Route::post("/checks/", Access::Staff(Role::Agent), checks::sign_off),
+        Route::get("/checks/log", Access::ClusterStaff(Role::Viewer), checks::node_log),
         Route::get("/checks/history", viewer, checks::history),
         Route::get("/checks/{number}", viewer, checks::show),
         Route::get("/reports/", viewer, reports::list),

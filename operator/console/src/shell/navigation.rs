@@ -22,6 +22,9 @@ const STAFF: &[Entries] = &[
         "Accounts",
         &[
             ("Mailboxes", "/mailboxes/"),
+            ("Joiner", "/approvals/new/mailbox"),
+            ("Mover", "/mover/"),
+            ("Leaver", "/leaver/"),
             ("Domains", "/domains/"),
             ("Lists", "/lists/"),
             ("Unused mailboxes", "/unused/"),
@@ -61,7 +64,12 @@ pub(super) fn menu(rules: &[Rule], page: &Page) -> Vec<Section> {
             }
         })
     };
-    let is_current =
-        |path: &str| if path == "/" { page.path() == "/" } else { page.path().starts_with(path) };
+    let is_current = |path: &str| {
+        if path == "/" || page.path() == "/approvals/new/mailbox" {
+            page.path() == path
+        } else {
+            page.path().starts_with(path)
+        }
+    };
     sections(if page.user.is_some() { STAFF } else { PUBLIC }, may_open, is_current)
 }

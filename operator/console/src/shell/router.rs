@@ -55,7 +55,7 @@ pub(super) fn build(routes: Vec<Route>, desks: Arc<dyn Desks>, settings: Setting
         audited_refusals: Throttle::new(20, Duration::from_secs(300)),
         forms: Throttle::new(30, Duration::from_secs(10)),
     });
-    let mut router = Router::new();
+    let mut router = Router::new().route("/healthz", axum::routing::get(async || "ok\n"));
     for Route { rule, handler } in routes {
         let path = rule.path;
         let guard = middleware::from_fn_with_state((Arc::clone(&console), rule), guard);

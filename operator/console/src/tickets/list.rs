@@ -4,7 +4,7 @@ use askama::Template;
 use jiff::Timestamp;
 use quorumail_desk::tickets::{
     self, Counts, Filter, MAX_OVERDUE, Priority, Ticket,
-    intake::{self, IgnoredMail},
+    intake::{self, IgnoredEntry},
 };
 
 use super::{Tones, form::Fields};
@@ -49,10 +49,13 @@ pub(super) async fn tickets(staff: Staff) -> PageResult {
         search: search.unwrap_or_default(),
     };
     let after = staff.page.query("after");
-    let (listing, counts) = futures::try_join!(
-        tickets::list(&staff.desk, &filter, after.as_deref(), PER_PAGE),
-        tickets::counts(&staff.desk, Timestamp::now())
-    )?;
+    let listing = async {
+        match staff.page.is_agent() && staff.page.query("text").is_some() {
+            true => tickets::search_text(&staff.desk, &filter, after.as_deref(), PER_PAGE).await,
+            false => tickets::list(&staff.desk, &filter, after.as_deref(), PER_PAGE).await,
+        }
+    };
+    let (listing, counts) = futures::try_join!(listing, tickets::counts(&staff.desk, Timestamp::now()))?;
     render(ListPage {
         page: staff.page.titled("Tickets"),
         staff: &staff,
@@ -78,10 +81,15 @@ pub(super) async fn tickets(staff: Staff) -> PageResult {
 struct IgnoredPage<'a> {
     page: Page,
     address: &'a str,
-    messages: Vec<IgnoredMail>,
+    messages: Vec<IgnoredEntry>,
 }
 
 pub(super) async fn ignored(staff: Staff) -> PageResult {
-    let messages = intake::ignored(&staff.desk).await?;
+    let messages = intake::ignored_entries(&staff.desk).await?;
     render(IgnoredPage { page: staff.page.titled("Ignored mail"), address: staff.desk.address(), messages })
+}
+
+pub(super) async fn open_ignored(staff: Staff, form: Fields) -> PageResult {
+    let ticket = intake::open_ignored(&staff.desk, &staff.address, form.get("id")).await?;
+    Ok(staff.page.redirect(format!("/desk/{}", ticket.number), "This is the ticket of that message."))
 }

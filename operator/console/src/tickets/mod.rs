@@ -4,6 +4,7 @@ mod form;
 mod list;
 mod new;
 mod public;
+mod replies;
 mod ticket;
 mod work;
 
@@ -18,6 +19,9 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/desk/", viewer, list::tickets),
         Route::get("/desk/ignored", viewer, list::ignored),
+        Route::post("/desk/ignored", agent, list::open_ignored),
+        Route::get("/desk/replies", agent, replies::show),
+        Route::post("/desk/replies", agent, replies::save),
         Route::get("/desk/new", agent, new::form),
         Route::post("/desk/new", agent, new::submit),
         Route::get("/desk/{number}", viewer, ticket::show),
@@ -29,6 +33,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/desk/{number}/close", agent, work::close),
         Route::post("/desk/{number}/reopen", agent, work::reopen),
         Route::post("/desk/{number}/change", agent, work::change),
+        Route::post("/desk/{number}/merge", agent, work::merge),
+        Route::post("/desk/{number}/participants", agent, work::participants),
         Route::get("/request/", Access::Public, public::request_form),
         Route::post("/request/", Access::Public, public::request),
         Route::get("/request/sent", Access::Public, public::request_sent),

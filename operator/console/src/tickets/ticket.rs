@@ -5,7 +5,11 @@ use axum::extract::Path;
 use jiff::Timestamp;
 use quorumail_desk::{
     DeskError,
-    tickets::{self, Event, EventKind, Field, MAX_FILE_BYTES, Priority, State, Ticket},
+    edits::{Kind, Target},
+    records::Versioned,
+    tickets::{
+        self, Event, EventKind, Field, MAX_FILE_BYTES, Parties, Priority, State, Ticket, saved_replies,
+    },
 };
 
 use super::{Tones, form::Fields};
@@ -22,6 +26,10 @@ pub(super) struct TicketPage<'a> {
     tones: Tones,
     ticket: Ticket,
     events: Vec<Event>,
+    parties: Parties,
+    /// The requester's mailbox, if the desk manages it.
+    mailbox: Option<String>,
+    replies: Vec<(String, Versioned<String>)>,
     /// The name of the refused form, or empty.
     refused: &'static str,
     /// What was typed into it.
@@ -31,7 +39,14 @@ pub(super) struct TicketPage<'a> {
 impl<'a> TicketPage<'a> {
     /// With the history up to the entry `until`, or else the latest.
     pub(super) async fn load(staff: &'a Staff, number: u64, until: Option<u32>) -> Result<Self, DeskError> {
-        let ticket = tickets::get(&staff.desk, number).await?;
+        let desk = &staff.desk;
+        let (ticket, parties, replies) = futures::try_join!(
+            tickets::get(desk, number),
+            tickets::parties(desk, number),
+            saved_replies::list(desk)
+        )?;
+        let mailbox =
+            Target::find(desk, Kind::Mailbox, &ticket.requester).await.ok().map(|found| found.address);
         let last = until.unwrap_or(ticket.events).min(ticket.events);
         let mut events = tickets::history(&staff.desk, number, last, PER_PAGE).await?;
         if !staff.page.is_agent() {
@@ -46,6 +61,9 @@ impl<'a> TicketPage<'a> {
             tones: Tones::of(&ticket),
             ticket,
             events,
+            parties,
+            mailbox,
+            replies,
             refused: "",
             form: Fields::default(),
         })
@@ -58,6 +76,15 @@ impl<'a> TicketPage<'a> {
     /// What was typed into a field of this form.
     fn typed(&self, form: &str, field: &str) -> &str {
         if self.refused == form { self.form.get(field) } else { "" }
+    }
+
+    /// The text in the reply form: the saved reply that was chosen, or what was typed.
+    fn draft(&self) -> String {
+        let chosen = self.page.query("reply");
+        match self.replies.iter().find(|(title, _)| Some(title) == chosen.as_ref()) {
+            Some((_, text)) => text.value.replace("{name}", self.ticket.display_name()),
+            None => self.typed("reply", "text").to_owned(),
+        }
     }
 
     /// The value to show for a field of the ticket: the agent's refused change, or else the current one.

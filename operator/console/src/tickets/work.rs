@@ -62,6 +62,24 @@ pub(super) async fn change(staff: Staff, Path(number): Path<String>, form: Field
     submit(&staff, &number, "change", form, &[action], "Changes saved.").await
 }
 
+pub(super) async fn participants(staff: Staff, Path(number): Path<String>, form: Fields) -> PageResult {
+    let number = parse(&number)?;
+    let result =
+        tickets::set_participants(&staff.desk, &staff.address, number, form.get("was"), form.get("text"))
+            .await;
+    conclude(&staff, number, "participants", form, result, "Participants saved.").await
+}
+
+pub(super) async fn merge(staff: Staff, Path(number): Path<String>, form: Fields) -> PageResult {
+    let number = parse(&number)?;
+    let merged = match form.get("into").trim().trim_start_matches('#').parse() {
+        Ok(into) => tickets::merge(&staff.desk, &staff.address, number, into).await.map(|()| into),
+        Err(_) => Err(DeskError::Invalid("Enter the number of the other ticket.".to_owned())),
+    };
+    conclude(&staff, *merged.as_ref().unwrap_or(&number), "merge", form, merged.map(drop), "Tickets merged.")
+        .await
+}
+
 /// Applies the actions of the form `name`, or shows it again.
 async fn submit(
     staff: &Staff,
@@ -75,7 +93,19 @@ async fn submit(
     if !form.files.is_empty() {
         form.values.insert("had_files".to_owned(), "on".to_owned());
     }
-    let Err(error) = apply(staff, number, &mut form, actions).await else {
+    let result = apply(staff, number, &mut form, actions).await;
+    conclude(staff, number, name, form, result, done).await
+}
+
+async fn conclude(
+    staff: &Staff,
+    number: u64,
+    name: &'static str,
+    form: Fields,
+    result: Result<(), DeskError>,
+    done: &str,
+) -> PageResult {
+    let Err(error) = result else {
         return Ok(staff.page.redirect(format!("/desk/{number}"), done));
     };
     if matches!(error, DeskError::Invalid(_))

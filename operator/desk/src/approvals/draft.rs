@@ -3,8 +3,13 @@
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_client::ownership::domain_of;
-use quorumail_core::accounts::change::Proposal;
-use quorumail_crds::{MAX_LIST_LOCAL, MailDomain, MailboxSpec, MailingListSpec, mailinglist::Posting};
+use quorumail_core::accounts::{change::Proposal, shares::Grant};
+use quorumail_crds::{
+    MAX_LIST_LOCAL, MailDomain, MailboxSpec, MailingListSpec,
+    maildirectory::OWNER_LABEL,
+    mailinglist::Posting,
+    sharing::{Share, ShareRole},
+};
 use quorumail_proto::admin::address_state::Kind;
 use serde_json::{Value, json};
 
@@ -59,12 +64,52 @@ pub async fn in_force(desk: &Desk, address: &str) -> Result<InForce, DeskError> 
 
 /// Files a request. If it needs no approval of this desk, it is carried out at once.
 pub async fn submit(desk: &Desk, actor: &str, draft: Draft, reason: &str) -> Result<Request, DeskError> {
-    let reason = check_comment(reason)?;
     let resources = desk.platform.resources().await?;
     let (proposal, manifest) = propose(desk, &resources, draft).await?;
+    file(desk, actor, &resources, proposal, manifest, reason).await
+}
+
+/// Files a request for a share. `None` if it needs no approval of this desk, so that the caller can write it.
+pub(crate) async fn submit_share(
+    desk: &Desk,
+    actor: &str,
+    address: &str,
+    share: &Share,
+    reason: &str,
+) -> Result<Option<Request>, DeskError> {
+    if desk.spec().approvers.permissions.is_empty() {
+        return Ok(None);
+    }
+    let InForce::Mailbox(before) = in_force(desk, address).await? else { return Ok(None) };
+    let grant = Grant {
+        grantee: share.address.clone().unwrap_or_default(),
+        folder: share.folder.clone().unwrap_or_default(),
+        rights: share.role.map(ShareRole::rights).unwrap_or_default().to_owned(),
+        send_as: share.send_as,
+        selected: false,
+    };
+    let mut after = before.clone();
+    after.shares.retain(|old| old.selected || (&old.grantee, &old.folder) != (&grant.grantee, &grant.folder));
+    after.shares.insert(grant);
+    let Some(change) = Change::rights(&before, &after) else { return Ok(None) };
+    let resources = desk.platform.resources().await?;
+    let namespace = resources.mailbox(address).and_then(|one| one.namespace()).unwrap_or_default();
+    let proposal = Proposal { tenant: tenant(&resources, &namespace), address: address.to_owned(), change };
+    file(desk, actor, &resources, proposal, None, reason).await.map(Some)
+}
+
+async fn file(
+    desk: &Desk,
+    actor: &str,
+    resources: &Resources,
+    proposal: Proposal,
+    manifest: Option<Value>,
+    reason: &str,
+) -> Result<Request, DeskError> {
+    let reason = check_comment(reason)?;
     let is_gated = !matches!(&proposal.change, Change::Rights { before, after } if Change::rights(before, after).is_none());
     let needs_approval = is_gated && !proposal.change.topic().approvers(&desk.spec().approvers).is_empty();
-    protection::check(desk, actor, &resources, &proposal, needs_approval).await?;
+    protection::check(desk, actor, resources, &proposal, needs_approval).await?;
     let now = Timestamp::now();
     let request =
         Request { manifest, open: needs_approval, ..Request::new(proposal, Origin::Console, now, 0) };
@@ -161,6 +206,12 @@ async fn propose(
             if before == after {
                 return invalid(format!("{address} already has these rights"));
             }
+            let directory = resources.mailbox(&address).and_then(|one| one.labels().get(OWNER_LABEL));
+            if let Some(directory) = directory.filter(|_| before.aliases != after.aliases) {
+                return invalid(format!(
+                    "Aliases: they come from the directory {directory}; change the addresses of {address} there"
+                ));
+            }
             check_rights(desk, resources, &address, &after, Some(&before)).await?;
             (address, Change::rights(&before, &after).unwrap_or(Change::Rights { before, after }), None)
         }
@@ -206,7 +257,7 @@ fn domain<'a>(resources: &'a Resources, address: &str) -> Option<&'a MailDomain>
 }
 
 /// A resource name that shows the address and is the same for no other.
-fn free_name(resources: &Resources, namespace: &str, address: &str) -> String {
+pub(crate) fn free_name(resources: &Resources, namespace: &str, address: &str) -> String {
     let words = address.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut name: String = words.collect::<Vec<_>>().join("-").chars().take(200).collect();
     name.truncate(name.trim_end_matches('-').len());
@@ -256,7 +307,7 @@ fn check_list(spec: &MailingListSpec) -> Result<(), DeskError> {
 }
 
 /// Refuses an address that is taken, or in no domain of the desk. `owner` is the mailbox that wants it as an alias.
-async fn check_free(
+pub(crate) async fn check_free(
     desk: &Desk,
     resources: &Resources,
     address: &str,

@@ -2,8 +2,11 @@
 
 use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt as _};
-use quorumail_core::accounts::change::Progress;
-use quorumail_crds::mailbox::Forwarding;
+use quorumail_core::accounts::{change::Progress, shares::Grant};
+use quorumail_crds::{
+    mailbox::Forwarding,
+    sharing::{Share, ShareRole},
+};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -15,7 +18,9 @@ use super::{
     store::{self, Stored},
 };
 use crate::{
-    Desk, DeskError, manifest,
+    Desk, DeskError,
+    edits::{Kind, Target, put_entry},
+    manifest,
     platform::Resources,
     records::{Batch, Scan},
 };
@@ -90,6 +95,19 @@ async fn write(desk: &Desk, request: &Request) -> Result<(), DeskError> {
             Some(_) => Err(DeskError::Invalid(format!("another resource has the address {address} by now"))),
         };
     }
+    if let Change::Rights { after, .. } = change
+        && !after.shares.is_empty()
+    {
+        let target = Target::find(desk, Kind::Mailbox, address).await?;
+        let add = |object: &mut Value| {
+            after
+                .shares
+                .iter()
+                .for_each(|grant| put_entry(&mut object["spec"]["shares"], json!(share(grant))));
+            Ok(())
+        };
+        return target.update(desk, add).await;
+    }
     let edited = edited(&resources, request)?;
     let spec = &edited["spec"];
     // In a merge patch, null removes a field that the edited resource omits.
@@ -117,6 +135,10 @@ fn edited(resources: &Resources, request: &Request) -> Result<Value, DeskError> 
                 (after.send, after.receive, after.login);
             permissions.send_as = after.send_as.iter().cloned().collect();
             spec.aliases = after.aliases.iter().cloned().collect();
+            for new in after.shares.iter().map(share) {
+                spec.shares.retain(|old| (&old.address, &old.folder) != (&new.address, &new.folder));
+                spec.shares.push(new);
+            }
             let keep_copy = spec.forwarding.is_none_or(|forwarding| forwarding.keep_copy);
             let to: Vec<_> = after.forward_to.iter().cloned().collect();
             spec.forwarding = (!to.is_empty()).then_some(Forwarding { to, keep_copy });
@@ -130,6 +152,16 @@ fn edited(resources: &Resources, request: &Request) -> Result<Value, DeskError> 
         Change::NewMailbox { .. } | Change::NewList { .. } => request.manifest.clone(),
     };
     edited.ok_or_else(|| DeskError::NotFound(format!("the resource of {address} no longer exists")))
+}
+
+fn share(grant: &Grant) -> Share {
+    Share {
+        address: Some(grant.grantee.clone()),
+        folder: Some(grant.folder.clone()).filter(|folder| !folder.is_empty()),
+        role: ShareRole::with_rights(&grant.rights),
+        send_as: grant.send_as,
+        ..Share::default()
+    }
 }
 
 fn with_spec<K: Resource<DynamicType = ()>>(object: &K, spec: &impl Serialize) -> Value {

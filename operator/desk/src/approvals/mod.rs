@@ -19,6 +19,7 @@ mod store;
 use jiff::{SignedDuration, Timestamp};
 pub use quorumail_core::accounts::change::{Change, InForce, Rights, Topic};
 
+pub(crate) use self::draft::{check_free, free_name, submit_share};
 use self::store::Stored;
 pub use self::{
     describe::{Detail, posting_label, subscription_label},

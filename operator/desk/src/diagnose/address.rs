@@ -322,9 +322,11 @@ fn of_quota(facts: &AddressFacts, mailbox: &admin::Mailbox, usage: &admin::Usage
     let free = mailbox.quota_bytes.saturating_sub(usage.bytes);
     // RFC 3463 3.3: X.2.2 is "mailbox full".
     let was_refused = facts.incoming.iter().any(|event| event.detail.contains(".2.2 "));
+    // Below this, the refused message was too large, or the quota has been raised since.
+    let is_mostly_used = mailbox.quota_bytes > 0 && free < mailbox.quota_bytes / 3;
     let (is_full, used) = if mailbox.quota_messages > 0 && usage.messages >= mailbox.quota_messages {
         (true, count)
-    } else if is_near(usage.bytes, mailbox.quota_bytes) {
+    } else if is_near(usage.bytes, mailbox.quota_bytes) || (was_refused && is_mostly_used) {
         (was_refused || free <= ORDINARY_MESSAGE.min(mailbox.quota_bytes / 100), bytes)
     } else if is_near(usage.messages, mailbox.quota_messages) {
         (false, count)
@@ -336,7 +338,7 @@ fn of_quota(facts: &AddressFacts, mailbox: &admin::Mailbox, usage: &admin::Usage
     Some(match is_full {
         true => fault(
             Cause::OverQuota,
-            format!("{owner} is over quota ({used}) and receives no new mail"),
+            format!("{owner} is over quota ({used}): it is full, and refuses new mail"),
             advice,
         ),
         false => Finding::warning(Cause::OverQuota, format!("{owner} is near its quota ({used})"), advice),

@@ -298,7 +298,7 @@ async fn gather(
 
 /// A node that is merely slow must not be reported as down, so a status with a silent node is asked for again with
 /// more patience.
-async fn status(admin: &AdminClient) -> Result<ClusterStatus, String> {
+pub async fn status(admin: &AdminClient) -> Result<ClusterStatus, String> {
     let quick = match tokio::time::timeout(STATUS_TIMEOUT, admin.cluster_status_soon()).await {
         Ok(answer) => answer.map_err(|error| error.to_string())?,
         Err(_) => return Err(format!("no answer within {} s", STATUS_TIMEOUT.as_secs())),

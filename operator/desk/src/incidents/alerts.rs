@@ -147,8 +147,13 @@ pub(super) fn destination<'a>(incidents: &'a [Incident], group: &str) -> Option<
 
 async fn add(desk: &Desk, name: &str, alerts: &[Alert], now: Timestamp) -> Result<(), DeskError> {
     let change = |incident: &mut Incident| {
+        let fires = |incident: &Incident| incident.status.alerts.iter().any(|alert| alert.firing);
+        let had_ended = !incident.status.alerts.is_empty() && !fires(incident);
         for alert in alerts {
             merge(incident, alert, now);
+        }
+        if had_ended && fires(incident) && incident.spec.source == Source::Alertmanager {
+            super::steps::relapse(incident, desk.spec(), now);
         }
         Ok(())
     };

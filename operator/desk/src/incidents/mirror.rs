@@ -105,7 +105,8 @@ async fn restore(desk: &Desk, name: &str) -> Result<(), DeskError> {
 async fn forget(desk: &Desk, name: &str) -> Result<(), DeskError> {
     let mut batch = Batch::new();
     batch.delete(format!("{COPY}{name}")).delete(format!("{DIGEST}{name}"));
-    for (marker, _) in desk.records().scan::<bool>(Scan::prefix(marker_prefix(name))).await? {
+    for (marker, _) in desk.records().scan::<serde::de::IgnoredAny>(Scan::prefix(marker_prefix(name))).await?
+    {
         batch.delete(marker);
     }
     desk.records().commit(batch).await

@@ -14,8 +14,10 @@ pub(crate) mod notices;
 pub mod public;
 mod steps;
 mod suggestions;
+mod teams;
 #[cfg(test)]
 mod tests;
+pub mod users;
 mod verification;
 mod webhook;
 

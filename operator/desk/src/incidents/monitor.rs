@@ -17,7 +17,7 @@ use super::{
     checks::{Fault, Round},
     create_once, desk_name, digest,
     incident::{labels, shorten, time},
-    list, update,
+    list, steps, update,
 };
 use crate::{
     Desk, DeskError,
@@ -27,6 +27,8 @@ use crate::{
 
 /// Between rounds while everything works. After a failure, every tick has a round.
 const HEALTHY_INTERVAL: SignedDuration = SignedDuration::from_secs(9);
+/// Seconds between two writes of the history while something fails.
+const OUTAGE_SAVE_INTERVAL: i64 = 10;
 /// Time limit of a round.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Consecutive failed rounds after which a component is down.
@@ -86,8 +88,8 @@ impl Monitor {
             if has_problems || !self.history.down.is_empty() { list(desk).await? } else { Vec::new() };
         let outage = self.observe(&round, &incidents, now);
         let reported = self.report(desk, &round, &incidents, &outage, now).await;
-        let is_due =
-            self.saved.is_none_or(|saved| now.duration_since(saved).as_secs().abs() >= SAVE_INTERVAL);
+        let interval = if self.failing.is_empty() { SAVE_INTERVAL } else { OUTAGE_SAVE_INTERVAL };
+        let is_due = self.saved.is_none_or(|saved| now.duration_since(saved).as_secs().abs() >= interval);
         if is_due && self.history.has_started() {
             self.version = self.history.save(desk, self.version.clone()).await?;
             self.saved = Some(now);
@@ -160,8 +162,9 @@ impl Monitor {
         match self.history.outage.clone() {
             None if !outage.is_empty() => {
                 let problems = round.problems(&self.history.reached).join("\n");
-                let ongoing =
-                    incidents.iter().find(|one| one.spec.source == Source::Probes && one.is_ongoing());
+                let ongoing = incidents.iter().find(|one| {
+                    one.spec.source == Source::Probes && one.is_ongoing() && steps::can_announce(one)
+                });
                 self.history.outage = Some(match ongoing {
                     Some(incident) => relapse(desk, &incident.name, &problems, now).await?,
                     None => self.open(desk, outage, &problems, now).await?,
@@ -215,7 +218,7 @@ impl Monitor {
 async fn relapse(desk: &Desk, name: &str, problems: &str, now: Timestamp) -> Result<String, DeskError> {
     let change = |incident: &mut Incident| {
         if incident.is_ongoing() && incident.status.recovered.take().is_some() {
-            incident.status.confirmations.clear();
+            steps::relapse(incident, desk.spec(), now);
             incident.note(&format!("The probes fail again.\n{problems}"), now);
         }
         Ok(())

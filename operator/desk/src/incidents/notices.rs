@@ -83,7 +83,7 @@ async fn call(desk: &Desk, name: String, place: Place, now: Timestamp) -> Result
     })
     .await?;
     let Some(webhook) = claimed else { return Ok(()) };
-    let result = post(desk, &webhook, payload(desk, &incident, place.0)).await;
+    let result = post(desk, &webhook, &incident, place.0).await;
     if let Err(Failure::Temporary(error) | Failure::Permanent(error)) = &result {
         tracing::warn!(incident = name, webhook, error, "failed to deliver a notice to a webhook");
     }
@@ -107,11 +107,14 @@ pub(super) fn conclude(delivery: &mut Delivery, result: &Result<(), Failure>) {
     (delivery.state, delivery.error) = (state, error.map(|error| one_line(error, MAX_TITLE)));
 }
 
-async fn post(desk: &Desk, name: &str, json: String) -> Result<(), Failure> {
+async fn post(desk: &Desk, name: &str, incident: &Incident, index: usize) -> Result<(), Failure> {
     let found = desk.spec().notifications.webhooks.iter().find(|webhook| webhook::name(webhook) == name);
     let found = found.ok_or_else(|| Failure::Permanent("the desk no longer has this webhook".to_owned()))?;
     let url = desk.platform.secret(&found.url_secret_ref).await;
     let url = url.map_err(|error| Failure::Temporary(error.to_string()))?;
+    let notice = &incident.status.notices[index];
+    let card = super::teams::card(&url, &subject(notice), &body(desk, incident, notice));
+    let json = card.map_or_else(|| payload(desk, incident, index), |card| card.to_string());
     webhook::post(&url, json, if desk.scope == Scope::Cluster { Reach::Anywhere } else { Reach::PublicOnly })
         .await
 }
@@ -167,7 +170,7 @@ pub(super) fn marker_prefix(name: &str) -> String {
     format!("incident-mailed/{name}/")
 }
 
-fn subject(notice: &Notice) -> String {
+pub(super) fn subject(notice: &Notice) -> String {
     let prefix = match notice.kind {
         NoticeKind::Opened => "Incident opened",
         NoticeKind::Update => "Incident",
@@ -186,7 +189,7 @@ fn link(desk: &Desk, incident: &Incident, notice: &Notice) -> Option<String> {
 }
 
 /// Mail may arrive long after it was written, so the text states its time.
-fn body(desk: &Desk, incident: &Incident, notice: &Notice) -> String {
+pub(super) fn body(desk: &Desk, incident: &Incident, notice: &Notice) -> String {
     let local = |at: Timestamp| at.to_zoned(desk.time_zone()).strftime("%-d %b %Y, %H:%M %Z").to_string();
     let mut text = format!("{}\n\nAffected: {}\n", notice.text, incident.component_labels());
     let _ = writeln!(text, "Start: {}", local(incident.started()));

@@ -311,6 +311,21 @@ fn advance_maintenance(
     };
 }
 
+/// Whether an automatic notice would leave room for those of staff.
+pub(super) fn can_announce(incident: &Incident) -> bool {
+    incident.status.notices.len() < MAX_NOTICES / 2 && incident.size() < OPTIONAL_LIMITS.2
+}
+
+/// Announces that a problem is back, and voids the confirmations of its fix.
+pub(super) fn relapse(incident: &mut Incident, desk: &SupportDeskSpec, now: Timestamp) {
+    incident.status.confirmations.clear();
+    if can_announce(incident) {
+        let (title, text) =
+            (format!("Relapse: {}", incident.spec.title), "The problem had ended, and is back.");
+        announce(incident, desk, NoticeKind::Opened, &title, text, None, now);
+    }
+}
+
 /// Adds a notice that is pending for each of the desk's targets.
 fn announce(
     incident: &mut Incident,

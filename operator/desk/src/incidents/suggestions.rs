@@ -59,7 +59,7 @@ pub async fn suggest_troubleshooting(desk: &Desk, incident: &Incident) -> Troubl
     let filter = audit::Filter { since: Some(since), ..Default::default() };
     let (round, status, resources, actions, incidents) = tokio::join!(
         Round::run(desk, CHECK_TIMEOUT),
-        timeout(CHECK_TIMEOUT, desk.admin.cluster_status_soon()),
+        timeout(2 * CHECK_TIMEOUT, crate::diagnose::status(&desk.admin)),
         desk.platform.resources(),
         timeout(STORE_TIMEOUT, audit::search(desk, &filter, None, 200)),
         list(desk),

@@ -24,6 +24,8 @@ const DUE: &str = "outbox/due/";
 const PARTS: &str = "outbox/part/";
 /// [`Unsent`] messages, by the time at which they were given up.
 const UNSENT: &str = "outbox/unsent/";
+/// The number of a ticket whose mail was given up, and the reason, until that is noted on the ticket.
+pub(crate) const UNSENT_REPLIES: &str = "outbox/unsent-reply/";
 /// Bytes of a message in one record.
 const PART_BYTES: usize = 180 << 10;
 /// Messages that one pass reads.
@@ -51,6 +53,9 @@ struct Pending {
     queued: Timestamp,
     due: Timestamp,
     attempts: u32,
+    /// The ticket whose requester it is for.
+    #[serde(default)]
+    ticket: Option<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -77,9 +82,9 @@ pub struct Unsent {
 }
 
 impl Pending {
-    fn new(to: Vec<String>, subject: String, content: Content) -> Self {
+    fn new(to: Vec<String>, subject: String, content: Content, ticket: Option<u64>) -> Self {
         let now = Timestamp::now();
-        Self { id: rand::random(), to, subject, content, queued: now, due: now, attempts: 0 }
+        Self { id: rand::random(), to, subject, content, queued: now, due: now, attempts: 0, ticket }
     }
 
     /// As the message trace shows it.
@@ -100,7 +105,18 @@ impl Pending {
 /// Adds a message of up to about 5 MiB to the batch, and returns its Message-ID without angle brackets. If the message
 /// is invalid, the commit fails with `Invalid`.
 pub fn enqueue(batch: &mut Batch, desk: &Desk, mail: Mail) -> String {
-    let composed = compose::recipients(&mail.to).and_then(|to| Ok((to, compose(desk, &mail)?)));
+    enqueue_to(batch, desk, &mail, &mail.to, None)
+}
+
+/// As [`enqueue`], with the envelope's recipients, and the ticket that learns of a failure.
+pub(crate) fn enqueue_to(
+    batch: &mut Batch,
+    desk: &Desk,
+    mail: &Mail,
+    to: &[String],
+    ticket: Option<u64>,
+) -> String {
+    let composed = compose::recipients(to).and_then(|to| Ok((to, compose(desk, mail)?)));
     let (to, (message_id, bytes)) = match composed {
         Ok(composed) => composed,
         Err(error) => {
@@ -109,7 +125,7 @@ pub fn enqueue(batch: &mut Batch, desk: &Desk, mail: Mail) -> String {
         }
     };
     let parts = bytes.chunks(PART_BYTES);
-    let pending = Pending::new(to, compose::one_line(&mail.subject), Content::Parts(parts.len()));
+    let pending = Pending::new(to, compose::one_line(&mail.subject), Content::Parts(parts.len()), ticket);
     for (key, part) in pending.part_keys().into_iter().zip(parts) {
         batch.put(key, &STANDARD.encode(part));
     }
@@ -119,9 +135,13 @@ pub fn enqueue(batch: &mut Batch, desk: &Desk, mail: Mail) -> String {
 
 /// Adds a message of any size that was [composed](compose) and appended to the desk's mailbox.
 pub fn enqueue_stored(batch: &mut Batch, to: Vec<String>, message: &MessageRef) {
-    match compose::recipients(&to) {
+    enqueue_stored_to(batch, &to, message, None);
+}
+
+pub(crate) fn enqueue_stored_to(batch: &mut Batch, to: &[String], message: &MessageRef, ticket: Option<u64>) {
+    match compose::recipients(to) {
         Ok(to) => {
-            let pending = Pending::new(to, String::new(), Content::Stored(message.clone()));
+            let pending = Pending::new(to, String::new(), Content::Stored(message.clone()), ticket);
             batch.put(pending.key(DUE, pending.due), &pending);
         }
         Err(error) => batch.fail(error),
@@ -196,6 +216,9 @@ async fn attempt(
     if is_final && let Some(Refusal { reason, .. }) = &refusal {
         let (to, subject) = (pending.to.clone(), pending.subject.clone());
         batch.put(pending.key(UNSENT, now), &Unsent { at: now, to, subject, reason: reason.clone() });
+        if let Some(number) = pending.ticket {
+            batch.put(pending.key(UNSENT_REPLIES, now), &(number, reason));
+        }
         let older =
             desk.records().scan::<Unsent>(Scan::prefix(UNSENT).reverse().limit(2 * MAX_UNSENT)).await?;
         for (key, _) in older.into_iter().skip(MAX_UNSENT - 1) {

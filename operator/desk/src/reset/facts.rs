@@ -1,6 +1,6 @@
 //! Compares what a caller says with the facts in `Mailbox.spec.identity`.
 
-use quorumail_crds::mailbox::Identity;
+use quorumail_crds::{mailbox::Identity, supportdesk::IdentityFact};
 
 /// Fewest digits of a national number that may stand for an international one.
 const MIN_NATIONAL_DIGITS: usize = 6;
@@ -17,7 +17,7 @@ pub enum Fact {
 }
 
 impl Fact {
-    const ALL: [Self; 3] = [Self::PostalAddress, Self::Phone, Self::MemberNumber];
+    pub(super) const ALL: [Self; 3] = [Self::PostalAddress, Self::Phone, Self::MemberNumber];
 
     /// Its name for staff.
     pub fn label(self) -> &'static str {
@@ -55,16 +55,27 @@ impl Fact {
     }
 }
 
-/// The facts that a caller must state: all that are recorded. Knowing only a phone number proves nothing.
-pub(super) fn questions(recorded: &Identity) -> Vec<Fact> {
-    let facts: Vec<_> = Fact::ALL.into_iter().filter(|fact| fact.of(recorded).is_some()).collect();
-    if facts == [Fact::Phone] { Vec::new() } else { facts }
+/// The sets of facts that verify this caller: those of the `chosen` that are recorded in full. By default, all recorded
+/// facts, unless that is only a phone number, which proves nothing.
+pub(super) fn alternatives(chosen: &[Vec<IdentityFact>], recorded: &Identity) -> Vec<Vec<Fact>> {
+    let known: Vec<_> = Fact::ALL.into_iter().filter(|fact| fact.of(recorded).is_some()).collect();
+    let find =
+        |wanted: &IdentityFact| known.iter().copied().find(|fact| serde_json::json!(wanted) == fact.key());
+    let mut sets: Vec<Vec<Fact>> = chosen.iter().filter_map(|set| set.iter().map(find).collect()).collect();
+    if chosen.is_empty() && known != [Fact::Phone] {
+        sets.push(known);
+    }
+    sets.retain(|set| !set.is_empty());
+    sets
 }
 
-/// Whether there are questions, and all of them are answered correctly.
-pub(super) fn all_match(recorded: &Identity, stated: &Identity) -> bool {
-    let questions = questions(recorded);
-    !questions.is_empty() && questions.iter().all(|fact| fact.matches(recorded, stated))
+/// The first set that the caller has stated correctly.
+pub(super) fn matching<'a>(
+    sets: &'a [Vec<Fact>],
+    recorded: &Identity,
+    stated: &Identity,
+) -> Option<&'a Vec<Fact>> {
+    sets.iter().find(|set| set.iter().all(|fact| fact.matches(recorded, stated)))
 }
 
 /// Letters and digits only. Upper case, because that also makes `ß` and `ss` equal.
@@ -101,6 +112,14 @@ impl Phone {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn questions(recorded: &Identity) -> Vec<Fact> {
+        alternatives(&[], recorded).concat()
+    }
+
+    fn all_match(recorded: &Identity, stated: &Identity) -> bool {
+        matching(&alternatives(&[], recorded), recorded, stated).is_some()
+    }
 
     fn identity(postal_address: &str, phone: &str, member_number: &str) -> Identity {
         let [postal_address, phone, member_number] =

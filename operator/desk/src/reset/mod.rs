@@ -27,6 +27,14 @@ const LAST_RESET: &str = "reset-by/";
 /// For how long the staff member who reset a mailbox counts as having access to it.
 const RESET_ACCESS_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24);
 
+/// For so long, facts that an Agent has entered do not let that Agent reset the password.
+const OWN_FACTS_WAIT: SignedDuration = SignedDuration::from_hours(24);
+
+/// The record of when a staff member last changed a mailbox's facts.
+pub(crate) fn facts_key(address: &str, actor: &str) -> String {
+    format!("reset/facts/{}", blake3::hash(format!("{address} {actor}").as_bytes()))
+}
+
 /// A mailbox that a caller asks about, as one staff member may see it.
 pub struct Case {
     /// The mailbox.
@@ -36,6 +44,7 @@ pub struct Case {
     role: Role,
     /// Empty if the reset is refused.
     identity: Identity,
+    alternatives: Vec<Vec<Fact>>,
 }
 
 /// How the caller was verified.
@@ -57,12 +66,22 @@ impl Case {
         let refusal = protection::refusal(desk, role, &account.address, home).await?;
         let resource = account.resource(&resources).filter(|_| refusal.is_none());
         let identity = resource.and_then(|mailbox| mailbox.spec.identity.clone()).unwrap_or_default();
-        Ok(Self { account, refusal, role, identity })
+        let alternatives = facts::alternatives(&desk.spec().reset_facts, &identity);
+        Ok(Self { account, refusal, role, identity, alternatives })
     }
 
     /// The facts to ask the caller for; none if too few are recorded.
     pub fn questions(&self) -> Vec<Fact> {
-        facts::questions(&self.identity)
+        Fact::ALL.into_iter().filter(|fact| self.alternatives.iter().any(|set| set.contains(fact))).collect()
+    }
+
+    /// Which answers are enough, in words; `None` if all are needed.
+    pub fn choice(&self) -> Option<String> {
+        let words = |set: &Vec<Fact>| {
+            set.iter().map(|fact| fact.label().to_lowercase()).collect::<Vec<_>>().join(" and ")
+        };
+        (self.alternatives.len() > 1)
+            .then(|| self.alternatives.iter().map(words).collect::<Vec<_>>().join(", or "))
     }
 
     /// The number to call back on.
@@ -84,6 +103,14 @@ impl Case {
             return Err(DeskError::Forbidden(refusal.to_owned()));
         }
         let invalid = |text: &str| DeskError::Invalid(text.to_owned());
+        if self.role < Role::Admin
+            && let Some(changed) = desk.records().get::<Timestamp>(&facts_key(address, actor)).await?
+            && Timestamp::now().duration_since(changed.value) < OWN_FACTS_WAIT
+        {
+            return Err(invalid(
+                "You changed this user's facts in the last 24 hours. A colleague must do the reset.",
+            ));
+        }
         let method = match verification {
             Verification::Facts(stated) => self.check_facts(desk, actor, &stated).await?,
             Verification::CallBack => {
@@ -117,19 +144,20 @@ impl Case {
         if questions.is_empty() {
             return Err(DeskError::Invalid("Too few facts are recorded for this mailbox.".to_owned()));
         }
-        if questions.iter().any(|fact| fact.of(stated).is_none()) {
-            return Err(DeskError::Invalid("Enter the caller's answer to every question.".to_owned()));
+        if !self.alternatives.iter().any(|set| set.iter().all(|fact| fact.of(stated).is_some())) {
+            let needed = self.choice().unwrap_or_else(|| "answer to every question".to_owned());
+            return Err(DeskError::Invalid(format!("Enter the caller's {needed}.")));
         }
         let left = attempts::count(desk, address, Timestamp::now()).await?;
-        if !facts::all_match(&self.identity, stated) {
+        let Some(answered) = facts::matching(&self.alternatives, &self.identity, stated) else {
             let entry = Entry::new(actor, "password.reset-refused", address);
             audit::log(desk, entry.detail("The caller's answers did not match the recorded facts")).await?;
             return Err(DeskError::Invalid(format!(
                 "The answers do not match the recorded facts. Nothing was changed. Attempts left: {left} of {}.",
                 attempts::MAX_ATTEMPTS
             )));
-        }
-        let facts: Vec<_> = questions.iter().map(|fact| fact.label().to_lowercase()).collect();
+        };
+        let facts: Vec<_> = answered.iter().map(|fact| fact.label().to_lowercase()).collect();
         Ok(format!("Verified by recorded facts: {}", facts.join(", ")))
     }
 }

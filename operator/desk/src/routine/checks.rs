@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     counted, date_of, has_opened,
+    log::{self, Log},
     observations::{self, Item, State},
     samples,
 };
@@ -27,6 +28,8 @@ const EARLY_DAYS: i32 = 3;
 const REMINDER_DAYS: i32 = 7;
 /// How far back the first check looks.
 const FIRST_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
+/// Lines of the log in the mail to the Admins.
+const MAILED_LINES: usize = 30;
 /// Characters of the notes.
 pub const MAX_NOTES: usize = 5000;
 
@@ -140,10 +143,37 @@ pub async fn sign_off(
     batch.expect(key(number), None).put(key(number), &check);
     audit::record(
         &mut batch,
-        Entry::new(actor, "check.sign", format!("weekly check {number}")).detail(detail),
+        Entry::new(actor, "check.sign", format!("weekly check {number}")).detail(&detail),
     );
+    let text = result(desk, &check, &log::read(desk, schedule.since).await);
+    for admin in crate::holders::staff(desk, Role::Admin).await? {
+        outbox::enqueue(
+            &mut batch,
+            desk,
+            Mail::automatic(admin, format!("Weekly check {number}: {detail}"), &text),
+        );
+    }
     desk.records().commit(batch).await?;
     Ok(check)
+}
+
+/// The mail to the Admins.
+fn result(desk: &Desk, check: &Check, log: &Log) -> String {
+    let mut text = format!("{} has signed off the weekly check.\n\n", check.by);
+    if !check.notes.is_empty() {
+        text += &format!("Notes:\n{}\n\n", check.notes);
+    }
+    for Item { name, state, finding, details, .. } in &check.items {
+        text += &format!("{name}: {state:?}. {finding}\n");
+        text.extend(details.iter().map(|line| format!("    {line}\n")));
+    }
+    if !log.lines.is_empty() {
+        text += &format!("\nWarnings and errors (all are at {}):\n", desk.url("/checks/log?all=1"));
+        text.extend(log.lines.iter().take(MAILED_LINES).map(|line| {
+            format!("    node {}: {} ({})\n", line.node, line.message, counted(line.count, "time"))
+        }));
+    }
+    text + &format!("\n{}\n", desk.url(&format!("/checks/{}", check.number)))
 }
 
 /// Whether a reminder is due, if the last one was sent on `reminded`.
@@ -173,15 +203,8 @@ pub(super) async fn remind(desk: &Desk, now: Timestamp) -> Result<(), DeskError>
         schedule.due.strftime("%A, %-d %B %Y"),
         desk.url("/checks/"),
     );
-    let lapsed = crate::holders::lapsed(desk).await?;
-    for member in desk.spec().staff.iter().filter(|member| !lapsed.contains(&member.address)) {
-        if desk.role_of(&member.address) >= Some(Role::Agent) && outbox::is_address(&member.address) {
-            outbox::enqueue(
-                &mut batch,
-                desk,
-                Mail::automatic(&member.address, "The weekly check is overdue", &text),
-            );
-        }
+    for agent in crate::holders::staff(desk, Role::Agent).await? {
+        outbox::enqueue(&mut batch, desk, Mail::automatic(agent, "The weekly check is overdue", &text));
     }
     desk.records().commit(batch).await
 }

@@ -7,6 +7,7 @@ pub mod checks;
 pub mod document;
 pub mod feedback;
 pub mod figures;
+pub mod log;
 pub mod observations;
 pub mod reports;
 pub mod samples;

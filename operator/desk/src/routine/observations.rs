@@ -138,7 +138,7 @@ pub async fn observe(desk: &Desk, since: Timestamp, now: Timestamp) -> Vec<Item>
     let filters = status.as_ref().map(health::filters::of);
     items.extend(filter_items(filters.as_deref(), is_cluster, now));
     if is_cluster {
-        items.push(log(&days.unwrap_or_default(), since, now));
+        items.push(log(&days.unwrap_or_default(), since, now).see("/checks/log"));
     }
     items.push(desk_mail(unsent, since));
     items

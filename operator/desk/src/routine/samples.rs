@@ -291,6 +291,7 @@ mod tests {
             started_at,
             deliveries: vec![sent("a.org", delivered), sent("b.org", 100)],
             errors: vec![LogEvent { message: "disk failed".to_owned(), count: errors, last_at: NOW }],
+            warnings: Vec::new(),
         }
     }
 

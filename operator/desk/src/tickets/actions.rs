@@ -123,7 +123,8 @@ pub async fn act(
                  without mail.",
             );
         }
-        edit.once(&once);
+        edit.drop_former_participants().await?;
+edit.once(&once);
         apply(&mut edit, action, &submission, stored.as_ref())?;
         edit.commit().await
     })
@@ -149,10 +150,11 @@ async fn store_files(
     action: &Action,
     submission: &mut Submission,
 ) -> Result<StoredMail, DeskError> {
-    let ticket = super::get(desk, number).await?;
-    let mut mail = letters::reply(desk, &ticket, &submission.text);
+    let mut edit = Edit::load(desk, number).await?;
+    edit.drop_former_participants().await?;
+    let mut mail = reply(&edit, &submission.text);
     if matches!(action, Action::Reply) {
-        check_mailable(&ticket, &submission.text)?;
+        check_mailable(&edit.ticket, &submission.text)?;
     } else {
         mail.to = vec![desk.address().to_owned()];
     }
@@ -256,14 +258,18 @@ fn apply(
     Ok(())
 }
 
+fn reply(edit: &Edit<'_>, text: &str) -> outbox::Mail {
+    outbox::Mail { to: edit.audience(), ..letters::reply(edit.desk, &edit.ticket, text) }
+}
+
 fn send_reply(edit: &mut Edit<'_>, text: &str, stored: Option<&StoredMail>) -> Result<(), DeskError> {
     match stored {
-        None => edit.send(letters::reply(edit.desk, &edit.ticket, text)),
-        Some(stored) if !stored.to.contains(&edit.ticket.requester) => {
-            return invalid("The requester's address has just been changed. Check it and send again.");
+        None => edit.send(reply(edit, text)),
+        Some(stored) if stored.to != edit.audience() => {
+            return invalid("The recipients have just been changed. Check them and send again.");
         }
         Some(stored) => {
-            outbox::enqueue_stored(&mut edit.batch, stored.to.clone(), &stored.message);
+            outbox::enqueue_stored_to(&mut edit.batch, &stored.to, &stored.message, Some(edit.ticket.number));
             edit.sent(stored.message_id.clone());
         }
     }
@@ -271,7 +277,7 @@ fn send_reply(edit: &mut Edit<'_>, text: &str, stored: Option<&StoredMail>) -> R
 }
 
 /// After mail to the requester it is their turn, unless they have just written. The first to answer owns the ticket.
-fn wait_for_requester(edit: &mut Edit<'_>, actor: &str, has_unseen: bool) {
+pub(super) fn wait_for_requester(edit: &mut Edit<'_>, actor: &str, has_unseen: bool) {
     let ticket = &mut edit.ticket;
     ticket.respond(edit.now);
     if ticket.is_active() && !has_unseen {
@@ -299,5 +305,11 @@ fn close(edit: &mut Edit<'_>, closing: Closing, event: Event) {
     let id = edit.log(Event { detail: detail.to_owned(), ..event });
     if is_mailed {
         links::send_closing(edit, id, &text);
+        // Only the requester gets the link for the rating.
+        if !edit.parties.participants.is_empty() {
+            let mut mail = reply(edit, format!("{text}\n\nWe have closed this request.").trim_start());
+            mail.to.remove(0);
+            edit.send(mail);
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::{Event, Ticket, index, keys, totals::Totals};
+use super::{Event, Parties, Ticket, index, keys, notices::News, totals::Totals};
 use crate::{
     Desk, DeskError, audit,
     outbox::{self, Mail},
@@ -17,7 +17,11 @@ pub(super) struct Edit<'a> {
     pub(super) now: Timestamp,
     pub(super) ticket: Ticket,
     pub(super) batch: Batch,
+    pub(super) parties: Parties,
     old: Option<Ticket>,
+    old_parties: Parties,
+    /// Who caused the latest entry.
+    actor: String,
 }
 
 impl<'a> Edit<'a> {
@@ -26,7 +30,29 @@ impl<'a> Edit<'a> {
             desk.records().get::<Ticket>(&keys::ticket(number)).await?.ok_or_else(|| not_found(number))?;
         let mut batch = Batch::new();
         batch.expect(keys::ticket(number), Some(stored.version));
-        Ok(Self { desk, now: now(), ticket: stored.value.clone(), batch, old: Some(stored.value) })
+        // They change only together with the ticket.
+        let parties = super::parties(desk, number).await?;
+        Ok(Self {
+            desk,
+            now: now(),
+            ticket: stored.value.clone(),
+            batch,
+            old: Some(stored.value),
+            old_parties: parties.clone(),
+            parties,
+            actor: String::new(),
+        })
+    }
+
+    /// As [`load`](Self::load), but of the ticket that this one was merged into.
+    pub(super) async fn load_merged(desk: &'a Desk, number: u64) -> Result<Self, DeskError> {
+        const MAX_MERGES: usize = 20;
+        let mut edit = Self::load(desk, number).await?;
+        for _ in 0..MAX_MERGES {
+            let Some(target) = edit.parties.merged_into else { break };
+            edit = Self::load(desk, target).await?;
+        }
+        Ok(edit)
     }
 
     /// Gives a new ticket its number.
@@ -34,7 +60,16 @@ impl<'a> Edit<'a> {
         let number = next_number(desk).await?;
         let mut batch = Batch::new();
         batch.expect(keys::ticket(number), None);
-        Ok(Self { desk, now: now(), ticket: Ticket { number, ..ticket }, batch, old: None })
+        Ok(Self {
+            desk,
+            now: now(),
+            ticket: Ticket { number, ..ticket },
+            batch,
+            old: None,
+            parties: Parties::default(),
+            old_parties: Parties::default(),
+            actor: String::new(),
+        })
     }
 
     /// Appends to the history and returns the entry's ID.
@@ -47,13 +82,17 @@ impl<'a> Edit<'a> {
         ticket.events += 1;
         ticket.updated_at = self.now;
         ticket.minutes_spent += u64::from(event.minutes);
-        self.batch.put(keys::event(ticket.number, ticket.events), &Event { id: ticket.events, at, ..event });
+        self.actor.clone_from(&event.actor);
+        let key = keys::event(ticket.number, ticket.events);
+        self.batch.put(format!("{}{key}", keys::UNINDEXED), &true);
+        self.batch.put(key, &Event { id: ticket.events, at, ..event });
         ticket.events
     }
 
     /// Queues mail to the requester.
     pub(super) fn send(&mut self, mail: Mail) {
-        let message_id = outbox::enqueue(&mut self.batch, self.desk, mail);
+        let message_id =
+            outbox::enqueue_to(&mut self.batch, self.desk, &mail, &mail.to, Some(self.ticket.number));
         self.sent(message_id);
     }
 
@@ -74,13 +113,31 @@ impl<'a> Edit<'a> {
         audit::record(&mut self.batch, entry.detail(detail));
     }
 
-    pub(super) async fn commit(mut self) -> Result<Ticket, DeskError> {
-        let (mut before, mut after) = (Totals::default(), Totals::default());
-        self.old.iter().for_each(|old| before.add(old));
-        after.add(&self.ticket);
-        after.replace(&before, self.desk, &mut self.batch).await?;
-        write(&mut self.batch, self.old.as_ref(), &self.ticket);
-        self.desk.records().commit(self.batch).await?;
+    pub(super) async fn commit(self) -> Result<Ticket, DeskError> {
+        self.commit_with(None).await
+    }
+
+    /// Commits the change of another ticket in the same batch.
+    pub(super) async fn commit_with(mut self, mut other: Option<Self>) -> Result<Ticket, DeskError> {
+        let (mut before, mut after, mut batch) = (Totals::default(), Totals::default(), Batch::new());
+        for edit in [Some(&mut self), other.as_mut()].into_iter().flatten() {
+            let ticket = &edit.ticket;
+            edit.old.iter().for_each(|old| before.add(old));
+            after.add(ticket);
+            batch.append(std::mem::take(&mut edit.batch));
+            write(&mut batch, edit.old.as_ref(), ticket);
+            // Reopening undoes a merge.
+            edit.parties.merged_into.take_if(|_| ticket.is_active());
+            edit.parties.participants.remove(&ticket.requester);
+            if edit.parties != edit.old_parties {
+                batch.put(keys::parties(ticket.number), &edit.parties);
+            }
+            if let Some(news) = News::of(edit.old.as_ref(), ticket, &edit.actor) {
+                batch.put(format!("{}{:010}", keys::NEWS, ticket.number), &news);
+            }
+        }
+        after.replace(&before, self.desk, &mut batch).await?;
+        self.desk.records().commit(batch).await?;
         Ok(self.ticket)
     }
 }

@@ -1,7 +1,7 @@
 //! Tickets from another system. They are written in batches, and nobody is mailed about them.
 
 use jiff::Timestamp;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
     Channel, Event, EventKind, MAX_NAME_CHARS, MAX_SUBJECT_CHARS, Priority, Ticket, edit, index, input, keys,
@@ -20,31 +20,54 @@ pub const IMPORT_BATCH: usize = 1990 / (index::MAX_KEYS + 4);
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Imported {
     /// The requester's address.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub requester: String,
     /// The requester's name.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub name: String,
     /// One line.
     pub subject: String,
     /// The request, or the whole conversation.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub text: String,
     /// An Agent or Admin.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub owner: String,
     /// One of the desk's categories.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub category: String,
     /// How much it matters.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "priority")]
     pub priority: Priority,
     /// When the request arrived.
     pub received_at: Timestamp,
     /// When it was first answered.
+    #[serde(default, deserialize_with = "optional_time")]
     pub responded_at: Option<Timestamp>,
     /// When it was closed.
+    #[serde(default, deserialize_with = "optional_time")]
     pub closed_at: Option<Timestamp>,
+}
+
+fn nullable<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
+fn optional_time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
+    Some(nullable(from)?)
+        .filter(|text| !text.is_empty())
+        .map(|text| text.parse().map_err(D::Error::custom))
+        .transpose()
+}
+
+/// In any case, and with the names that other systems use.
+fn priority<'de, D: Deserializer<'de>>(from: D) -> Result<Priority, D::Error> {
+    match nullable(from)?.trim().to_lowercase().as_str() {
+        "" | "medium" => Ok(Priority::Normal),
+        "lowest" => Ok(Priority::Low),
+        "highest" | "critical" => Ok(Priority::Urgent),
+        name => name.parse().map_err(D::Error::custom),
+    }
 }
 
 impl Imported {
@@ -58,12 +81,13 @@ impl Imported {
             return input::invalid("respondedAt and closedAt must not be before receivedAt.");
         }
         let requester = input::requester(desk, &self.requester)?;
+        let name = if self.name.is_empty() { input::split_name(&self.requester).0 } else { &self.name };
         let mut ticket = Ticket {
             subject: input::required(
                 input::line("subject", &self.subject, MAX_SUBJECT_CHARS)?,
                 "Enter a subject.",
             )?,
-            name: input::line("name", &self.name, MAX_NAME_CHARS)?,
+            name: input::line("name", name, MAX_NAME_CHARS)?,
             owner: input::owner(desk, &self.owner)?,
             category: input::category(desk, &self.category)?,
             priority: self.priority,

@@ -7,6 +7,7 @@ use quorumail_message::{Address, headers, list, mime};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    addressing::Addressing,
     body::{Body, MAX_READ},
     model::{Attachment, MAX_NAME_CHARS, MAX_SUBJECT_CHARS},
     text,
@@ -70,6 +71,9 @@ pub(super) struct Incoming {
     pub(super) is_suspect: bool,
     /// The same for every delivery of one message, whatever trace fields were added.
     pub(super) fingerprint: String,
+    pub(super) addressing: Addressing,
+    /// The recipients that a delivery report is about.
+    pub(super) failed: Vec<String>,
 }
 
 /// Never fails. `desk` is the desk's address.
@@ -77,8 +81,11 @@ pub(super) fn read(raw: &[u8], desk: &str) -> Incoming {
     let header = headers::header_section(raw);
     // mail-parser's decoders have debug assertions that malformed input can reach.
     let start = &raw[..raw.len().min(MAX_READ)];
-    let fields =
-        catch_unwind(|| MessageParser::new().parse_headers(start).map(|fields| from_header(&fields)));
+    let fields = catch_unwind(|| {
+        MessageParser::new()
+            .parse_headers(start)
+            .map(|fields| Incoming { addressing: Addressing::read(&fields, header), ..from_header(&fields) })
+    });
     let content = catch_unwind(|| {
         let body = Body::of(raw);
         (body.attachments(), body.text)
@@ -92,6 +99,8 @@ pub(super) fn read(raw: &[u8], desk: &str) -> Incoming {
     } else {
         let start = String::from_utf8_lossy(&raw[header.len()..raw.len().min(header.len() + MAX_READ)]);
         incoming.references.extend(values(&start, "Message-ID").filter_map(message_id).take(MAX_REFERENCES));
+        let failed = values(&start, "Final-Recipient").filter_map(|value| value.rsplit(';').next());
+        incoming.failed = failed.map(|address| address.trim().to_lowercase()).collect();
         incoming.failure = failure(header, &start, &incoming.subject);
     }
     // Some programs reuse a Message-ID or send none, so the content counts too.
@@ -141,7 +150,7 @@ fn message_id(text: &str) -> Option<String> {
 }
 
 /// The first field of this name, in lower case.
-fn field(header: &[u8], name: &str) -> Option<String> {
+pub(super) fn field(header: &[u8], name: &str) -> Option<String> {
     mime::field(header, name).map(|value| String::from_utf8_lossy(&value).trim().to_lowercase())
 }
 

@@ -14,9 +14,9 @@ const MAX_WORDS: usize = 40;
 /// Index keys of one ticket: its words, five fields, a warning and its requester.
 pub(super) const MAX_KEYS: usize = MAX_WORDS + 7;
 /// Words of a search that are used.
-const MAX_SEARCH_WORDS: usize = 6;
+pub(super) const MAX_SEARCH_WORDS: usize = 6;
 /// Entries of each index that one page of a combined filter reads.
-const SCAN_BUDGET: usize = 250;
+pub(super) const SCAN_BUDGET: usize = 250;
 /// Within an index, active tickets come first.
 const ACTIVE: &str = "a/";
 const CLOSED: &str = "c/";
@@ -73,7 +73,7 @@ pub struct Listing {
     pub next: Option<String>,
 }
 
-fn words(text: &str) -> impl Iterator<Item = String> {
+pub(super) fn words(text: &str) -> impl Iterator<Item = String> {
     text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).map(str::to_lowercase)
 }
 

@@ -32,8 +32,17 @@ pub(super) fn required(text: String, request: &str) -> Result<String, DeskError>
     if text.is_empty() { invalid(request) } else { Ok(text) }
 }
 
+/// The two parts of `Name <address>`. A bare address has no name.
+pub(super) fn split_name(text: &str) -> (&str, &str) {
+    let parts = text.trim().strip_suffix('>').and_then(|rest| rest.split_once('<'));
+    parts
+        .filter(|(name, _)| !name.contains(char::is_control))
+        .map_or(("", text), |(name, address)| (name.trim().trim_matches('"'), address))
+}
+
 /// An address in lower case, or nothing.
 pub(super) fn requester(desk: &Desk, address: &str) -> Result<String, DeskError> {
+    let (_, address) = split_name(address);
     match Address::parse_foreign(address.trim()).map(|address| address.key()) {
         _ if address.trim().is_empty() => Ok(String::new()),
         Ok(address) if address == desk.address() => {
@@ -51,7 +60,7 @@ pub fn agents(desk: &Desk) -> Vec<&str> {
 }
 
 pub(super) fn owner(desk: &Desk, address: &str) -> Result<String, DeskError> {
-    let address = text::line(address, usize::MAX).to_lowercase();
+    let address = text::line(split_name(address).1, usize::MAX).to_lowercase();
     if address.is_empty() || agents(desk).contains(&address.as_str()) {
         Ok(address)
     } else {

@@ -6,15 +6,18 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Channel, Event, EventKind, IgnoreReason, State, Ticket,
+    Channel, Event, EventKind, IgnoreReason, Ticket, addressing,
     edit::{self, Edit},
     incoming::{self, Incoming},
     keys, opening,
+    parties::MAX_PARTICIPANTS,
+    staff_mail,
 };
 use crate::{
     Desk, DeskError,
     mailbox::{self, MessageRef},
-    records::{Batch, retry},
+    outbox,
+    records::{Batch, Scan, retry},
 };
 
 /// Messages in one tick.
@@ -47,6 +50,44 @@ pub async fn ignored(desk: &Desk) -> Result<Vec<IgnoredMail>, DeskError> {
     Ok(desk.records().get(keys::IGNORED).await?.map(|stored| stored.value).unwrap_or_default())
 }
 
+/// An entry of the list of ignored mail.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct IgnoredEntry {
+    /// Its description.
+    #[serde(flatten)]
+    pub mail: IgnoredMail,
+    /// The original; version 0.2.0 did not record it.
+    #[serde(default)]
+    pub message: Option<MessageRef>,
+}
+
+/// As [`ignored`], with the originals.
+pub async fn ignored_entries(desk: &Desk) -> Result<Vec<IgnoredEntry>, DeskError> {
+    Ok(desk.records().get(keys::IGNORED).await?.map(|stored| stored.value).unwrap_or_default())
+}
+
+/// Opens a ticket for the ignored message with this [id](MessageRef::id), without an acknowledgement.
+pub async fn open_ignored(desk: &Desk, actor: &str, id: &str) -> Result<Ticket, DeskError> {
+    let listed =
+        ignored_entries(desk).await?.into_iter().filter_map(|entry| entry.message).find(|one| one.id() == id);
+    let message =
+        listed.ok_or_else(|| DeskError::NotFound("This message is no longer listed.".to_owned()))?;
+    let mut mail = read(desk, desk.mailbox().fetch(&message).await?).await?;
+    mail.ignore.get_or_insert(IgnoreReason::Automatic);
+    let once = keys::applied(&[&mail.fingerprint]);
+    retry(|| async {
+        if let Some(ticket) = edit::already_applied(desk, &once).await? {
+            return Ok(ticket);
+        }
+        let mut edit = open(desk, &message, &mail).await?;
+        edit.once(&once);
+        edit.audit(actor, "change", "Opened from ignored mail.");
+        edit.commit().await
+    })
+    .await
+}
+
 /// Processes the new mail. A message that fails is tried again at the next tick, and does not hold up the others.
 pub async fn tick(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
     let mut errors = Vec::new();
@@ -56,7 +97,22 @@ pub async fn tick(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
             break;
         }
     }
+    errors.extend(note_unsent(desk).await.err());
     errors.pop().map_or(Ok(()), Err)
+}
+
+/// Treats mail that the outbox has given up like mail that has bounced.
+async fn note_unsent(desk: &Desk) -> Result<(), DeskError> {
+    for (key, stored) in
+        desk.records().scan::<(u64, String)>(Scan::prefix(outbox::UNSENT_REPLIES).limit(MAX_MESSAGES)).await?
+    {
+        let (number, detail) = stored.value;
+        let mut edit = Edit::load_merged(desk, number).await?;
+        edit.batch.expect(&key, Some(stored.version)).delete(key);
+        log_failure(&mut edit, Event { detail, ..Event::new(EventKind::Bounce, desk.address(), "") }, true);
+        edit.commit().await?;
+    }
+    Ok(())
 }
 
 async fn process(desk: &Desk, message: &MessageRef, now: Timestamp) -> Result<(), DeskError> {
@@ -73,10 +129,21 @@ async fn process(desk: &Desk, message: &MessageRef, now: Timestamp) -> Result<()
         }
         Err(error) => return Err(error),
     };
+    let mail = read(desk, raw).await?;
+    retry(|| file(desk, message, &mail)).await
+}
+
+async fn read(desk: &Desk, raw: Vec<u8>) -> Result<Incoming, DeskError> {
     let address = desk.address().to_owned();
     let mail = tokio::task::spawn_blocking(move || incoming::read(&raw, &address)).await;
-    let mail = mail.map_err(|error| DeskError::Failed(format!("failed to read a message: {error}")))?;
-    retry(|| file(desk, message, &mail)).await
+    let mut mail = mail.map_err(|error| DeskError::Failed(format!("failed to read a message: {error}")))?;
+    addressing::resolve(desk, &mut mail).await?;
+    // A group may return the desk's own mail under another From.
+    let own = mail.message_id.iter().map(|id| keys::sent(id)).collect();
+    if mail.ignore.is_none() && !numbers_at(desk, own).await?.is_empty() {
+        mail.ignore = Some(IgnoreReason::OwnMail);
+    }
+    Ok(mail)
 }
 
 async fn file(desk: &Desk, message: &MessageRef, mail: &Incoming) -> Result<(), DeskError> {
@@ -85,12 +152,25 @@ async fn file(desk: &Desk, message: &MessageRef, mail: &Incoming) -> Result<(), 
         return finish(desk, message, Batch::new()).await;
     }
     let mut edit = match (mail.ignore, &mail.failure) {
-        (None, _) => match find_ticket(desk, mail).await? {
-            Some(number) => add_answer(Edit::load(desk, number).await?, message, mail),
-            None => open(desk, message, mail).await?,
-        },
+        (None, _) => {
+            // Only a direct answer counts: later mail of the thread may be among colleagues, or the requester's.
+            let parent = mail.references.iter().take(1).map(|id| keys::notice(id)).collect();
+            let notice = numbers_at(desk, parent).await?.pop();
+            if staff_mail::apply(desk, message, mail, notice).await? {
+                return finish(desk, message, Batch::new()).await;
+            }
+            if notice.is_some() {
+                return ignore(desk, message, mail, IgnoreReason::Automatic).await;
+            }
+            match find_ticket(desk, mail).await? {
+                Some((number, is_cited)) => {
+                    add_answer(Edit::load_merged(desk, number).await?, message, mail, is_cited)
+                }
+                None => open(desk, message, mail).await?,
+            }
+        }
         (Some(reason), Some(failure)) => match answered_ticket(desk, mail).await? {
-            Some(ticket) => add_bounce(Edit::load(desk, ticket.number).await?, message, mail, failure),
+            Some(ticket) => add_bounce(Edit::load_merged(desk, ticket.number).await?, message, mail, failure),
             None => return ignore(desk, message, mail, reason).await,
         },
         (Some(reason), None) => return ignore(desk, message, mail, reason).await,
@@ -111,19 +191,20 @@ async fn ignore(
     mail: &Incoming,
     reason: IgnoreReason,
 ) -> Result<(), DeskError> {
-    let stored = desk.records().get::<Vec<IgnoredMail>>(keys::IGNORED).await?;
+    let stored = desk.records().get::<Vec<IgnoredEntry>>(keys::IGNORED).await?;
     let mut batch = Batch::new();
     batch.expect(keys::IGNORED, stored.as_ref().map(|stored| stored.version));
     let mut list = stored.map(|stored| stored.value).unwrap_or_default();
     let (sender, subject) = (mail.sender.clone(), mail.subject.clone());
-    list.insert(0, IgnoredMail { received_at: message.received(), sender, subject, reason });
+    let mail = IgnoredMail { received_at: message.received(), sender, subject, reason };
+    list.insert(0, IgnoredEntry { mail, message: Some(message.clone()) });
     list.truncate(MAX_IGNORED);
     batch.put(keys::IGNORED, &list);
     finish(desk, message, batch).await
 }
 
 /// The tickets with these numbers, in order.
-async fn tickets(desk: &Desk, numbers: Vec<u64>) -> Result<Vec<Ticket>, DeskError> {
+pub(super) async fn tickets(desk: &Desk, numbers: Vec<u64>) -> Result<Vec<Ticket>, DeskError> {
     let keys: Vec<String> = numbers.into_iter().map(keys::ticket).collect();
     Ok(desk
         .records()
@@ -135,7 +216,7 @@ async fn tickets(desk: &Desk, numbers: Vec<u64>) -> Result<Vec<Ticket>, DeskErro
         .collect())
 }
 
-async fn numbers_at(desk: &Desk, keys: Vec<String>) -> Result<Vec<u64>, DeskError> {
+pub(super) async fn numbers_at(desk: &Desk, keys: Vec<String>) -> Result<Vec<u64>, DeskError> {
     Ok(desk
         .records()
         .get_many::<u64>(&keys)
@@ -153,45 +234,74 @@ async fn answered_ticket(desk: &Desk, mail: &Incoming) -> Result<Option<Ticket>,
     Ok(tickets(desk, numbers).await?.into_iter().next())
 }
 
-/// The ticket that a message belongs to. Anybody can guess a number, so that counts only in the requester's own mail.
-async fn find_ticket(desk: &Desk, mail: &Incoming) -> Result<Option<u64>, DeskError> {
+/// The ticket that a message belongs to, and whether it cites the desk's mail. Anybody can guess a number, so that
+/// counts only in the mail of the requester and the participants.
+async fn find_ticket(desk: &Desk, mail: &Incoming) -> Result<Option<(u64, bool)>, DeskError> {
     if let Some(ticket) = answered_ticket(desk, mail).await? {
-        return Ok(Some(ticket.number));
+        return Ok(Some((ticket.number, true)));
     }
     if mail.is_suspect {
         return Ok(None);
     }
-    let own_messages = mail.references.iter().map(|id| keys::received(&mail.sender, id)).collect();
-    let mut numbers = numbers_at(desk, own_messages).await?;
+    let cited = [mail.sender.as_str(), keys::ANY_SENDER]
+        .map(|sender| mail.references.iter().map(|id| keys::received(sender, id)).collect::<Vec<_>>());
+    let mut numbers = numbers_at(desk, cited.concat()).await?;
     numbers.extend(incoming::split_subject(&mail.subject).0.into_iter().take(MAX_NUMBERS));
-    let tickets = tickets(desk, numbers).await?;
-    Ok(tickets.iter().find(|ticket| ticket.requester == mail.sender).map(|ticket| ticket.number))
+    for Ticket { number, requester, .. } in tickets(desk, numbers).await? {
+        if requester == mail.sender
+            || super::parties(desk, number).await?.participants.contains_key(&mail.sender)
+        {
+            return Ok(Some((number, false)));
+        }
+    }
+    Ok(None)
+}
+
+/// Makes the other recipients participants, and returns a remark for the history.
+fn add_participants(edit: &mut Edit<'_>, mail: &Incoming) -> String {
+    let known = edit.audience();
+    let new = mail.addressing.others.iter().filter(|address| !mail.is_suspect && !known.contains(address));
+    let new: Vec<_> =
+        new.take(MAX_PARTICIPANTS.saturating_sub(edit.parties.participants.len())).cloned().collect();
+    edit.parties.participants.extend(new.iter().map(|address| (address.clone(), edit.now)));
+    if new.is_empty() { String::new() } else { format!(" New participants: {}.", new.join(", ")) }
 }
 
 async fn open<'a>(desk: &'a Desk, message: &MessageRef, mail: &Incoming) -> Result<Edit<'a>, DeskError> {
     let (_, subject) = incoming::split_subject(&mail.subject);
+    let reply_to = mail.addressing.reply_to.as_ref();
+    let requester = super::input::requester(desk, reply_to.unwrap_or(&mail.sender)).unwrap_or_default();
     let ticket = Ticket {
         subject: if subject.is_empty() { "(no subject)".to_owned() } else { subject },
-        name: mail.name.clone(),
-        unconfirmed: mail.is_suspect,
-        ..opening::blank(desk, mail.sender.clone(), Channel::Mail, message.received().min(edit::now()))
+        name: if reply_to.is_some() { String::new() } else { mail.name.clone() },
+        // Nothing authenticates Reply-To.
+        unconfirmed: mail.is_suspect || reply_to.is_some(),
+        ..opening::blank(desk, requester, Channel::Mail, message.received().min(edit::now()))
     };
     let mut edit = Edit::create(desk, ticket).await?;
     join_thread(&mut edit, mail);
-    let detail = opening::acknowledge(&mut edit).await?;
-    log_message(&mut edit, message, mail, detail.to_owned());
+    let mut detail =
+        if mail.ignore.is_none() { opening::acknowledge(&mut edit).await? } else { "" }.to_owned();
+    detail.extend(reply_to.map(|address| format!(" The sender asks for replies to {address}.")));
+    detail += &add_participants(&mut edit, mail);
+    log_message(&mut edit, message, mail, detail);
     edit.audit(&mail.sender, "open", Channel::Mail.label());
     Ok(edit)
 }
 
-fn add_answer<'a>(mut edit: Edit<'a>, message: &MessageRef, mail: &Incoming) -> Edit<'a> {
+fn add_answer<'a>(mut edit: Edit<'a>, message: &MessageRef, mail: &Incoming, is_cited: bool) -> Edit<'a> {
+    let is_party = edit.audience().contains(&mail.sender);
     let is_requester = mail.sender == edit.ticket.requester;
     let remarks = [
         (!edit.ticket.is_active(), "This reopened the ticket."),
-        (!is_requester, "Not from the requester's address. Replies still go to the requester."),
+        (!is_party, "Not from the requester's address. Replies still go to the requester."),
     ];
-    let detail =
+    let mut detail =
         remarks.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text).collect::<Vec<_>>().join(" ");
+    // A forged From and a guessed number must not be enough to get the replies.
+    if is_party && is_cited {
+        detail += &add_participants(&mut edit, mail);
+    }
     edit.ticket.unconfirmed &= !is_requester;
     edit.ticket.activate(message.received());
     join_thread(&mut edit, mail);
@@ -200,9 +310,10 @@ fn add_answer<'a>(mut edit: Edit<'a>, message: &MessageRef, mail: &Incoming) -> 
     edit
 }
 
-fn join_thread(edit: &mut Edit<'_>, mail: &Incoming) {
+pub(super) fn join_thread(edit: &mut Edit<'_>, mail: &Incoming) {
     if let Some(id) = &mail.message_id {
         edit.batch.put(keys::received(&mail.sender, id), &edit.ticket.number);
+        edit.batch.put(keys::received(keys::ANY_SENDER, id), &edit.ticket.number);
         edit.ticket.extend_thread(id.clone());
     }
 }
@@ -220,14 +331,22 @@ fn log_message(edit: &mut Edit<'_>, message: &MessageRef, mail: &Incoming, mut d
     edit.ticket.last_inbound = edit.log_at(message.received(), event);
 }
 
-/// No answer will come, so it is the staff's turn again. A closed ticket stays closed.
 fn add_bounce<'a>(mut edit: Edit<'a>, message: &MessageRef, mail: &Incoming, failure: &str) -> Edit<'a> {
-    if edit.ticket.state == State::Waiting {
-        edit.ticket.state = State::Open;
-    }
-    let bounce = Event::new(EventKind::Bounce, &mail.sender, "");
-    let bounce = Event { detail: failure.to_owned(), message: Some(message.clone()), ..bounce };
-    edit.ticket.last_inbound = edit.log_at(message.received(), bounce);
-    edit.audit(&mail.sender, "bounce", failure);
+    let is_for_others = !mail.failed.is_empty()
+        && mail.failed.iter().all(|address| edit.parties.participants.contains_key(address));
+    let detail = if is_for_others { format!("{}: {failure}", mail.failed[0]) } else { failure.to_owned() };
+    let bounce =
+        Event { detail, message: Some(message.clone()), ..Event::new(EventKind::Bounce, &mail.sender, "") };
+    log_failure(&mut edit, bounce, !is_for_others);
     edit
+}
+
+/// If the requester was not reached, it is the staff's turn again, also on a closed ticket.
+fn log_failure(edit: &mut Edit<'_>, event: Event, is_for_requester: bool) {
+    if is_for_requester && !edit.ticket.dismissed {
+        edit.ticket.activate(edit.now);
+        edit.ticket.resolved_at = None;
+    }
+    edit.audit(&event.actor, "bounce", &event.detail);
+    edit.ticket.last_inbound = edit.log(event);
 }

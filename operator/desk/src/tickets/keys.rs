@@ -14,6 +14,23 @@ pub(super) const COUNTS: &str = "ticket-counts";
 /// The latest mail that opened no ticket.
 pub(super) const IGNORED: &str = "ticket-ignored";
 
+/// In [`received`], for mail from staff, who may cite any message.
+pub(super) const ANY_SENDER: &str = "*";
+/// `ticket-news/NUMBER`: staff are still to be notified.
+pub(super) const NEWS: &str = "ticket-news/";
+/// Followed by the key of a history entry that the text index lacks.
+pub(super) const UNINDEXED: &str = "ticket-unindexed/";
+
+/// The [`Parties`](super::Parties) of a ticket.
+pub(super) fn parties(number: u64) -> String {
+    format!("ticket-parties/{number:010}")
+}
+
+/// The ticket of a notice to staff; zero if it was about several.
+pub(super) fn notice(message_id: &str) -> String {
+    format!("ticket-notice/{}", digest(&[message_id]))
+}
+
 pub(super) fn ticket(number: u64) -> String {
     support::ticket_key(number)
 }
@@ -66,7 +83,7 @@ pub(super) fn acknowledgements(address: &str, is_confirmed: bool) -> String {
 }
 
 /// Gives users' text a fixed length in a key.
-fn digest(parts: &[&str]) -> String {
+pub(super) fn digest(parts: &[&str]) -> String {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
         hasher.update(&(part.len() as u64).to_be_bytes()).update(part.as_bytes());

@@ -90,9 +90,6 @@ pub(super) fn warning(desk: &Desk, to: &str, tickets: &[&Ticket]) -> Mail {
             desk.url(&format!("/desk/{}", ticket.number)),
         )
     };
-    let list: String = tickets.iter().map(describe).collect();
-    let text = format!(
-        "{list}Please answer in the console. A reply to this message does not reach the requester.\n"
-    );
+    let text = tickets.iter().map(describe).collect();
     Mail { to: vec![to.to_owned()], subject, text, kind: Kind::Automatic, ..Mail::default() }
 }

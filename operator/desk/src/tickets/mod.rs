@@ -4,6 +4,7 @@
 //! attachments stay in the desk's mailbox.
 
 mod actions;
+mod addressing;
 mod body;
 mod changes;
 mod clock;
@@ -16,10 +17,16 @@ pub mod intake;
 mod keys;
 mod letters;
 mod links;
+mod merge;
 mod model;
+pub(crate) mod notices;
 mod opening;
+mod parties;
 mod redact;
 pub mod requests;
+pub mod saved_replies;
+pub(crate) mod search;
+mod staff_mail;
 mod text;
 mod totals;
 pub mod warnings;
@@ -33,11 +40,14 @@ pub use self::{
     index::{Filter, Listing, States, list},
     input::agents,
     links::{Linked, SCORES, answer_offer, offer, rate, rating_request},
+    merge::merge,
     model::{
         Attachment, Channel, Event, EventKind, MAX_NAME_CHARS, MAX_SUBJECT_CHARS, MAX_TEXT_CHARS, Priority,
         Rating, State, Ticket,
     },
     opening::{NewTicket, open, token},
+    parties::{Parties, parties, set_participants},
+    search::search_text,
     text::split_quotation,
     totals::{Counts, Figures, MAX_OVERDUE, counts, figures},
 };

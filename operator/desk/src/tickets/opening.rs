@@ -7,7 +7,10 @@ use super::{
     edit::{self, Edit},
     input, keys, letters,
 };
-use crate::{Desk, DeskError, outbox, records::retry};
+use crate::{
+    Desk, DeskError, outbox,
+    records::{Batch, retry},
+};
 
 /// Acknowledgements to one address within [`ACKNOWLEDGEMENT_WINDOW`]. This ends a loop with a responder that does not
 /// mark its mail as automatic (RFC 3834 2).
@@ -118,22 +121,37 @@ pub(super) async fn acknowledge(edit: &mut Edit<'_>) -> Result<&'static str, Des
         return Ok("");
     }
     let key = keys::acknowledgements(&without_subaddress(&ticket.requester), !ticket.unconfirmed);
-    let stored = edit.desk.records().get::<Vec<Timestamp>>(&key).await?;
-    let version = stored.as_ref().map(|stored| stored.version);
-    let mut times = stored.map(|stored| stored.value).unwrap_or_default();
-    times.retain(|at| edit.now.duration_since(*at) < ACKNOWLEDGEMENT_WINDOW);
-    if times.len() >= if ticket.unconfirmed { MAX_UNCONFIRMED_ACKNOWLEDGEMENTS } else { MAX_ACKNOWLEDGEMENTS }
-    {
+    let limit = if ticket.unconfirmed { MAX_UNCONFIRMED_ACKNOWLEDGEMENTS } else { MAX_ACKNOWLEDGEMENTS };
+    if !take_turn(edit.desk, &mut edit.batch, &key, limit, ACKNOWLEDGEMENT_WINDOW, edit.now).await? {
         return Ok("Not acknowledged: this address got too many acknowledgements in 24 hours.");
     }
-    times.push(edit.now);
-    edit.batch.expect(&key, version).put(&key, &times);
     edit.send(letters::acknowledgement(edit.desk, &edit.ticket));
     Ok("Acknowledged by mail.")
 }
 
+/// Counts a message in the record `key`, unless there were `limit` within `window`.
+pub(super) async fn take_turn(
+    desk: &Desk,
+    batch: &mut Batch,
+    key: &str,
+    limit: usize,
+    window: SignedDuration,
+    now: Timestamp,
+) -> Result<bool, DeskError> {
+    let stored = desk.records().get::<Vec<Timestamp>>(key).await?;
+    let version = stored.as_ref().map(|stored| stored.version);
+    let mut times = stored.map(|stored| stored.value).unwrap_or_default();
+    times.retain(|at| now.duration_since(*at) < window);
+    if times.len() >= limit {
+        return Ok(false);
+    }
+    times.push(now);
+    batch.expect(key, version).put(key, &times);
+    Ok(true)
+}
+
 /// `bob+1@` and `bob+2@` reach the same person (RFC 5233).
-fn without_subaddress(address: &str) -> String {
+pub(super) fn without_subaddress(address: &str) -> String {
     let (local, domain) = address.rsplit_once('@').unwrap_or((address, ""));
     format!("{}@{domain}", local.split('+').next().unwrap_or(local))
 }

@@ -74,8 +74,12 @@ async fn process(desk: &Desk, key: &str, request: &TicketRequest) -> Result<(), 
 /// The ticket that a request answers. If staff have given it another requester since, the request opens a new one.
 async fn own_ticket<'a>(desk: &'a Desk, request: &TicketRequest) -> Result<Option<Edit<'a>>, DeskError> {
     let Some(number) = request.ticket else { return Ok(None) };
-    match Edit::load(desk, number).await {
-        Ok(edit) => Ok(Some(edit).filter(|edit| edit.ticket.requester == request.requester)),
+    match Edit::load_merged(desk, number).await {
+        Ok(edit) if edit.ticket.requester == request.requester => Ok(Some(edit)),
+        // The account page shows only the user's own tickets, so the merged one is reopened.
+        Ok(_) => {
+            Ok(Some(Edit::load(desk, number).await?).filter(|own| own.ticket.requester == request.requester))
+        }
         Err(DeskError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }

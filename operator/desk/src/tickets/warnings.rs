@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::{Ticket, edit, index, input, keys, letters};
 use crate::{
-    Desk, DeskError, outbox,
+    Desk, DeskError,
     records::{Batch, Scan},
 };
 
@@ -22,8 +22,8 @@ pub async fn tick(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
     if scheduled.is_empty() || agents.is_empty() {
         return Ok(());
     }
-    let lapsed = crate::holders::lapsed(desk).await?;
-    agents.retain(|agent| !lapsed.iter().any(|one| one == agent));
+    let reachable = crate::holders::staff(desk, crate::Role::Agent).await?;
+    agents.retain(|agent| reachable.iter().any(|one| one == agent));
     let keys: Vec<String> = scheduled.iter().map(|(_, number)| keys::ticket(number.value)).collect();
     let (mut batch, mut due) = (Batch::new(), Vec::new());
     for (((warning, _), key), stored) in
@@ -47,7 +47,8 @@ pub async fn tick(desk: &Desk, now: Timestamp) -> Result<(), DeskError> {
         }
     }
     for (agent, tickets) in by_recipient {
-        outbox::enqueue(&mut batch, desk, letters::warning(desk, agent, &tickets));
+        let number = if let [only] = tickets[..] { only.number } else { 0 };
+        super::notices::send(&mut batch, desk, number, letters::warning(desk, agent, &tickets));
     }
     records.commit(batch).await
 }

@@ -23,6 +23,8 @@ const RETENTION: i64 = 100 * 24 * 3600;
 const MAX_INTERVALS: usize = 2000;
 /// Observations that are more seconds apart leave the time between them unknown.
 const MAX_GAP: i64 = 90;
+/// The same between two failures: the observer is often down together with the service.
+const MAX_OUTAGE_GAP: i64 = 24 * 3600;
 /// Seconds between two writes while nothing changes. A crash loses at most this much history.
 pub(crate) const SAVE_INTERVAL: i64 = 300;
 /// An observation that is more seconds old says nothing about the present.
@@ -191,6 +193,7 @@ fn extend(intervals: &mut Vec<Interval>, state: State, now: i64) {
         // The clock went back, and this time is accounted for.
         Some((_, end, _)) if now <= *end => {}
         Some((_, end, last)) if now - *end <= MAX_GAP && *last == state => *end = now,
+        Some((_, end, State::Down)) if now - *end <= MAX_OUTAGE_GAP && state == State::Down => *end = now,
         Some(&mut (_, end, _)) if now - end <= MAX_GAP => intervals.push((end, now, state)),
         _ => intervals.push((now, now, state)),
     }

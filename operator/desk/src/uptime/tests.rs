@@ -96,3 +96,11 @@ fn the_history_stays_within_a_state_document() {
     history.record(&[(Web, Up)].into(), at(2 * RETENTION));
     assert_eq!(history.overall.len(), 1);
 }
+
+#[test]
+fn a_restart_of_the_observer_during_an_outage_loses_no_downtime() {
+    let mut history = History::default();
+    observe(&mut history, 0, 100, &[(Reading, Down)]);
+    observe(&mut history, 900, 1000, &[(Reading, Down)]);
+    assert_eq!(history.summary(at(0), at(1000)).overall.down, 1000);
+}

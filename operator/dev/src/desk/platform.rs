@@ -79,8 +79,14 @@ impl Platform for FilePlatform {
         self.change(move |dir| overlay::create(dir, manifest)).await
     }
 
+    async fn object(&self, kind: &str, namespace: &str, name: &str) -> Result<Value, DeskError> {
+        changes::check_patch(&self.desk, &self.resources, kind, namespace, name)?;
+        let (dir, [kind, namespace, name]) = (self.dir.clone(), [kind, namespace, name].map(str::to_owned));
+        blocking(move || overlay::get(&dir, &kind, &namespace, &name)).await
+    }
+
     async fn patch(&self, kind: &str, namespace: &str, name: &str, patch: Value) -> Result<(), DeskError> {
-        changes::check_target(&self.resources, kind, namespace, name)?;
+        changes::check_patch(&self.desk, &self.resources, kind, namespace, name)?;
         let [kind, namespace, name] = [kind, namespace, name].map(str::to_owned);
         self.change(move |dir| overlay::patch(dir, &kind, &namespace, &name, &patch)).await
     }

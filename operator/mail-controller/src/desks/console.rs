@@ -12,6 +12,9 @@ use crate::{
     runtime::{settings::Settings, stores::Stores},
 };
 
+/// The environment variable with a second listen address, without TLS, for a proxy that provides it.
+const HTTP_LISTEN: &str = "CONSOLE_HTTP_LISTEN";
+
 /// Serves the console until the process ends, if the settings ask for it. Returns once it listens.
 pub async fn start(
     client: &Client,
@@ -37,21 +40,26 @@ async fn listen(
     host: Option<Arc<dyn Host>>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let Some(address) = settings.console_listen else { return Ok(()) };
-    let listener = quorumail_listener::bind(address)
-        .map_err(|error| format!("failed to listen on {address}: {error}"))?;
     let certificate = Certificate::start(client, settings).await?;
     let tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificate);
-    let options = quorumail_console::Settings { trusted_proxies: settings.console_trusted_proxies.clone() };
-    let desks = stores.registry.clone();
-    tracing::info!(%address, "serving the console");
-    tokio::spawn(async move {
-        let stop = CancellationToken::new();
-        if let Err(error) =
-            quorumail_console::serve_with_scim(listener, Some(Arc::new(tls)), desks, host, options, stop)
-                .await
-        {
-            tracing::error!(%error, "the console stopped");
-        }
-    });
+    let mut endpoints = vec![(address, Some(Arc::new(tls)))];
+    if let Ok(plain) = std::env::var(HTTP_LISTEN) {
+        endpoints.push((plain.parse().map_err(|error| format!("{HTTP_LISTEN}: {error}"))?, None));
+    }
+    for (address, tls) in endpoints {
+        let listener = quorumail_listener::bind(address)
+            .map_err(|error| format!("failed to listen on {address}: {error}"))?;
+        let options =
+            quorumail_console::Settings { trusted_proxies: settings.console_trusted_proxies.clone() };
+        let (desks, host, stop) = (stores.registry.clone(), host.clone(), CancellationToken::new());
+        tracing::info!(%address, "serving the console");
+        tokio::spawn(async move {
+            if let Err(error) =
+                quorumail_console::serve_with_scim(listener, tls, desks, host, options, stop).await
+            {
+                tracing::error!(%error, "the console stopped");
+            }
+        });
+    }
     Ok(())
 }

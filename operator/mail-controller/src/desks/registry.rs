@@ -246,7 +246,9 @@ impl View for WatchView {
             let mailboxes = resources.mailboxes.iter().map(|mailbox| &mailbox.metadata);
             let lists = resources.lists.iter().map(|list| &list.metadata);
             let restores = resources.restores.iter().map(|restore| &restore.metadata);
-            let mut all = mailboxes.chain(lists).chain(restores);
+            let domains = resources.domains.iter().map(|domain| &domain.metadata);
+            let desks = snapshot.desks.iter().map(|desk| &desk.resource.metadata);
+            let mut all = mailboxes.chain(lists).chain(restores).chain(domains).chain(desks);
             all.any(|found| found.uid == written.uid && found.generation >= written.generation)
         };
         let mut snapshots = self.stores.registry.snapshot.subscribe();

@@ -1,9 +1,9 @@
 //! What this node has delivered and logged since it started.
 
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorumail_proto::admin::{
-    NodeActivity,
+    LoggedWarning, NodeActivity,
     node_activity::{Deliveries, LogEvent},
 };
 use quorumail_store::Timestamp;
@@ -14,10 +14,26 @@ pub(super) fn since(started: Timestamp) -> NodeActivity {
         delivered: totals.delivered,
         failed: totals.failed,
     });
-    let errors = quorumail_logging::logged_errors().into_iter().map(|error| {
-        let elapsed = error.last_at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let last_at = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
-        LogEvent { message: error.message, count: error.count, last_at }
+    let errors = quorumail_logging::logged_errors().into_iter().map(|error| LogEvent {
+        message: error.message,
+        count: error.count,
+        last_at: millis(error.last_at),
     });
-    NodeActivity { started_at: started.0, deliveries: deliveries.collect(), errors: errors.collect() }
+    let warnings = quorumail_logging::logged_warnings().into_iter().map(|line| LoggedWarning {
+        is_error: line.is_error,
+        message: line.message,
+        fields: line.fields,
+        count: line.count,
+        last_at: millis(line.last_at),
+    });
+    NodeActivity {
+        started_at: started.0,
+        deliveries: deliveries.collect(),
+        errors: errors.collect(),
+        warnings: warnings.collect(),
+    }
+}
+
+fn millis(time: SystemTime) -> i64 {
+    i64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }

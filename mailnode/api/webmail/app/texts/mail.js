@@ -17,6 +17,7 @@ export default {
   "error.overQuota": "The mailbox is full. Delete some mail and empty the Trash.",
   "error.other": "That did not work: {reason}",
 
+  "notice.dismiss": "Hide",
   "connection.offline": "No connection to the server. Your changes are sent when it is back; keep this page open.",
   "connection.retry": "Retry now",
   "connection.signedOut": "Your session has ended. Sign in again in a new tab to keep what you are writing.",

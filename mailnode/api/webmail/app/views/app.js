@@ -14,6 +14,7 @@ import { ToastHost } from "../ui/toast.js";
 import { Conversation } from "./conversation.js";
 import { Header } from "./header.js";
 import { ListPane } from "./list.js";
+import { Notices } from "./notices.js";
 import { NewMessageButton, Sidebar } from "./sidebar.js";
 
 /** The sign-in page, which then leads back here. */
@@ -21,12 +22,14 @@ export function loginUrl() {
   return `/account/login?${new URLSearchParams({ next: location.pathname + location.hash })}`;
 }
 
-function ConnectionBanner() {
+/** @param {{withNotices?: boolean}} props */
+function ConnectionBanner({ withNotices }) {
   const state = useStore(connection);
   const action = state === "offline"
     ? h("button", { type: "button", class: "link-button", onClick: retryNow }, t("connection.retry"))
     : h("a", { class: "link-button", href: "/account/login?next=/account/", target: "_blank" }, t("connection.signIn"));
   return h("div", { class: "connection", role: "status" },
+    withNotices && h(Notices, null),
     state !== "online" &&
       h("p", null, h(Icon, { name: "warning" }), h("span", null, t(`connection.${state}`)), action));
 }
@@ -57,7 +60,7 @@ export function App() {
   const closeDrawer = () => setDrawerOpen(false);
   return h(Fragment, null,
     h("div", { class: `shell${isReading ? " reading" : ""}${drawerOpen ? " drawer-open" : ""}` },
-      h(ConnectionBanner, null),
+      h(ConnectionBanner, { withNotices: true }),
       h(Header, { drawerOpen, onToggleDrawer: () => setDrawerOpen(!drawerOpen) }),
       h(Sidebar, { isDrawer: drawerOpen, onClose: closeDrawer }),
       h("div", { class: "scrim", onClick: closeDrawer }),
