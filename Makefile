@@ -148,6 +148,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py --losses 4 || status=$$?; \
 	QUORUMAIL_E2E=kubernetes $(BENCH) $(PYTHON) -m pytest -q -s -p no:cacheprovider tests/e2e/test_kubernetes.py -k to_another_image || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_directory.py || status=$$?; \
+	$(OUT)/cluster down; $(BENCH) $(PYTHON) tests/bench/kubernetes_console.py || status=$$?; \
 	$(OUT)/cluster down; exit $$status
 
 BENCH := QUORUMAIL_BIN=$(CARGO_TARGET_DIR)/release

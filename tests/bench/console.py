@@ -8,8 +8,8 @@ ticket. The full one also has 10,000 mailboxes without mail (`BENCH_MAILBOXES`) 
 connection, and the script compares the medians. Queues, quarantine, lists and approvals are empty in both runs.
 
 The memory is that of the `quorumail dev` process, which serves the console and runs the desk's background work. It also
-holds the parsed resource files, and no Kubernetes caches, so it only approximates the operator's, which has not been
-measured with a full desk.
+holds the parsed resource files, and no Kubernetes caches, so it only approximates the operator's, which
+kubernetes_console.py measures.
 """
 
 import http.client
@@ -29,7 +29,18 @@ from urllib.parse import urlsplit
 # First, because the test kit has the name of this script.
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e"))
 
-from console import ADMIN, AGENT, ALICE, PASSWORD, Console, Response, eventually, mailbox, passwords  # noqa: E402
+from console import (  # noqa: E402
+    ADMIN,
+    AGENT,
+    ALICE,
+    PASSWORD,
+    Console,
+    Response,
+    Session,
+    eventually,
+    mailbox,
+    passwords,
+)
 from dev import BIN  # noqa: E402
 from mail import no_verification  # noqa: E402
 
@@ -37,7 +48,7 @@ MAILBOXES = int(os.environ.get("BENCH_MAILBOXES", "10000"))
 TICKETS = int(os.environ.get("BENCH_TICKETS", "50000"))
 NODES = int(os.environ.get("BENCH_NODES", "3"))
 REQUESTS = int(os.environ.get("BENCH_REQUESTS", "30"))
-GOAL_RATIO, GOAL_MIB = 10, 200
+GOAL_RATIO, GOAL_MIB = 5, 200
 SETUP_TIMEOUT = 1800
 TOPICS = ["password", "printer", "spam", "quota", "forwarding", "newsletter", "phone"]
 
@@ -62,6 +73,11 @@ PAGES = [
     "/desk/?owner=none",
     "/desk/?q=printer",
     "/desk/?q=nowhere",
+    "/desk/?text=on&state=all&q=yesterday+printer",
+    "/desk/?text=on&q=nowhere",
+    f"/mailboxes/{ALICE}/details",
+    f"/leaver/?user={ALICE}",
+    "/checks/log",
     "/desk/{middle}",
     "/approvals/",
     "/reset/",
@@ -112,10 +128,12 @@ def desk(mailbox_count: int, ticket_count: int) -> Iterator[Console]:
         yield console
 
 
-def page_times(console: Console, mailbox_count: int, ticket_count: int) -> dict[str, float]:
+def page_times(session: Session, mailbox_count: int, ticket_count: int) -> dict[str, float]:
     """The median time of each page in milliseconds, on one connection: a TLS handshake would flatter the ratios."""
-    cookies = "; ".join(f"{name}={value}" for name, value in console.login(ADMIN).cookies.items())
-    server, times = urlsplit(console.url), {}
+    last = f"/desk/?text=on&state=all&q=yesterday+{ticket_count}"
+    eventually(lambda: f"#{ticket_count} " in session.get(last).visible, SETUP_TIMEOUT)
+    cookies = "; ".join(f"{name}={value}" for name, value in session.cookies.items())
+    server, times = urlsplit(session.url), {}
     connection = http.client.HTTPSConnection(server.hostname, server.port, timeout=120, context=no_verification())
     with closing(connection):
         for page in PAGES:
@@ -143,25 +161,24 @@ def memory(console: Console) -> dict[str, float]:
 def measure(mailbox_count: int, ticket_count: int) -> dict[str, dict[str, float]]:
     print(f"measuring with {mailbox_count:,} more mailboxes and {ticket_count:,} ticket(s) ...", flush=True)
     with desk(mailbox_count, ticket_count) as console:
-        return {"ms": page_times(console, mailbox_count, ticket_count), "mib": memory(console)}
+        return {"ms": page_times(console.login(ADMIN),  mailbox_count, ticket_count), "mib": memory(console)}
 
 
-def main() -> None:
-    # One ticket, so that the page of a ticket has a baseline.
-    empty, full = measure(0, 1), measure(MAILBOXES, TICKETS)
+def report(empty: dict[str, dict[str, float]], full: dict[str, dict[str, float]]) -> None:
     ratios = {page: full["ms"][page] / empty["ms"][page] for page in PAGES}
-    print(f"\n{'page':32}{'empty, ms':>12}{'full, ms':>12}{'ratio':>8}")
+    print(f"\n{'page':48}{'empty, ms':>12}{'full, ms':>12}{'ratio':>8}")
     for page, ratio in ratios.items():
         mark = "  missed" if ratio > GOAL_RATIO else ""
-        print(f"{page:32}{empty['ms'][page]:12.1f}{full['ms'][page]:12.1f}{ratio:8.1f}{mark}")
+        print(f"{page:48}{empty['ms'][page]:12.1f}{full['ms'][page]:12.1f}{ratio:8.1f}{mark}")
     worst = max(ratios, key=ratios.get)
     print(f"\nhighest ratio: {ratios[worst]:.1f} for {worst} (goal: at most {GOAL_RATIO})")
     print(
-        f"memory of quorumail dev: {full['mib']['resident']:.0f} MiB, peak {full['mib']['peak']:.0f} MiB; "
+        f"memory: {full['mib']['resident']:.0f} MiB, peak {full['mib']['peak']:.0f} MiB; "
         f"{empty['mib']['resident']:.0f} MiB when empty (goal: under {GOAL_MIB} MiB)"
     )
     print("\n" + json.dumps({"mailboxes": MAILBOXES, "tickets": TICKETS, "empty": empty, "full": full}))
 
 
 if __name__ == "__main__":
-    main()
+    # One ticket, so that the page of a ticket has a baseline.
+    report(measure(0, 1), measure(MAILBOXES, TICKETS))

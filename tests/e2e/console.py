@@ -81,6 +81,18 @@ class Response:
         return found and html.unescape(found[1])
 
 
+def form_of(response):
+    """The fields of the first POST form in <main>, as a browser would send them unchanged."""
+    form = re.search(r'<main.*?(<form[^>]*method="post".*?</form>)', response.text, re.S)[1]
+    patterns = [
+        r'<input[^>]* name="([^"]*)"[^>]* value="([^"]*)"',
+        r'<input[^>]* name="([^"]*)"[^>]* (checked)',
+        r'<textarea[^>]* name="([^"]*)"[^>]*>(.*?)</textarea>',
+        r'<select[^>]* name="([^"]*)".*?value="([^"]*)" selected',
+    ]
+    return {name: html.unescape(value) for each in patterns for name, value in re.findall(each, form, re.S)}
+
+
 def multipart(fields, files):
     boundary = uuid.uuid4().hex
     parts = [(f'name="{name}"', str(value).encode()) for name, value in fields]
@@ -146,6 +158,10 @@ class Session:
         else:
             body, media_type = multipart(pairs, files.items() if isinstance(files, dict) else files)
         return self.request("POST", path, body, {"Content-Type": media_type} | (headers or {}), follow)
+
+    def edit(self, path, changes):
+        """Opens a form and sends it with these changes."""
+        return self.post(path, form_of(self.get(path)) | changes)
 
     def log_in(self, address, password=PASSWORD, **fields):
         """Returns the response without following it: 303 on success."""

@@ -5,7 +5,9 @@ import email
 import email.policy
 import http.server
 import json
+import os
 import shlex
+import signal
 import threading
 from datetime import UTC, datetime, timedelta
 from xml.etree import ElementTree
@@ -181,6 +183,29 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
         assert [each["notice"]["kind"] for each in console.notices] == ["Opened", "Update", "Summary"]
         eventually(lambda: console.audit("incident.assess"))
         assert "secret-path" not in json.dumps(closed) + (tmp_path / "dev.log").read_text()
+
+
+@pytest.mark.long
+def test_slow_nodes_are_no_outage_and_a_relapse_is_announced(tmp_path):
+    with desk_with_webhook(tmp_path, manifest("MailCluster", "dev", {"partitions": 2})) as console:
+
+        def signal_majority(number):
+            for node in (1, 2):
+                os.kill(console.dev.node(node)["pid"], number)
+
+        eventually(lambda: "Everything is working" in status(console))
+        agent = console.login(AGENT)
+        signal_majority(signal.SIGSTOP)
+        threading.Timer(0.7, signal_majority, [signal.SIGCONT]).start()
+        assert "no quorum" not in agent.get("/").visible
+        for count in (1, 2):
+            signal_majority(signal.SIGSTOP)
+            try:
+                eventually(lambda count=count: len(console.notices) == count, within=120)
+            finally:
+                signal_majority(signal.SIGCONT)
+            eventually(lambda: incident(console, console.notices[0]["notice"]["incident"]).get("recovered"), 120)
+        assert "Relapse" in console.notices[1]["text"] and len(console.json("incident", "list")) == 1
 
 
 def alert(console, state="firing", token=TOKEN, body=None, **labels):

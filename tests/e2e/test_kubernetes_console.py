@@ -2,6 +2,7 @@
 
 import email
 import email.policy
+import http.client
 import json
 import re
 import ssl
@@ -38,7 +39,7 @@ def wait_for_reason(cluster, kind, name, reason):
 def helpdesk(cluster):
     spec = {"nodes": 1, "partitions": 2, "storage": {"size": "1Gi", "deletionPolicy": "Delete"}}
     try:
-        kubernetes.install_chart(cluster, "console.enabled=true", f"console.url={URL}")
+        kubernetes.install_chart(cluster, "console.enabled=true", f"console.url={URL}", "console.plainHttp=true")
         cluster.apply(documents([
             {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
             manifest("MailCluster", "mail", spec, NAMESPACE),
@@ -145,6 +146,26 @@ def test_an_applied_mailbox_waits_for_its_approver(helpdesk):
     assert decided.status == 200, decided.visible
     helpdesk.wait("Ready", "mailbox/carol", namespace=NAMESPACE, within=90)
     mail.wait_for(lambda: mail.opens(imaps, carol, PASSWORD), every=1, what="carol's login")
+
+
+def test_staff_edit_resources_and_the_api_server_validates_them(helpdesk):
+    session, path = staff(helpdesk), f"/mailboxes/{ALICE}"
+    assert "Saved" in session.edit(f"{path}/details", {"quota": "2 GB"}).visible
+    assert helpdesk.get("-n", NAMESPACE, "mailbox", "alice")["spec"]["quota"] == {"storage": "2G"}
+    away = {"autoReply.text": "Away", "autoReply.start": "2027-02-01T00:00", "autoReply.end": "2027-01-01T00:00"}
+    assert "Until:" in session.edit(f"{path}/out-of-office", away).visible
+    assert f"{ALICE} Agent" in session.edit("/access/staff", {"address": ALICE, "role": "Agent"}).visible
+    assert "was added" in session.edit("/new-domain", {"domain": "example.net"}).visible
+    session.edit(f"/leaver/?user={ALICE}", {"date": "2026-01-01"})
+    mail.wait_for(lambda: "Archived" in session.get(path).visible, every=0.5, what="the archive")
+    assert helpdesk.get("-n", NAMESPACE, "supportdesk", "support")["spec"]["staff"] == STAFF
+
+
+def test_a_gateway_reaches_the_console_over_plain_http(helpdesk):
+    connection = http.client.HTTPConnection(helpdesk.address("service/quorumail-console-http", 80, SYSTEM), timeout=30)
+    for path, text in [("/healthz", b"ok"), ("/login", b"Password")]:
+        connection.request("GET", path)
+        assert text in connection.getresponse().read()
 
 
 def test_the_status_reports_the_scope_and_mistakes(helpdesk):

@@ -110,16 +110,6 @@ def test_bad_requests_change_nothing(dev):
     assert dev.scim("GET", path) == before
 
 
-def test_a_tenant_has_its_own_users_and_only_its_own_domains(dev):
-    directory = scim_directory("club", clusterRef={"name": "mail", "namespace": "default"})
-    dev.write("club.yaml", documents([passwords("club", token=CLUB_TOKEN), directory]))
-    eventually(lambda: "not read yet" not in cli(dev, "directory", "plan").stdout)
-    club = Client(dev.scim.session.url, CLUB_TOKEN)
-    club("DELETE", f"Users/{dev.users[6]}", expect=404)
-    club.create("Users", userName="boss@example.org")
-    eventually(lambda: "boss@example.org is in no MailDomain" in cli(dev, "directory", "plan").stdout)
-
-
 def test_deactivations_that_arrive_one_by_one_need_confirmation(dev):
     def waits(number):
         dev.scim.patch(f"Users/{dev.users[number]}", ("replace", "active", False))
@@ -128,3 +118,14 @@ def test_deactivations_that_arrive_one_by_one_need_confirmation(dev):
 
     assert any(waits(number) for number in range(15, 18))
     assert "in the last hour" in str(status(dev)) and len(status(dev)["plan"]) <= 2
+    confirm(dev)
+
+
+def test_a_tenant_has_its_own_users_and_only_its_own_domains(dev):
+    directory = scim_directory("club", clusterRef={"name": "mail", "namespace": "default"})
+    dev.write("club.yaml", documents([passwords("club", token=CLUB_TOKEN), directory]))
+    eventually(lambda: "not read yet" not in cli(dev, "directory", "plan").stdout)
+    club = Client(dev.scim.session.url, CLUB_TOKEN)
+    club("DELETE", f"Users/{dev.users[6]}", expect=404)
+    club.create("Users", userName="boss@example.org")
+    eventually(lambda: "boss@example.org is in no MailDomain" in cli(dev, "directory", "plan").stdout)

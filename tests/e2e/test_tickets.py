@@ -49,7 +49,8 @@ def letter(sender, subject, text="Please help.", headers=None):
 
 def submit(desk, message, node=0):
     sender = message["From"].addresses[0].addr_spec
-    mail.submit(desk.dev.node(node)["submission"], sender, PASSWORD, message, sender=sender)
+    recipients = [each.addr_spec for name in ("To", "Cc") if message[name] for each in message[name].addresses]
+    mail.submit(desk.dev.node(node)["submission"], sender, PASSWORD, message, sender, recipients)
 
 
 def found(desk, search):
@@ -353,7 +354,7 @@ def test_staff_are_warned_once_of_a_deadline(desk):
         assert link(received(desk, address, number, "first response is due")).endswith(f"/desk/{number}")
     # The next warning shows that the desk has looked at the deadlines again.
     received(desk, AGENT, entered(desk, HURRIED), "first response is due")
-    assert len(inbox(desk, AGENT, number)) == 1
+    assert len([each for each in inbox(desk, AGENT, number) if "due soon" in each["Subject"]]) == 1
     assert inbox(desk, VIEWER, number) == []
 
 

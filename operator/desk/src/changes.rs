@@ -27,11 +27,11 @@ pub fn complete(
     let (home, cluster) = (resources.cluster.namespace().unwrap_or_default(), resources.cluster.name_any());
     let is_allowed = scope.includes(&namespace)
         && match kind.as_str() {
-            "Mailbox" | "MailingList" | "MailDomain" => {
+            "Mailbox" | "MailingList" => {
                 Some(&namespace) == desk.metadata.namespace.as_ref()
                     || Tenancy::of(&resources.cluster).allows_namespace(&namespace)
             }
-            "MailRestore" => *scope == Scope::Cluster && namespace == home,
+            "MailRestore" | "MailDomain" => *scope == Scope::Cluster && namespace == home,
             _ => false,
         };
     if !is_allowed {

@@ -298,6 +298,23 @@ spec:
                     maxItems: 10
                     type: array
                 type: object
+              resetFacts:
+                description: |-
+                  The sets of facts that verify a caller for a password reset, such as `[[postalAddress, phone], [memberNumber]]`.
+                  One complete set is enough. By default, the caller must state all recorded facts.
+                items:
+                  items:
+                    description: A field of a Mailbox's `identity`.
+                    enum:
+                    - postalAddress
+                    - phone
+                    - memberNumber
+                    type: string
+                  maxItems: 3
+                  minItems: 1
+                  type: array
+                maxItems: 7
+                type: array
               staff:
                 description: Who can log in to the console, with the password of their mailbox.
                 items:

@@ -23,8 +23,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post("/mover/", agent, |staff, typed| submit(Procedure::Mover, staff, typed)),
         Route::get("/leaver/", admin, |staff| show(Procedure::Leaver, staff)),
         Route::post("/leaver/", admin, |staff, typed| submit(Procedure::Leaver, staff, typed)),
-        Route::get("/new-domain", admin, async |staff: Staff| new_domain(&staff).show(&staff)),
-        Route::post("/new-domain", admin, add_domain),
+        Route::get("/new-domain", Access::ClusterStaff(Role::Admin), async |staff: Staff| {
+            new_domain(&staff).show(&staff)
+        }),
+        Route::post("/new-domain", Access::ClusterStaff(Role::Admin), add_domain),
     ]
 }
 

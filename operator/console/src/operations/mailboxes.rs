@@ -89,8 +89,9 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
     ];
     let rights =
         rights.map(|(granted, right)| format!("{} {right}", if granted { "may" } else { "may not" }));
-    let lists =
-        resources.lists.iter().filter(|list| list.spec.members.iter().any(|one| one.address == spec.address));
+    let lists = resources.lists.iter().filter(|list| {
+        list.spec.members.iter().any(|one| one.address == spec.address || spec.aliases.contains(&one.address))
+    });
     let shown = [mailbox];
     let (usage, account_access) =
         tokio::join!(usage(desk, &shown), extra(access::lookup(&desk.admin, Some(desk), &spec.address)));

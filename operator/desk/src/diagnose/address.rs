@@ -87,8 +87,16 @@ impl AddressFacts {
                 |to: &String| to.eq_ignore_ascii_case(address) || owner.as_ref() == Some(&to.to_lowercase());
             event.to.iter().any(is_it)
         };
-        facts.incoming =
-            incoming.into_iter().flat_map(|trace| events(trace.messages)).filter(concerns).collect();
+        for message in incoming.into_iter().flat_map(|trace| trace.messages) {
+            // A refusal after DATA names no recipient: it applies to all of them.
+            let ids: Vec<_> =
+                message.events.iter().filter(|event| concerns(event)).map(|event| event.id.clone()).collect();
+            let is_refusal =
+                |event: &Event| event.kind == "refused" && event.to.is_empty() && ids.contains(&event.id);
+            facts
+                .incoming
+                .extend(message.events.into_iter().filter(|event| concerns(event) || is_refusal(event)));
+        }
         // The copies that lists and forwarding make of its mail reveal others' addresses.
         let own = |mut message: Message| {
             message.events.retain(|event| event.id == message.id.as_deref().unwrap_or_default());

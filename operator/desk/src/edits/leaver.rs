@@ -83,6 +83,10 @@ pub async fn save(editor: &mut Editor<'_>, user: &Target, typed: &Typed) -> Resu
             Ok(())
         })
         .await?;
+    if !editor.outcome.left.is_empty() {
+        let advice = "To lock the user out before that, choose Secure account on the mailbox's page.";
+        editor.outcome.left.push((advice.to_owned(), String::new()));
+    }
     editor.leave_to_directory(user, "disable the user");
     let own = Memberships::of(desk, user).await?;
     for kind in [Kind::List, Kind::Mailbox] {

@@ -15,7 +15,7 @@ pub const NEW_DOMAIN: Field =
     field("domain", "Domain", Input::Line(253), "Such as example.org. Its page then shows the DNS records.");
 
 impl Editor<'_> {
-    /// Creates a MailDomain in the desk's namespace.
+    /// Creates a MailDomain in the namespace of the cluster's desk.
     pub async fn add_domain(&mut self, typed: &Typed) -> Result<(), DeskError> {
         let (desk, names) = (self.desk, Field { input: Input::Domains, ..NEW_DOMAIN }.names(typed)?);
         let [domain] = &names[..] else { return Err(NEW_DOMAIN.error("enter one domain")) };
@@ -23,19 +23,6 @@ impl Editor<'_> {
         if resources.domains.iter().any(|one| one.spec.domain == *domain || one.spec.aliases.contains(domain))
         {
             return Err(NEW_DOMAIN.error(format!("{domain} is already in use")));
-        }
-        // A new domain would get the mail for approvers elsewhere.
-        let desks = desk.platform.cluster_desks().await?;
-        let others = desks.iter().filter(|other| {
-            desk.tenant_domains().is_some()
-                && other.metadata.namespace == resources.cluster.metadata.namespace
-        });
-        let approvers: Vec<_> = others
-            .flat_map(|other| approvals::Topic::ALL.map(|topic| topic.approvers(&other.spec.approvers)))
-            .flatten()
-            .collect();
-        if approvers.iter().any(|address| address.rsplit('@').next() == Some(domain)) {
-            return Err(NEW_DOMAIN.error("only the mail cluster's own desk can add this one"));
         }
         let mut object = json!({"apiVersion": format!("{GROUP}/{VERSION}"), "kind": "MailDomain"});
         object["metadata"] = json!({"name": approvals::free_name(&resources, desk.namespace(), domain)});
