@@ -93,7 +93,7 @@ def mover_and_leaver(desk, browser):
     browser.send("staff", {"Mailboxes": JOANNA, "Role": "Agent"})
     session = desk.login(JOANNA, NEW)
 
-    browser.follow("Mailboxes", JOANNA, "Leaver:")
+    browser.follow("Back", "Mailboxes", JOANNA, "Leaver:")
     browser.send("leaver", {"Hand over to": BOB, "Archive on": "2099-01-01"}, "Lock out")
     assert "Left to do" not in browser.text and f"unsubscribe {JOANNA}" in browser.text
     browser.look("outcome")

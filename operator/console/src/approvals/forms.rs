@@ -345,10 +345,12 @@ mod tests {
 
     #[test]
     fn a_quota_is_read_as_people_write_it() {
-        for (typed, size) in [("5 GB", "5G"), ("500mb", "500M"), ("2Gi", "2Gi"), ("2 GiB", "2Gi")] {
+        for (typed, size) in
+            [("1.5 GB", "1500M"), ("5 GB", "5G"), ("500mb", "500M"), ("2Gi", "2Gi"), ("2 GiB", "2Gi")]
+        {
             assert_eq!(quota(typed).as_deref(), Ok(size));
         }
-        for typed in ["5", "lots", "1.5 GB", "-1 GB", "GB"] {
+        for typed in ["5", "lots", "1.5.0 GB", "-1 GB", "GB"] {
             assert!(quota(typed).is_err(), "{typed}");
         }
     }
