@@ -567,8 +567,8 @@ def answers(cluster):
         done = subprocess.run(tool, input=as_list(things), env=cluster.env, text=True, capture_output=True, timeout=300)
         found = {}
         for part in re.split(r"(?m)^(?=Error from server|The \w+ \")", done.stderr):
-            if name := re.search(r'"([^"]+)" is invalid', part):
-                found[name[1]] = part
+            if name := re.search(r'(\w+)(?:\.quorumail\.io)? "([^"]+)" is invalid', part):
+                found[name[1], name[2]] = part
             else:
                 assert "Error" not in part and "unknown field" not in part, part
         return found, done.stdout
@@ -578,8 +578,8 @@ def answers(cluster):
         refusals, taken = ask(things)
         for one in things:
             name = one["metadata"]["name"]
-            told[one["kind"], name] = refusals.get(name, "")
-            assert name in refusals or f"/{name} " in taken, f"{name}: neither taken nor refused"
+            told[one["kind"], name] = refusals.get((one["kind"], name), "")
+            assert told[one["kind"], name] or f"/{name} " in taken, f"{name}: neither taken nor refused"
     yield told
     cluster.kubectl("delete", "namespace", RULES, "--timeout=120s", timeout=150)
 
