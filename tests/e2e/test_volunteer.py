@@ -105,8 +105,9 @@ def mover_and_leaver(desk, browser):
     browser.open(f"/leaver/?user={JOANNA}")
     browser.send("archive", {"Archive on": str(datetime.now(UTC).date())}, "Lock out")
     eventually(lambda: "Archived" in browser.reads(f"/mailboxes/{JOANNA}"))
-    with pytest.raises(smtplib.SMTPException):
-        submit(desk, mail.message(BOB, JOANNA, "Anybody?"))
+    # The page shows the resource, which reaches the mailnode a moment later.
+    with pytest.raises(smtplib.SMTPRecipientsRefused):
+        eventually(lambda: submit(desk, mail.message(BOB, JOANNA, "Anybody?")) and False, within=30)
     with mail.login(desk.dev.node(0)["imaps"], BOB, PASSWORD) as imap:
         assert int(imap.select(f'"#users/{JOANNA}/INBOX"', readonly=True)[1][0]) > 0
 

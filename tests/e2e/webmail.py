@@ -28,6 +28,13 @@ ROW = """
 const rows = [...document.querySelectorAll(".rows .row:not(.skeleton)")];
 return rows.find(e => e.querySelector(".row-subject").textContent.replace(/^Re: /, "") === arguments[0]);
 """
+# A frame gets its height once its message has loaded, which moves everything below it.
+ARE_FRAMES_SIZED = """
+return [...document.querySelectorAll(".safe-body")].every(body => {
+  const frame = body.querySelector("iframe");
+  return frame ? frame.style.height : body.querySelector(".body-notice");
+});
+"""
 IS_LOADED = "return !!document.querySelector('.list') && !document.querySelector('.list :is(.loading, .skeleton)')"
 
 
@@ -108,6 +115,7 @@ class Webmail(Browser):
         self.click_row(subject)
         wanted = [subject.removeprefix("Re: ")]
         self.until(lambda: [text.removeprefix("Re: ") for text in self.texts(".conversation > h2")] == wanted, subject)
+        self.until(lambda: self.script(ARE_FRAMES_SIZED), "the messages to load")
 
     def open_draft(self, subject):
         """Opens a draft in the composer, from the Drafts folder."""
