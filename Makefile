@@ -382,7 +382,7 @@ PACKAGES := $(DEMO_PACKAGES) python3-pytest-xdist python3-venv python3-aiosmtpd 
             chromium chromium-driver python3-selenium fonts-liberation openssl zbar-tools \
             dovecot-sieve offlineimap3 roundcube-core roundcube-sqlite3 roundcube-plugins php-cli \
             dovecot-lmtpd dovecot-managesieved slapd ldap-utils samba samba-ad-provision samba-dsdb-modules \
-            samba-vfs-modules winbind
+            samba-vfs-modules winbind python3-cryptography poppler-utils
 .PHONY: packages
 packages:
 	@tests/packages.sh $(PACKAGES)

@@ -33,6 +33,8 @@ FLAGS = [
     "--disable-sync",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.*, EXCLUDE localhost",
     "--hide-scrollbars",
+    # Service workers need it in addition to `accept_insecure_certs`.
+    "--ignore-certificate-errors",
     # The invisible address bar would take more CPU time than the pages under test.
     "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI",
     # Without a mouse, headless Chromium would get the styles for touch screens.

@@ -13,6 +13,7 @@ MAIL = "urn:ietf:params:jmap:mail"
 SUBMISSION = "urn:ietf:params:jmap:submission"
 VACATION = "urn:ietf:params:jmap:vacationresponse"
 QUOTA = "urn:ietf:params:jmap:quota"
+VAPID = "urn:ietf:params:jmap:webpush-vapid"
 WEBMAIL = "https://quorumail.io/jmap/webmail"
 ALL = [CORE, MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL]
 

@@ -82,7 +82,7 @@ def test_the_session_needs_credentials_and_is_the_same_on_every_node(dev, alice)
     refused = jmap.Client(alice.address, GRACE, "wrong").http("GET", "/.well-known/jmap")
     assert refused.status == 401 and "Basic" in str(refused.headers.get_all("WWW-Authenticate"))
     session, other = alice.refresh(), jmap.connect(dev, ALICE, node=2).session
-    assert session["username"] == ALICE and set(session["capabilities"]) == set(jmap.ALL)
+    assert session["username"] == ALICE and set(session["capabilities"]) == {*jmap.ALL, jmap.VAPID}
     assert session["apiUrl"] == f"https://{alice.address}/jmap/api"
     assert session["capabilities"][CORE]["maxSizeUpload"] == MAX_UPLOAD
     assert {each["name"]: each["isPersonal"] for each in session["accounts"].values()} == {ALICE: True, TEAM: False}
@@ -373,8 +373,8 @@ def test_changes_on_one_node_are_pushed_by_another(dev, alice):
     with listener.events(types="Email", closeafter="state") as poll:
         append(dev, ALICE, b"Subject: polled\r\n\r\n")
         assert poll.next()[1]["changed"] == {alice.account: {"Email": state(alice, "Email")}}
-    refused = alice.call("PushSubscription/set", create={"new": {"deviceClientId": "a", "url": "https://a.invalid/"}})
-    assert refused["notCreated"]["new"]["type"] == "forbidden" and alice.call("PushSubscription/get")["list"] == []
+    refused = alice.call("PushSubscription/set", create={"new": {"deviceClientId": "a", "url": "http://a.invalid/"}})
+    assert refused["notCreated"]["new"]["properties"] == ["url"] and alice.call("PushSubscription/get")["list"] == []
 
 
 def test_signing_out_ends_the_push_stream(dev):

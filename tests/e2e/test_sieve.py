@@ -118,6 +118,22 @@ def test_a_script_applies_on_every_node_as_soon_as_it_is_activated(world):
         )
 
 
+def test_notifications_and_header_edits_apply_at_delivery(world):
+    use(world, "alice", f"""require ["enotify", "editheader"]; fileinto "Archive";
+        notify :from "bob@example.org" :message "Ping" "mailto:{FRIEND},alice@example.org?body=Look";
+        addheader "X-Seen-By" "Jörg"; redirect "{FRIEND}"; keep;""")
+    message = send(world, "alice", "carol")
+    send(world, "alice", Auto_Submitted="auto-generated")
+    settle(world)
+    [notice] = [got for got in world.relay.messages if b"auto-notified" in got.content]
+    assert notice.mail_from == "<>" and b"Subject: Ping" in notice.content and b"bob@" not in notice.content
+    token = message["X-Token"].encode()
+    assert [b"X-Seen-By: =?" in got.content for got in world.relay.messages if token in got.content] == [True]
+    for name, folder, is_edited in [("alice", "INBOX", True), ("alice", "Archive", False), ("carol", "INBOX", False)]:
+        _, stored = mail.contents(mail.login(world.dev.node(1)["imaps"], f"{name}@example.org", PASSWORD))[folder]
+        assert [b"X-Seen-By" in octets for *_, octets in stored.values() if token in octets] == [is_edited]
+
+
 def test_copies_go_to_each_folder_once_whether_or_not_the_message_was_queued(world):
     use(
         world,

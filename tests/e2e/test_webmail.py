@@ -150,7 +150,10 @@ def test_a_conversation_folds_what_was_read_and_offers_its_attachments(page, ima
     page.audit_page()
     page.capture("webmail-conversation")
 
-    saved = page.download("Floor plan", tmp_path)
+    page.find("a, button", "Floor plan").click()
+    page.until(lambda: page.all(".viewer-bar"), "the viewer")
+    saved = page.download("Download", tmp_path)
+    page.press("Close")
     assert (saved.name, saved.read_bytes()) == ("Floor plan.pdf", samples.PLAN)
     page.press("5 more messages")
     page.until(lambda: len(page.all(".message")) == 8)

@@ -158,7 +158,10 @@ def test_hostile_mail_runs_no_script_and_makes_no_request_when_read_forwarded_or
     for html in cases.values():
         composer.transfer("paste", composer.editor, {"text/html": f"<p>Pasted</p>{html}"})
     eventually(lambda: composer.editor.text.count("Pasted") == len(cases))
-    assert not page.all(".composer .editor :is([style], [class], [id], [src], style, script, form, svg, iframe)")
+    assert not page.all(".composer .editor :is([style], [id], [src], style, script, form, svg, iframe)")
+    # The only classes are the editor's own, for colours.
+    for element in page.all(".composer .editor [class]"):
+        assert element.get_attribute("class").removeprefix("qm-style-").isdigit()
     assert not [entry for entry in page.driver.get_log("browser") if "Content Security Policy" in entry["message"]]
     composer.press("Discard draft")
     assert page.driver.current_url == location

@@ -16,7 +16,13 @@ vendor preact preact/dist/preact.mjs 'export * from "preact";'
 vendor hooks preact/hooks/dist/hooks.mjs 'export * from "preact/hooks";'
 vendor squire squire-rte/dist/squire.mjs 'export { default } from "squire-rte";'
 vendor purify dompurify/dist/purify.es.mjs 'export { default } from "dompurify";'
-for package in preact squire-rte dompurify; do
+vendor ical ical.js/dist/ical.min.js 'export { default } from "ical.js";'
+vendor pdf pdfjs-dist/legacy/build/pdf.min.mjs 'export * from "pdfjs-dist";'
+vendor pdf-worker pdfjs-dist/legacy/build/pdf.worker.min.mjs 'export {};'
+# The decoders for scanned pages.
+cp "$modules"/pdfjs-dist/wasm/{jbig2,openjpeg}.wasm "$expected"
+cat "$modules"/pdfjs-dist/wasm/LICENSE_{,PDFJS_}{JBIG2,OPENJPEG} >"$expected/pdfjs-decoders.LICENSE.txt"
+for package in preact squire-rte dompurify ical.js pdfjs-dist; do
   cp "$modules/$package/LICENSE" "$expected/$package.LICENSE.txt"
 done
 

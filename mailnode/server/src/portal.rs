@@ -69,6 +69,7 @@ pub(crate) struct PortalParts {
 /// The users' routes, ready to be served.
 pub(crate) struct UserRoutes {
     router: Router,
+    jmap: Arc<Jmap>,
     deferred: Arc<DeferredRoutes>,
     requests: TaskTracker,
     stop: CancellationToken,
@@ -108,20 +109,22 @@ impl PortalParts {
             pipeline: Arc::clone(pipeline),
             hostname: config.hostname.clone(),
         };
+        let jmap = Arc::new(jmap);
         let router = Router::new()
             .route("/", get(async || Redirect::temporary("/mail/")))
-            .merge(quorumail_jmap::routes(Arc::new(jmap)))
+            .merge(quorumail_jmap::routes(Arc::clone(&jmap)))
             .merge(quorumail_webmail::routes())
             .merge(portal::routes(Arc::new(portal)));
-        UserRoutes { router, deferred: self.pages.deferred, requests, stop: stop.clone() }
+        UserRoutes { router, jmap, deferred: self.pages.deferred, requests, stop: stop.clone() }
     }
 }
 
 impl UserRoutes {
     /// Starts to serve them. The future ends at shutdown, once the JMAP requests in progress have finished.
     pub(crate) fn open(self) -> impl Future<Output = ()> {
-        let Self { router, deferred, requests, stop } = self;
+        let Self { router, jmap, deferred, requests, stop } = self;
         deferred.open(router, stop.clone());
+        quorumail_jmap::background::start(jmap);
         async move {
             stop.cancelled().await;
             requests.close();

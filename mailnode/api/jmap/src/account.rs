@@ -61,14 +61,14 @@ pub(crate) const ROLES: [(&str, SpecialUse); 5] = [
 impl Account {
     /// For routes outside the API; methods use `Call::account`. Run it in a `read_scope` to save quorum rounds.
     pub(crate) async fn open(jmap: &Arc<Jmap>, user: &User, id: &str) -> Result<Self, MethodError> {
-        let account = Self::read(jmap, user, &jmap.open_mailbox(user).await?, id).await?;
+        let account = Self::read(jmap, &user.account, &jmap.open_mailbox(user).await?, id).await?;
         // To read an email, any one of its messages is enough.
         Ok(Self { provisional: true, ..account })
     }
 
     pub(crate) async fn read(
         jmap: &Arc<Jmap>,
-        user: &User,
+        user: &Arc<MailboxRecord>,
         mailbox: &Arc<Mailbox>,
         id: &str,
     ) -> Result<Self, MethodError> {
@@ -77,7 +77,7 @@ impl Account {
             Err(MailboxError::NonExistent) => return Err(not_found()),
             other => other?,
         };
-        let (jmap, mailbox, user) = (Arc::clone(jmap), Arc::clone(mailbox), Arc::clone(&user.account));
+        let (jmap, mailbox, user) = (Arc::clone(jmap), Arc::clone(mailbox), Arc::clone(user));
         Ok(Self { jmap, id: id.to_owned(), mailbox, user, owner, folders, provisional: false })
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct Call<'a> {
 impl Call<'_> {
     /// An account with its current folders. Fails with `accountNotFound` unless the user has access to it.
     pub(crate) async fn account(&self, id: &str) -> Result<Account, MethodError> {
-        let account = Account::read(self.jmap, self.user, &self.mailbox, id).await?;
+        let account = Account::read(self.jmap, &self.user.account, &self.mailbox, id).await?;
         Ok(Account { provisional: self.provisional, ..account })
     }
 

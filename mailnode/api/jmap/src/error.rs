@@ -1,5 +1,7 @@
 //! The errors of requests (RFC 8620 3.6.1), of method calls (3.6.2) and of single objects in a `/set` (5.3).
 
+use std::collections::BTreeSet;
+
 use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
@@ -112,6 +114,38 @@ impl SetError {
     /// `invalidProperties`, naming one property.
     pub(crate) fn invalid(property: &str, description: impl Into<String>) -> Self {
         Self::new("invalidProperties").describe(description).with("properties", vec![property])
+    }
+}
+
+/// Collects the errors of one object, so that `invalidProperties` names every property (RFC 8620 5.3).
+#[derive(Default)]
+pub(crate) struct Validation(Vec<SetError>);
+
+impl Validation {
+    /// The value, or a default that is not used because [`Validation::finish`] fails.
+    pub(crate) fn check<T: Default>(&mut self, result: Result<T, SetError>) -> T {
+        result.map_err(|error| self.0.push(error)).unwrap_or_default()
+    }
+
+    pub(crate) fn require(&mut self, is_valid: bool, property: &str, description: &str) {
+        if !is_valid {
+            self.0.push(SetError::invalid(property, description));
+        }
+    }
+
+    /// Refuses all other properties.
+    pub(crate) fn only(&mut self, known: &[&str], object: &Map<String, Value>) {
+        for name in object.keys() {
+            self.require(known.contains(&name.as_str()), name, &format!("{name} cannot be set"));
+        }
+    }
+
+    /// Fails with the first error, and its description.
+    pub(crate) fn finish(self) -> Result<(), SetError> {
+        let Some(first) = self.0.first().cloned() else { return Ok(()) };
+        let named = self.0.iter().filter_map(|error| error.extra.get("properties")?.as_array()).flatten();
+        let names: BTreeSet<&str> = named.filter_map(Value::as_str).collect();
+        Err(if first.kind == "invalidProperties" { first.with("properties", json!(names)) } else { first })
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
     args::{Args, Changes, ChangesArgs, GetArgs, MethodResult, Object, SetArgs},
     call::Call,
     email::headers::{NamedAddress, check_atom},
-    error::{MethodError, SetError},
+    error::{MethodError, SetError, Validation},
     patch,
     records::{self, content_state},
 };
@@ -182,16 +182,19 @@ impl Identities {
     }
 
     fn create(&mut self, call: &Call<'_>, given: &Object) -> Result<Value, SetError> {
-        let address =
-            address_of(given).ok_or_else(|| SetError::invalid("email", "email must be an address"))?;
+        let mut own = given.clone();
+        own.retain(|name, value| name != "email" && !value.is_null());
+        let mut validation = Validation::default();
+        let address = address_of(given).ok_or_else(|| SetError::invalid("email", "email must be an address"));
+        validation.check(address.clone().map(drop));
+        own.iter().for_each(|(name, value)| validation.check(check(name, value)));
+        validation.finish()?;
+        let address = address?;
         if !call.jmap.pipeline.may_send_as(&call.user.account, &address) {
             return Err(SetError::new("forbiddenFrom").describe(format!("you may not send as {address}")));
         }
         let id = format!("I{}", groups::random_queue_id());
         let mut identity = defaults(&id, "", &address, true);
-        let mut own = given.clone();
-        own.retain(|name, value| name != "email" && !value.is_null());
-        own.iter().try_for_each(|(name, value)| check(name, value))?;
         let mut created = identity.clone();
         created.retain(|name, _| !given.contains_key(name));
         own.insert("email".to_owned(), address.to_string().into());
@@ -211,10 +214,12 @@ impl Identities {
         }
         // Only what differs is stored, so that an untouched name keeps following the resource.
         let mut own = self.stored.get(id).cloned().unwrap_or_default();
+        let mut validation = Validation::default();
         for (name, value) in identity.iter().filter(|(name, value)| before.get(*name) != Some(*value)) {
-            check(name, value)?;
+            validation.check(check(name, value));
             own.insert(name.clone(), value.clone());
         }
+        validation.finish()?;
         self.save(id, &own)?;
         self.list[at] = identity;
         Ok(())

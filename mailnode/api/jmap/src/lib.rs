@@ -6,6 +6,7 @@
 mod account;
 mod api;
 mod args;
+pub mod background;
 mod blobs;
 mod call;
 mod conditional;
@@ -21,6 +22,7 @@ mod mailbox;
 mod methods;
 pub mod metrics;
 mod notices;
+mod outbound;
 pub mod parts;
 mod patch;
 mod push;
@@ -30,8 +32,10 @@ mod reference;
 mod search;
 mod session;
 mod settings;
+mod snooze;
 mod submission;
 mod vacation;
+mod wrappers;
 
 use std::sync::Arc;
 
@@ -86,7 +90,7 @@ pub fn routes(jmap: Arc<Jmap>) -> Router {
         .route("/jmap/upload/{account}", post(blobs::upload::post))
         .route("/jmap/download/{account}/{blob}/{*name}", get(blobs::download::get))
         .route("/jmap/download/{account}/{blob}/", get(blobs::download::get))
-        .route("/jmap/events", get(push::get))
+        .route("/jmap/events", get(push::stream::get))
         .merge(display::routes())
         .with_state(jmap)
 }

@@ -13,9 +13,10 @@ pub(crate) const MAIL: &str = "urn:ietf:params:jmap:mail";
 pub(crate) const SUBMISSION: &str = "urn:ietf:params:jmap:submission";
 pub(crate) const VACATION: &str = "urn:ietf:params:jmap:vacationresponse";
 pub(crate) const QUOTA: &str = "urn:ietf:params:jmap:quota";
+pub(crate) const VAPID: &str = "urn:ietf:params:jmap:webpush-vapid";
 /// Our extensions; see `docs/reference/jmap.md`.
 pub(crate) const WEBMAIL: &str = "https://quorumail.io/jmap/webmail";
-pub(crate) const CAPABILITIES: [&str; 6] = [CORE, MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL];
+pub(crate) const CAPABILITIES: [&str; 7] = [CORE, VAPID, MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL];
 
 type Handler = for<'c, 'a> fn(&'c mut Call<'a>, Args) -> BoxFuture<'c, MethodResult>;
 
@@ -36,8 +37,8 @@ macro_rules! methods {
 static METHODS: &[Method] = methods! {
     CORE "Core/echo" => echo,
     CORE "Blob/copy" => crate::blobs::copy::copy,
-    CORE "PushSubscription/get" => crate::push::get_subscriptions,
-    CORE "PushSubscription/set" => crate::push::set_subscriptions,
+    CORE "PushSubscription/get" => crate::push::subscriptions::get,
+    CORE "PushSubscription/set" => crate::push::subscriptions::set,
     MAIL "Mailbox/get" => crate::mailbox::get,
     MAIL "Mailbox/changes" => crate::mailbox::changes,
     MAIL "Mailbox/query" => crate::mailbox::query::query,
@@ -70,6 +71,8 @@ static METHODS: &[Method] = methods! {
     QUOTA "Quota/queryChanges" => crate::quota::query_changes,
     WEBMAIL "Contact/suggest" => crate::contacts::suggest,
     WEBMAIL "Notice/get" => crate::notices::get,
+    WEBMAIL "Snooze/get" => crate::snooze::get,
+    WEBMAIL "Snooze/set" => crate::snooze::set,
     WEBMAIL "Settings/get" => crate::settings::get,
     WEBMAIL "Settings/set" => crate::settings::set,
 };

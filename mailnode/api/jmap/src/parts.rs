@@ -74,12 +74,17 @@ pub struct Bodies<'a> {
 }
 
 /// The decoded content of a part, or `None` if there is no such part. `2-1` is part 1 of the message in part 2.
+/// `2-0` is the message that part 2 wraps, if it is TNEF or an opaque signature.
 pub fn extract(raw: &[u8], part_id: &str) -> Option<Vec<u8>> {
     if part_id.split('-').count() > MAX_NESTING {
         return None;
     }
     let mut content = Cow::Borrowed(raw);
     for id in part_id.split('-') {
+        if id == "0" {
+            content = Cow::Owned(crate::wrappers::unpack(&content)?);
+            continue;
+        }
         let root = convert(&content, &mime::walk(&content), &mut 0, false);
         let part = Structure { root }.part(id)?.content(&content).into_owned();
         content = Cow::Owned(part);

@@ -23,12 +23,16 @@ use crate::{
         MAX_OBJECTS_IN_SET, MAX_SHARED_ACCOUNTS,
     },
     mailbox::MAX_NAME_BYTES,
-    methods::{CORE, MAIL, QUOTA, SUBMISSION, VACATION, WEBMAIL},
+    methods::{CORE, MAIL, QUOTA, SUBMISSION, VACATION, VAPID, WEBMAIL},
+    push::ServerKey,
     submission::MAX_DELAY_SECONDS,
 };
 
 /// For the directory to show the latest shares. Without its majority, this node's replica will do.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Mail stays readable while a partition takes no writes, and so cannot store a first key.
+const KEY_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn get(
     State(jmap): State<Arc<Jmap>>,
@@ -45,7 +49,7 @@ pub(crate) async fn get(
     }
     let primary = [MAIL, SUBMISSION, VACATION, QUOTA, WEBMAIL].map(|name| (name.to_owned(), json!(own_id)));
     let origin = origin(&headers, jmap.hostname.as_str());
-    let session = json!({
+    let mut session = json!({
         "capabilities": capabilities(&jmap),
         "accounts": accounts,
         "primaryAccounts": Object::from_iter(primary),
@@ -56,6 +60,12 @@ pub(crate) async fn get(
         "eventSourceUrl": format!("{origin}/jmap/events?types={{types}}&closeafter={{closeafter}}&ping={{ping}}"),
         "state": state(&user, &owners),
     });
+    // RFC 9749 3. Older nodes would refuse a request that names the capability.
+    if mailbox.has_atomic_edits()
+        && let Ok(Ok(key)) = tokio::time::timeout(KEY_TIMEOUT, ServerKey::of(&mailbox.data())).await
+    {
+        session["capabilities"][VAPID] = json!({"applicationServerKey": key.public()});
+    }
     Ok(http::json(StatusCode::OK, session.to_string()))
 }
 

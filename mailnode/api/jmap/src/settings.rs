@@ -1,6 +1,6 @@
 //! `Settings/get` and `Settings/set`: one JSON object in which webmail keeps a user's preferences.
 
-use quorumail_store::RecordWrite;
+use quorumail_store::{RecordWrite, mailbox_data::SETTINGS_KEY as KEY};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -10,7 +10,6 @@ use crate::{
     error::MethodError,
 };
 
-const KEY: &str = "webmail/settings";
 const MAX_BYTES: usize = 16 << 10;
 
 #[derive(Deserialize)]

@@ -8,7 +8,7 @@ use crate::{
     args::{Args, GetArgs, MethodResult, Object, SetArgs},
     call::Call,
     dates,
-    error::{MethodError, SetError},
+    error::{MethodError, SetError, Validation},
     patch,
     records::{self, content_state},
 };
@@ -93,12 +93,9 @@ fn to_json(setting: &OutOfOffice) -> Value {
 }
 
 fn from_json(object: &Object) -> Result<OutOfOffice, SetError> {
-    if let Some(unknown) = object.keys().find(|name| !PROPERTIES.contains(&name.as_str())) {
-        return Err(SetError::invalid(unknown, "unknown property"));
-    }
-    if object.get("id").is_none_or(|id| id != ID) {
-        return Err(SetError::invalid("id", "the id cannot be changed"));
-    }
+    let mut validation = Validation::default();
+    validation.only(&PROPERTIES, object);
+    validation.require(object.get("id").is_some_and(|id| id == ID), "id", "the id cannot be changed");
     let text = |name: &str, limit: usize| match object.get(name) {
         None | Some(Value::Null) => Ok(String::new()),
         Some(Value::String(text)) if text.chars().count() <= limit => Ok(text.clone()),
@@ -106,13 +103,15 @@ fn from_json(object: &Object) -> Result<OutOfOffice, SetError> {
     };
     let enabled = object.get("isEnabled").and_then(Value::as_bool);
     let setting = OutOfOffice {
-        enabled: enabled.ok_or_else(|| SetError::invalid("isEnabled", "isEnabled must be true or false"))?,
-        start: dates::property("fromDate", object.get("fromDate"))?,
-        end: dates::property("toDate", object.get("toDate"))?,
-        subject: text("subject", MAX_SUBJECT_CHARS)?,
-        text: text("textBody", MAX_BODY_CHARS)?,
-        html: text("htmlBody", MAX_BODY_CHARS)?,
+        enabled: validation
+            .check(enabled.ok_or_else(|| SetError::invalid("isEnabled", "isEnabled must be true or false"))),
+        start: validation.check(dates::property("fromDate", object.get("fromDate"))),
+        end: validation.check(dates::property("toDate", object.get("toDate"))),
+        subject: validation.check(text("subject", MAX_SUBJECT_CHARS)),
+        text: validation.check(text("textBody", MAX_BODY_CHARS)),
+        html: validation.check(text("htmlBody", MAX_BODY_CHARS)),
     };
+    validation.finish()?;
     setting.check().map_err(|reason| SetError::invalid("toDate", reason))?;
     Ok(setting)
 }

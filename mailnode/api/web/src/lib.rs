@@ -8,6 +8,7 @@ mod devices;
 pub mod discovery;
 mod form_token;
 mod help;
+mod locale;
 mod origin;
 mod password;
 pub mod portal;

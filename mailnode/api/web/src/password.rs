@@ -90,8 +90,7 @@ pub(crate) fn replace_one_time(portal: &Portal, token: &FormToken, address: &str
 }
 
 async fn show(State(portal): State<Arc<Portal>>, request: Parts) -> Response {
-    let (user, token) =
-        (portal.gate.browser(&request).await.ok(), FormToken::of(form_token::COOKIE, &request.headers));
+    let (user, token) = (portal.visitor(&request).await, FormToken::of(form_token::COOKIE, &request.headers));
     token.set(render(&FormPage::new(&portal, user.as_ref(), &token, &request)))
 }
 
@@ -111,8 +110,7 @@ async fn change(
     request: Parts,
     form: Result<Form<ChangeForm>, FormRejection>,
 ) -> Response {
-    let (user, token) =
-        (portal.gate.browser(&request).await.ok(), FormToken::of(form_token::COOKIE, &request.headers));
+    let (user, token) = (portal.visitor(&request).await, FormToken::of(form_token::COOKIE, &request.headers));
     let mut page = FormPage::new(&portal, user.as_ref(), &token, &request);
     let form = match form {
         Ok(Form(form)) => form,

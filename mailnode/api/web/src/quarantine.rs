@@ -40,6 +40,7 @@ impl ReleasePages {
         Router::new()
             .route(&format!("{PATH}/{{*token}}"), get(confirm).post(release))
             .route(STYLE_PATH, get(style))
+            .route_layer(axum::middleware::from_fn(crate::locale::localise))
             .with_state(self)
     }
 

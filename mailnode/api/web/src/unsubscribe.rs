@@ -30,6 +30,7 @@ impl Links {
     pub fn routes(self: Arc<Self>) -> Router {
         Router::new()
             .route(&format!("{PATH}/{{list}}/{{member}}/{{token}}"), get(ask).post(leave))
+            .route_layer(axum::middleware::from_fn(crate::locale::localise))
             .with_state(self)
     }
 }

@@ -3,10 +3,8 @@
 /** @import { EmailAddress } from "./jmap/types.js" */
 
 import { JmapError } from "./jmap/client.js";
-import { LANGUAGE, t } from "./texts/index.js";
-
-/** The browser's regional conventions, if they are for the catalogue's language. */
-const LOCALE = globalThis.navigator?.languages?.find((tag) => tag.split("-")[0] === LANGUAGE) ?? LANGUAGE;
+import { locale, t } from "./texts/index.js";
+import { toWallTime } from "./time.js";
 
 /** @type {Record<string, Intl.DateTimeFormatOptions>} */
 const DATE_STYLES = {
@@ -24,7 +22,8 @@ const dateFormats = {};
  */
 function formatAs(date, style) {
   if (Number.isNaN(date.getTime())) return "";
-  return (dateFormats[style] ??= new Intl.DateTimeFormat(LOCALE, DATE_STYLES[style])).format(date);
+  dateFormats[style] ??= new Intl.DateTimeFormat(locale.tag, { ...DATE_STYLES[style], timeZone: locale.timeZone });
+  return dateFormats[style].format(date);
 }
 
 /**
@@ -32,9 +31,10 @@ function formatAs(date, style) {
  * @param {string} timestamp
  */
 export function shortDate(timestamp) {
-  const [date, now] = [new Date(timestamp), new Date()];
-  if (date.toDateString() === now.toDateString()) return formatAs(date, "time");
-  return formatAs(date, date.getFullYear() === now.getFullYear() ? "day" : "date");
+  const date = new Date(timestamp);
+  if (Number.isNaN(date.getTime())) return "";
+  const [day, today] = [date, new Date()].map((each) => toWallTime(each).toISOString().slice(0, 10));
+  return formatAs(date, day === today ? "time" : day.slice(0, 4) === today.slice(0, 4) ? "day" : "date");
 }
 
 /** @param {string} timestamp */
@@ -44,7 +44,7 @@ export function fullDate(timestamp) {
 
 /** @param {number} value */
 export function formatNumber(value) {
-  return value.toLocaleString(LOCALE);
+  return value.toLocaleString(locale.tag);
 }
 
 /** @param {number} bytes */
@@ -52,7 +52,7 @@ export function formatSize(bytes) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), units.length - 1);
   const value = bytes / 1024 ** power;
-  return `${value.toLocaleString(LOCALE, { maximumFractionDigits: value < 10 ? 1 : 0 })} ${units[power]}`;
+  return `${value.toLocaleString(locale.tag, { maximumFractionDigits: value < 10 ? 1 : 0 })} ${units[power]}`;
 }
 
 /** @param {EmailAddress} address */
@@ -71,4 +71,12 @@ export function describeError(error) {
     if (["forbidden", "accountReadOnly"].includes(error.message)) return t("error.forbidden");
   }
   return t("error.other", { reason: error instanceof Error ? error.message : String(error) });
+}
+
+/**
+ * A name for a saved file. Direction controls are removed, because they can make "fdp.exe" read as "exe.pdf".
+ * @param {string | null} name
+ */
+export function fileName(name) {
+  return name?.replace(/[\p{Cc}\p{Bidi_Control}]/gu, "").replace(/[/\\]/g, "_").trim() || t("message.unnamed");
 }

@@ -7,12 +7,12 @@ import { call, connection, currentSession, loadSession, ownAccountId, retryNow, 
 import { listenForChanges } from "./jmap/push.js";
 import { hasPendingWrites } from "./mail/cache.js";
 import { hasBulkChanges } from "./mail/changes.js";
-import { folders, loadFolders, loadQuota } from "./mail/folders.js";
+import { folders, loadFolders, loadQuota, translateFolders } from "./mail/folders.js";
 import { openList, refresh, startView, view } from "./mail/view.js";
 import { navigate, route } from "./route.js";
-import { adoptSettings, recall, remember, settings } from "./settings.js";
+import { adoptSettings, recall, remember, settings, updateSettings } from "./settings.js";
 import { listenForShortcuts } from "./shortcuts.js";
-import { LANGUAGE } from "./texts/index.js";
+import { locale, setLocale } from "./texts/index.js";
 import { App, Starting, loginUrl } from "./views/app.js";
 
 const root = /** @type {HTMLElement} */ (document.getElementById("app"));
@@ -37,6 +37,9 @@ async function loadFirstPage() {
   if (lastQuery?.accountId === accountId && !location.hash.slice(1)) openList(lastQuery);
   const [stored] = await Promise.all([call("Settings/get", { accountId }), loadFolders(accountId)]);
   adoptSettings(stored.settings);
+  await setLocale(settings.value);
+  document.documentElement.lang = locale.language;
+  translateFolders();
   startView();
   const { folder, list } = view.value;
   if (folder?.role === "inbox" && folder.accountId === accountId) remember("inbox", list?.query);
@@ -45,6 +48,11 @@ async function loadFirstPage() {
 function stayUpToDate() {
   loadNewAccounts();
   session.subscribe(loadNewAccounts);
+  const browserTimeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  if (browserTimeZone !== settings.value.browserTimeZone) updateSettings({ browserTimeZone }).catch(console.warn);
+  if (recall("notified") === ownAccountId()) {
+    import("./jmap/subscription.js").then(({ subscribe }) => subscribe()).catch(console.warn);
+  }
   loadQuota().catch(console.error);
   listenForChanges((changes) => {
     for (const [accountId, states] of Object.entries(changes)) {
@@ -73,7 +81,6 @@ function openMailto() {
 }
 
 async function start() {
-  document.documentElement.lang = LANGUAGE;
   applyTheme(recall("theme") ?? "system");
   settings.subscribe(({ theme }) => {
     applyTheme(theme);

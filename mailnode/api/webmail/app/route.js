@@ -7,6 +7,7 @@ import { Store } from "./store.js";
  * @property {string} [account] missing for the user's own
  * @property {string} [folder] missing for the Inbox
  * @property {string} [search]
+ * @property {string} [sort] missing for newest first
  * @property {string} [thread]
  * @property {string} [message] set if the list shows single messages
  * @property {string} [mailto] a mailto: URL to write to
@@ -39,6 +40,6 @@ export function navigate(target, { replace = false } = {}) {
  * @returns {Route}
  */
 export function listRoute() {
-  const { account, folder, search } = route.value;
-  return { account, folder, search };
+  const { account, folder, search, sort } = route.value;
+  return { account, folder, search, sort };
 }

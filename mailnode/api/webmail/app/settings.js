@@ -8,12 +8,20 @@ import { Store } from "./store.js";
  * @property {"system" | "light" | "dark"} theme
  * @property {boolean} conversations whether the list groups messages by thread
  * @property {boolean} shortcuts whether single keys run commands
+ * @property {boolean} openNext whether the next conversation opens when one leaves the list
+ * @property {boolean} plainText whether new messages start without formatting
+ * @property {string} language empty for that of the browser
+ * @property {string} timeZone empty for that of the browser
+ * @property {string} browserTimeZone at the last visit, for the account pages, which cannot find it out
  * @property {number} undoSendSeconds 0 sends at once
  * @property {string[]} imageSenders addresses whose remote images load without a question
  */
 
 /** @type {Settings} */
-const DEFAULTS = { theme: "system", conversations: true, shortcuts: true, undoSendSeconds: 10, imageSenders: [] };
+const DEFAULTS = {
+  theme: "system", conversations: true, shortcuts: true, openNext: true, plainText: false, language: "", timeZone: "",
+  browserTimeZone: "UTC", undoSendSeconds: 10, imageSenders: [],
+};
 
 export const settings = new Store(DEFAULTS);
 

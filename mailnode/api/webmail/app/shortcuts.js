@@ -43,6 +43,7 @@ const GROUPS = [
     [["#", "Delete"], "command.delete", () => run("delete")],
     [["!"], "command.junk", () => run("junk")],
     [["v"], "command.move", () => run("move")],
+    [["b"], "command.snooze", () => run("snooze")],
     [["s"], "command.flag", () => run("flag")],
     [["I"], "command.read", () => run("read")],
     [["U"], "command.unread", () => run("unread")],

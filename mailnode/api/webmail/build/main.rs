@@ -19,6 +19,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 type Files = BTreeMap<String, String>;
 
 const PAGE: &str = "app/index.html";
+/// They are not part of the version, so they must change together with a text file.
+const BINARY: [&str; 3] = ["app/icon.png", "vendor/jbig2.wasm", "vendor/openjpeg.wasm"];
 const STYLESHEET: &str = "app/style.css";
 
 fn main() -> Result<()> {
@@ -41,10 +43,13 @@ fn main() -> Result<()> {
     let page = template.replace("{assets}", &base).replace("{preloads}", &preloads.join("\n"));
 
     let mut code = format!("const VERSION: &str = {version:?};\n");
-    writeln!(code, "static PAGE: Asset = {};", embed(&out, PAGE, &page)?)?;
+    writeln!(code, "static PAGE: Asset = {};", embed(&out, PAGE, page.as_bytes())?)?;
     code.push_str("static ASSETS: &[Asset] = &[\n");
     for (path, text) in &files {
-        writeln!(code, "    {},", embed(&out, path, text)?)?;
+        writeln!(code, "    {},", embed(&out, path, text.as_bytes())?)?;
+    }
+    for path in BINARY {
+        writeln!(code, "    {},", embed(&out, path, &fs::read(path)?)?)?;
     }
     code.push_str("];\n");
     Ok(fs::write(out.join("assets.rs"), code)?)
@@ -56,6 +61,9 @@ fn media_type(path: &str) -> Option<&'static str> {
         "css" => Some("text/css; charset=utf-8"),
         "html" => Some("text/html; charset=utf-8"),
         "txt" => Some("text/plain; charset=utf-8"),
+        "png" => Some("image/png"),
+        "wasm" => Some("application/wasm"),
+        "webmanifest" => Some("application/manifest+json"),
         "svg" => Some("image/svg+xml"),
         _ => None,
     }
@@ -71,7 +79,7 @@ fn read_tree(root: &str) -> Result<Files> {
             let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
             if entry.file_type()?.is_dir() {
                 pending.push(path);
-            } else if media_type(&path).is_some() {
+            } else if media_type(&path).is_some() && !BINARY.contains(&path.as_str()) {
                 let text = fs::read_to_string(&path)?;
                 files.insert(path, text);
             }
@@ -98,12 +106,12 @@ fn join_stylesheets(files: &mut Files) {
 }
 
 /// Writes a file and its compressed form to `out`, and returns the `Asset` expression that includes them.
-fn embed(out: &Path, path: &str, text: &str) -> Result<String> {
+fn embed(out: &Path, path: &str, content: &[u8]) -> Result<String> {
     let name = path.replace('/', "%");
     let (plain, gzip) = (out.join(&name), out.join(format!("{name}.gz")));
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(text.as_bytes())?;
-    fs::write(&plain, text)?;
+    encoder.write_all(content)?;
+    fs::write(&plain, content)?;
     fs::write(&gzip, encoder.finish()?)?;
     let media_type = media_type(path).ok_or("unknown media type")?;
     let include = |file: &str| format!("include_bytes!(concat!(env!(\"OUT_DIR\"), \"/{file}\"))");

@@ -19,16 +19,24 @@ struct Asset {
     gzip: &'static [u8],
 }
 
-// Defines `VERSION`, a hash of all files; `PAGE`; and `ASSETS`, sorted by path.
+// Defines `VERSION`, a hash of all files; `PAGE`; and `ASSETS`.
 include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self' data: blob:; connect-src 'self'; frame-src 'self'; form-action 'self'; base-uri 'none'; \
-    frame-ancestors 'none'";
+    manifest-src 'self'; frame-ancestors 'none'";
+/// PDF.js parses documents in a worker, and decodes their images in WebAssembly.
+const PDF_WORKER_POLICY: &str = "default-src 'none'; script-src 'wasm-unsafe-eval'";
 
 /// The routes `/mail`, `/mail/` and `/mail/assets/...`. Other paths under `/mail/` are left to other routers.
 pub fn routes() -> Router {
+    // An installed application needs these at addresses that stay the same.
+    let fixed =
+        |path: &'static str| get(move |headers| asset(Path((String::new(), path.to_owned())), headers));
     Router::new()
+        .route("/mail/service-worker.js", fixed("app/service-worker.js"))
+        .route("/mail/manifest.webmanifest", fixed("app/manifest.webmanifest"))
+        .route("/mail/icon.png", fixed("app/icon.png"))
         .route("/mail", get(|| async { Redirect::permanent("/mail/") }))
         .route("/mail/", get(page))
         .route("/mail/assets/{version}/{*path}", get(asset))
@@ -54,7 +62,10 @@ fn respond(asset: &'static Asset, caching: &'static str, request: &HeaderMap) ->
         (header::CONTENT_TYPE, asset.media_type),
         (header::CACHE_CONTROL, caching),
         (header::VARY, "Accept-Encoding"),
-        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+        (
+            header::CONTENT_SECURITY_POLICY,
+            if asset.path == "vendor/pdf-worker.js" { PDF_WORKER_POLICY } else { CONTENT_SECURITY_POLICY },
+        ),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "same-origin"),
     ];
@@ -86,8 +97,15 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_application_is_under_300_kib_compressed() {
-        let total: usize = ASSETS.iter().chain([&PAGE]).map(|asset| asset.gzip.len()).sum();
+    fn the_application_is_under_300_kib_compressed_and_the_pdf_library_under_700() {
+        // PDF.js is loaded only when a PDF is opened.
+        let (pdf, own): (Vec<_>, Vec<_>) = ASSETS.iter().chain([&PAGE]).partition(|asset| {
+            asset.path.starts_with("vendor/pdf")
+                || matches!(asset.path, "vendor/jbig2.wasm" | "vendor/openjpeg.wasm")
+        });
+        let [pdf, total] =
+            [pdf, own].map(|assets| assets.iter().map(|asset| asset.gzip.len()).sum::<usize>());
+        assert!(pdf < 700 * 1024, "{pdf} bytes");
         assert!(total < 300 * 1024, "{total} bytes");
     }
 

@@ -82,6 +82,11 @@ impl Message {
         }
     }
 
+    /// The fields so far, for a message that exists already.
+    pub fn into_fields(self) -> Vec<u8> {
+        self.0
+    }
+
     /// Adds the date (Unix milliseconds) and the body, and returns the message with CRLF line ends.
     pub fn finish(self, now_millis: i64, body: Part<'_>) -> Vec<u8> {
         let date = Date::new(now_millis.div_euclid(1000));

@@ -8,11 +8,13 @@ mod addresses;
 mod body;
 mod compile;
 mod date;
+mod editheader;
 mod error;
 mod flags;
 mod lexer;
 mod limits;
 mod matching;
+mod notify;
 mod outcome;
 mod posix_regex;
 mod reason;
@@ -25,13 +27,15 @@ mod upload;
 pub mod vacation;
 
 pub use compile::compile;
+pub use editheader::HeaderEdits;
 pub use error::{CompileError, RunError};
 pub use limits::{
     MAX_COPIES, MAX_DUPLICATE_TESTS, MAX_INCLUDED_SCRIPTS, MAX_NESTING, MAX_REDIRECTS, MAX_SCRIPT_BYTES,
 };
-pub use outcome::{DuplicateCheck, FileInto, Outcome, TrackingKey};
+pub use notify::Notification;
+pub use outcome::{DuplicateCheck, Effects, FileInto, Outcome, TrackingKey};
 pub use reason::ascii_reason;
-pub use run::{Folder, Input, run};
+pub use run::{Folder, Input, run, run_with_effects};
 pub use script::Script;
 pub use upload::compile_upload;
 
@@ -45,8 +49,11 @@ pub const EXTENSIONS: &[&str] = &[
     "copy",
     "date",
     "duplicate",
+    "editheader",
     "encoded-character",
+    "enotify",
     "envelope",
+    "environment",
     "ereject",
     "fileinto",
     "imap4flags",
@@ -56,6 +63,8 @@ pub const EXTENSIONS: &[&str] = &[
     "regex",
     "reject",
     "relational",
+    "spamtest",
+    "spamtestplus",
     "special-use",
     "subaddress",
     "vacation",

@@ -13,6 +13,10 @@ pub const MAX_INCLUDED_SCRIPTS: usize = 32;
 /// Different ids that one run checks with `duplicate`.
 pub const MAX_DUPLICATE_TESTS: usize = 8;
 
+/// Header fields that one run adds or deletes.
+pub(crate) const MAX_HEADER_EDITS: usize = 64;
+/// Addresses that are notified of one message.
+pub(crate) const MAX_NOTIFICATIONS: usize = 8;
 /// Includes within each other. RFC 6609 3.1 asks for at least 3.
 pub(crate) const MAX_INCLUDE_DEPTH: usize = 10;
 /// Commands and tests that one run evaluates.

@@ -2,7 +2,7 @@
 
 use quorumail_message::Address;
 
-use crate::vacation::Vacation;
+use crate::{HeaderEdits, Notification, vacation::Vacation};
 
 /// The actions of a successful run. Without copies, redirects and a rejection, the message is discarded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,6 +26,20 @@ impl Outcome {
     pub fn keep() -> Self {
         Self { copies: vec![FileInto::default()], ..Self::default() }
     }
+}
+
+/// What a run does besides its [`Outcome`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Effects {
+    /// One for each of [`Outcome::copies`].
+    pub copy_edits: Vec<HeaderEdits>,
+    /// Those that came before the first `redirect`.
+    pub redirect_edits: HeaderEdits,
+    /// Each recipient once.
+    pub notifications: Vec<Notification>,
+    /// Whether a script that may not redirect ran `notify`.
+    pub has_denied_notification: bool,
 }
 
 /// One stored copy of the message.

@@ -7,7 +7,7 @@ use quorumail_message::Address;
 use crate::{Script, addresses, script::CommandKind};
 
 impl Script {
-    /// The targets of its `redirect` commands, whatever their conditions. `None` is one that depends on variables.
+    /// The targets of its `redirect` and `notify` commands, whatever their conditions. `None` depends on variables.
     pub fn redirect_targets(&self) -> BTreeSet<Option<Address>> {
         let (mut targets, mut blocks) = (BTreeSet::new(), vec![&self.commands]);
         while let Some(block) = blocks.pop() {
@@ -17,6 +17,12 @@ impl Script {
                     CommandKind::Redirect { address, .. } => {
                         let parsed = address.constant().and_then(|text| addresses::parse_one(text).ok());
                         targets.insert(parsed.map(|(_, address)| address));
+                    }
+                    CommandKind::Notify(command) => {
+                        match command.method.constant().map(crate::notify::parse_method) {
+                            Some(Ok(mailto)) => targets.extend(mailto.to.into_iter().map(Some)),
+                            _ => targets.extend([None]),
+                        }
                     }
                     _ => {}
                 }

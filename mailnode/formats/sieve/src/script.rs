@@ -30,7 +30,7 @@ impl Script {
         self.tests_folders
     }
 
-    /// Whether it has a `redirect` command.
+    /// Whether it has a `redirect` or `notify` command. Both can pass the content of mail on.
     pub fn redirects(&self) -> bool {
         self.redirects
     }
@@ -78,6 +78,31 @@ pub(crate) enum CommandKind {
         flags: Vec<Text>,
     },
     Include(Include),
+    Notify(Box<NotifyCommand>),
+    AddHeader {
+        name: Text,
+        value: Text,
+        last: bool,
+    },
+    DeleteHeader(Box<DeleteHeader>),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct NotifyCommand {
+    pub(crate) from: Option<Text>,
+    pub(crate) importance: Text,
+    pub(crate) message: Option<Text>,
+    pub(crate) method: Text,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct DeleteHeader {
+    pub(crate) name: Text,
+    /// As [`Fields::index`].
+    pub(crate) index: Option<(usize, bool)>,
+    pub(crate) matching: (Comparator, MatchType),
+    /// Without any, every value matches.
+    pub(crate) patterns: Vec<Text>,
 }
 
 #[derive(Debug, Clone)]
@@ -132,6 +157,7 @@ pub(crate) enum Test {
     SizeUnder(u64),
     Exists(Vec<Text>),
     MailboxExists(Vec<Text>),
+    ValidNotifyMethod(Vec<Text>),
     SpecialUseExists { folder: Option<Text>, uses: Vec<Text> },
     Duplicate { handle: Text, id: DuplicateId, seconds: u64, last: bool },
     Compare(Box<Comparison>),
@@ -160,6 +186,14 @@ pub(crate) enum Source {
     Envelope(Vec<Text>, AddressPart),
     Body(BodyTransform),
     Strings(Vec<Text>),
+    Environment(Text),
+    Spam {
+        percent: bool,
+    },
+    NotifyCapability {
+        method: Text,
+        name: Text,
+    },
     /// Of the internal variable if the list is empty.
     Flags(Vec<Variable>),
     /// The current date without a field. No zone means the original one.

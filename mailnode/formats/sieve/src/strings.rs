@@ -111,6 +111,7 @@ pub(crate) enum Modifier {
     UpperFirst,
     QuoteWildcard,
     QuoteRegex,
+    EncodeUrl,
     Length,
 }
 
@@ -124,6 +125,7 @@ impl Modifier {
         match self {
             Self::QuoteWildcard => return quote("*?\\"),
             Self::QuoteRegex => return quote("*?\\+.^$|()[]{}"),
+            Self::EncodeUrl => return quorumail_message::percent::encode(&text),
             Self::Length => return text.chars().count().to_string(),
             Self::Lower => text.make_ascii_lowercase(),
             Self::Upper => text.make_ascii_uppercase(),

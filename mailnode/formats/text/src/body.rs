@@ -80,7 +80,7 @@ pub fn preview(message: &[u8]) -> String {
         }
         let raw = &message[part.body.clone()];
         let text = decode(message, part, &raw[..raw.len().min(PREVIEW_SOURCE)]);
-        let text = if is_html { html_to_text(&text).into() } else { text };
+        let text = if is_html { html_to_text(&with_separated_blocks(&text)).into() } else { text };
         let mut line = first_words(text.lines().filter(|line| !line.starts_with('>')));
         if line.is_empty() {
             line = first_words(text.lines());
@@ -90,6 +90,26 @@ pub fn preview(message: &[u8]) -> String {
         }
     }
     String::new()
+}
+
+/// Adds white space before the tags that separate words on the screen.
+fn with_separated_blocks(html: &str) -> String {
+    const BLOCKS: [&str; 14] =
+        ["td", "th", "tr", "div", "li", "dt", "dd", "p", "h", "hr", "blockquote", "table", "pre", "section"];
+    let mut pieces = html.split('<');
+    let mut out = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let name = piece
+            .trim_start_matches('/')
+            .split(|c: char| !c.is_ascii_alphabetic())
+            .next()
+            .unwrap_or_default();
+        out.extend([
+            if BLOCKS.iter().any(|block| block.eq_ignore_ascii_case(name)) { "<br><" } else { "<" },
+            piece,
+        ]);
+    }
+    out
 }
 
 fn is_attachment(message: &[u8], part: &Part) -> bool {

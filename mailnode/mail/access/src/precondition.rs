@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// The prefixes of a user's mailbox data that are part of the state of folders.
-pub(crate) const FOLDER_RECORDS: [&str; 2] = [FOLDER_ORDER_KEY, "subscription/#users/"];
+pub(crate) const FOLDER_RECORDS: [&str; 3] =
+    [quorumail_store::mailbox_data::IMPORTANT_KEY, FOLDER_ORDER_KEY, "subscription/#users/"];
 
 tokio::task_local! {
     static SCOPE: RefCell<(Verdict, Conditions)>;

@@ -30,6 +30,7 @@ const IMPERSONATION_FIELD: &str = "X-Quorumail-Impersonation: the sender is outs
 const IMPERSONATION_KEYWORD: &str = "Impersonation";
 
 /// One message for one mailbox.
+#[derive(Clone)]
 pub(crate) struct LocalDelivery<'a> {
     /// The message's id in the mail log.
     pub(crate) id: QueueId,

@@ -42,13 +42,13 @@ pub fn write(out: &mut Out, header: &[u8]) {
     nstring(out, date.as_deref());
     out.put(b" ");
     nstring(out, subject.as_deref());
-    let from = from.map(|value| addresses(&value)).unwrap_or_default();
+    let from = from.map(|value| with_routes(&value)).unwrap_or_default();
     // RFC 9051 7.5.2: Sender and Reply-To are From when they are missing or empty.
-    let or_from = |value: Option<Vec<u8>>| match value.map(|value| addresses(&value)) {
+    let or_from = |value: Option<Vec<u8>>| match value.map(|value| with_routes(&value)) {
         Some(list) if !list.is_empty() => list,
         _ => from.clone(),
     };
-    let list = |value: Option<Vec<u8>>| value.map(|value| addresses(&value)).unwrap_or_default();
+    let list = |value: Option<Vec<u8>>| value.map(|value| with_routes(&value)).unwrap_or_default();
     for field in [from.clone(), or_from(sender), or_from(reply_to), list(to), list(cc), list(bcc)] {
         out.put(b" ");
         write_addresses(out, &field);
@@ -60,12 +60,12 @@ pub fn write(out: &mut Out, header: &[u8]) {
     out.put(b")");
 }
 
-fn write_addresses(out: &mut Out, list: &[Address]) {
+fn write_addresses(out: &mut Out, list: &[Routed]) {
     if list.is_empty() {
         return nil(out);
     }
     out.put(b"(");
-    for address in list {
+    for (address, route) in list {
         let (name, mailbox, host) = match address {
             Address::Mailbox { name, mailbox, host } => {
                 (name.as_deref(), Some(mailbox.as_slice()), host.as_deref())
@@ -76,7 +76,9 @@ fn write_addresses(out: &mut Out, list: &[Address]) {
         };
         out.put(b"(");
         nstring(out, name);
-        out.put(b" NIL ");
+        out.put(b" ");
+        nstring(out, route.as_deref());
+        out.put(b" ");
         nstring(out, mailbox);
         out.put(b" ");
         // A missing host would mean a group, so that an address without one gets an empty host.
@@ -91,6 +93,13 @@ fn write_addresses(out: &mut Out, list: &[Address]) {
 
 /// Reads an unfolded address list, taking whatever real senders write.
 pub fn addresses(value: &[u8]) -> Vec<Address> {
+    with_routes(value).into_iter().map(|(address, _)| address).collect()
+}
+
+/// An address with its source route (RFC 5322 4.4).
+type Routed = (Address, Option<Vec<u8>>);
+
+fn with_routes(value: &[u8]) -> Vec<Routed> {
     let mut reader = Reader { bytes: value, at: 0 };
     let mut out = Vec::new();
     let mut in_group = false;
@@ -102,11 +111,11 @@ pub fn addresses(value: &[u8]) -> Vec<Address> {
             Some(Token::Special(b';')) => {
                 pending.finish(&mut out);
                 if std::mem::take(&mut in_group) {
-                    out.push(Address::GroupEnd);
+                    out.push((Address::GroupEnd, None));
                 }
             }
             Some(Token::Special(b':')) if !in_group && pending.angle.is_none() => {
-                out.push(Address::GroupStart(std::mem::take(&mut pending).phrase()));
+                out.push((Address::GroupStart(std::mem::take(&mut pending).phrase()), None));
                 in_group = true;
             }
             Some(Token::Angle(address)) => pending.angle = Some(address),
@@ -116,7 +125,7 @@ pub fn addresses(value: &[u8]) -> Vec<Address> {
     }
     pending.finish(&mut out);
     if in_group {
-        out.push(Address::GroupEnd);
+        out.push((Address::GroupEnd, None));
     }
     out
 }
@@ -165,14 +174,16 @@ impl Pending {
         out
     }
 
-    fn finish(&mut self, out: &mut Vec<Address>) {
+    fn finish(&mut self, out: &mut Vec<Routed>) {
         let pending = std::mem::take(self);
         let phrase = pending.phrase();
-        let (name, address) = match pending.angle {
+        let (name, mut address) = match pending.angle {
             Some(address) => (Some(phrase).filter(|p| !p.is_empty()).or(pending.comment), address),
             None if phrase.is_empty() => return,
             None => (pending.comment, phrase),
         };
+        let colon = address.iter().position(|&b| b == b':').filter(|_| address.starts_with(b"@"));
+        let route = colon.map(|colon| address.drain(..=colon).take(colon).collect());
         let at = address.iter().rposition(|&b| b == b'@');
         let (mailbox, host) = match at {
             Some(at) => (address[..at].to_vec(), Some(address[at + 1..].to_vec())),
@@ -181,7 +192,7 @@ impl Pending {
         if mailbox.is_empty() && host.is_none() && name.is_none() {
             return;
         }
-        out.push(Address::Mailbox { name, mailbox, host });
+        out.push((Address::Mailbox { name, mailbox, host }, route));
     }
 }
 
@@ -262,7 +273,7 @@ impl Reader<'_> {
         out
     }
 
-    /// The address between angle brackets, without white space, quotes and an obsolete route (RFC 5322 4.4).
+    /// The address between angle brackets, without white space and quotes.
     fn angle(&mut self) -> Vec<u8> {
         self.at += 1;
         let mut out = Vec::new();
@@ -282,11 +293,6 @@ impl Reader<'_> {
                 }
             }
         }
-        if out.first() == Some(&b'@')
-            && let Some(colon) = out.iter().position(|&b| b == b':')
-        {
-            out.drain(..=colon);
-        }
         out
     }
 }
@@ -299,7 +305,7 @@ mod tests {
 
     fn shown(value: &str) -> String {
         let mut out = Out::default();
-        write_addresses(&mut out, &addresses(value.as_bytes()));
+        write_addresses(&mut out, &with_routes(value.as_bytes()));
         String::from_utf8(out.into_bytes()).unwrap()
     }
 
@@ -320,7 +326,7 @@ mod tests {
             shown("undisclosed-recipients:;"),
             r#"((NIL NIL "undisclosed-recipients" NIL)(NIL NIL NIL NIL))"#
         );
-        assert_eq!(shown("<@r1,@r2:a@x>"), r#"((NIL NIL "a" "x"))"#);
+        assert_eq!(shown("<@r1,@r2:a@x>"), r#"((NIL "@r1,@r2" "a" "x"))"#);
         assert_eq!(shown("root"), r#"((NIL NIL "root" ""))"#);
         assert_eq!(shown(" , "), "NIL");
     }
@@ -340,7 +346,7 @@ mod tests {
             Just(b'<'), Just(b'>'), Just(b'"'), Just(b'\\'), Just(b'('), Just(b')'), Just(b','), Just(b';'), Just(b':'),
             Just(b'@'), Just(b' '), Just(b'a'), any::<u8>()], 0..60)) {
             let mut out = Out::default();
-            write_addresses(&mut out, &addresses(&value));
+            write_addresses(&mut out, &with_routes(&value));
         }
     }
 }

@@ -176,6 +176,8 @@ impl Session<'_> {
             ("MAXREDIRECTS", config.max_redirects.to_string()),
             ("VERSION", "1.0".to_owned()),
         ];
+        // RFC 5804 1.7.
+        capabilities.extend(config.extensions.contains(&"enotify").then(|| ("NOTIFY", "mailto".to_owned())));
         capabilities.extend(self.scripts.as_ref().map(|scripts| ("OWNER", scripts.owner().to_owned())));
         for (name, value) in capabilities {
             self.connection.put_line(&format!("\"{name}\" {}", string(&value)));

@@ -102,6 +102,13 @@ pub enum MessageEdit {
         /// The messages.
         uids: Vec<Uid>,
     },
+    /// Expunges messages that the command's body replaces. They are kept as deleted mail only under a legal hold.
+    Supersede {
+        /// The folder.
+        folder: FolderId,
+        /// The messages.
+        uids: Vec<Uid>,
+    },
 }
 
 impl MessageEdit {
@@ -109,7 +116,10 @@ impl MessageEdit {
     pub fn messages(&self) -> usize {
         match self {
             Self::Append { .. } => 1,
-            Self::Copy { uids, .. } | Self::Flag { uids, .. } | Self::Remove { uids, .. } => uids.len(),
+            Self::Copy { uids, .. }
+            | Self::Flag { uids, .. }
+            | Self::Remove { uids, .. }
+            | Self::Supersede { uids, .. } => uids.len(),
         }
     }
 }

@@ -17,6 +17,14 @@ pub const DELIVERY_KEYS: [&str; 2] = [ACTIVE_SCRIPT_KEY, AUTO_REPLY_ENABLED_KEY]
 pub const METADATA_REVISION: &str = "state/metadata";
 /// The order in which a user's JMAP clients list folders.
 pub const FOLDER_ORDER_KEY: &str = "jmap/sort-order";
+/// The UIDVALIDITY of the folder with the JMAP role `important`.
+pub const IMPORTANT_KEY: &str = "jmap/important";
+/// When each snoozed email returns to the INBOX.
+pub const SNOOZED_KEY: &str = "jmap/snoozed";
+/// The user's push subscriptions.
+pub const PUSH_KEY: &str = "state/jmap/push";
+/// The preferences of webmail and the account pages.
+pub const SETTINGS_KEY: &str = "webmail/settings";
 /// Prefix of the keys of Sieve scripts; the script's name follows.
 pub const SCRIPT_PREFIX: &str = "sieve/script/";
 /// Prefix of the subscriptions to names.
@@ -26,7 +34,8 @@ const FOLDER_PREFIX: &str = "folder/";
 
 /// Whether a change of this key is announced to the watchers of its mailbox.
 pub fn is_announced(key: &str) -> bool {
-    key == METADATA_REVISION || key == FOLDER_ORDER_KEY || key.starts_with(SUBSCRIPTION_PREFIX)
+    [METADATA_REVISION, FOLDER_ORDER_KEY, IMPORTANT_KEY, SNOOZED_KEY, PUSH_KEY].contains(&key)
+        || key.starts_with(SUBSCRIPTION_PREFIX)
 }
 
 /// The name of a mailbox's record space. It has no `@`, so it is never the name of a support desk's space.

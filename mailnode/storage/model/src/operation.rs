@@ -66,6 +66,15 @@ pub enum Operation {
         /// At most [`MAX_EDITED`](crate::MAX_EDITED).
         uids: Vec<Uid>,
     },
+    /// Changes the special use of a folder other than the INBOX. Refused if another folder has it.
+    SetSpecialUse {
+        /// The mailbox.
+        mailbox: MailboxId,
+        /// The folder.
+        folder: FolderId,
+        /// `None` removes it.
+        special_use: Option<crate::SpecialUse>,
+    },
     /// Gives a mailbox that is restored from a backup the references of the deleted account that it was.
     RestoreReferences {
         /// The live mailbox.
@@ -246,7 +255,9 @@ impl Operation {
             | Self::RestoreReferences { .. } => None,
             Self::Guarded { operation, .. } => operation.mailbox(),
             Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => None,
-            Self::EditMessages { mailbox, .. } | Self::RemoveMessages { mailbox, .. } => Some(*mailbox),
+            Self::EditMessages { mailbox, .. }
+            | Self::RemoveMessages { mailbox, .. }
+            | Self::SetSpecialUse { mailbox, .. } => Some(*mailbox),
             Self::WithUpload { operation, .. } => operation.mailbox(),
         }
     }
@@ -269,7 +280,9 @@ impl Operation {
             | Self::RestoreReferences { .. } => Vec::new(),
             Self::Guarded { operation, .. } => operation.uploads(),
             Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => Vec::new(),
-            Self::EditMessages { .. } | Self::RemoveMessages { .. } => Vec::new(),
+            Self::EditMessages { .. } | Self::RemoveMessages { .. } | Self::SetSpecialUse { .. } => {
+                Vec::new()
+            }
             Self::WithUpload { upload, .. } => vec![*upload],
         }
     }
@@ -289,7 +302,10 @@ impl Operation {
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => true,
-            Self::Guarded { .. } | Self::EditMessages { .. } | Self::RemoveMessages { .. } => false,
+            Self::Guarded { .. }
+            | Self::EditMessages { .. }
+            | Self::RemoveMessages { .. }
+            | Self::SetSpecialUse { .. } => false,
             Self::WithUpload { .. } => false,
             Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => false,
         }
@@ -308,7 +324,7 @@ impl Operation {
             Self::EditMessages { edits, .. } => {
                 edits.iter().any(|edit| matches!(edit, MessageEdit::Append { .. }))
             }
-            Self::RemoveMessages { .. } => false,
+            Self::RemoveMessages { .. } | Self::SetSpecialUse { .. } => false,
             Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => false,
             Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
             Self::CountRedirects { .. } => false,

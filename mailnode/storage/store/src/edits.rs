@@ -58,6 +58,15 @@ impl Mailbox<'_, '_> {
                     let messages = self.all_of(folder, uids)?;
                     self.take_out(self.folder(folder)?, &messages, Fate::Deleted)?;
                 }
+                MessageEdit::Supersede { folder, uids } => {
+                    let messages = self.all_of(folder, uids)?;
+                    let is_held = crate::legal_hold::is_active(self.txn, self.id)?;
+                    self.take_out(
+                        self.folder(folder)?,
+                        &messages,
+                        if is_held { Fate::Deleted } else { Fate::Moved },
+                    )?;
+                }
                 _ => unreachable!("the store applies every edit that the model decodes"),
             }
         }

@@ -103,6 +103,26 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         self.txn.put(keys::mailbox(keys::HEAD, self.id), records::encode(&self.head));
     }
 
+    /// Applies [`Operation::SetSpecialUse`](crate::Operation::SetSpecialUse).
+    pub(crate) fn set_special_use(
+        mut self,
+        id: FolderId,
+        special_use: Option<SpecialUse>,
+    ) -> Result<Applied, Stop> {
+        let mut folder = self.folder(id)?;
+        let has_it = |other: &Folder| other.id != id && other.state.special_use == special_use;
+        if folder.state.name == INBOX
+            || (special_use.is_some() && folders(self.txn, self.id)?.iter().any(has_it))
+        {
+            return Err(Refusal::Invalid("this folder cannot have this special use".to_owned()).into());
+        }
+        folder.state.special_use = special_use;
+        self.save_folder(&folder);
+        self.list_changed();
+        self.save();
+        Ok(Applied::Done)
+    }
+
     /// Makes INBOX and the special folders where they are missing.
     pub(crate) fn make_special_folders(&mut self) -> Result<(), Stop> {
         if self.find(INBOX)?.is_none() {

@@ -28,7 +28,7 @@ pub(crate) const MAX_FOLDER_KEYWORDS: usize = 256;
 /// What becomes of messages that are taken out of a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// They are in another folder already.
+    /// They are in another folder already, or a newer version replaces them.
     Moved,
     /// They are kept for a time, where the command keeps what it deletes.
     Deleted,

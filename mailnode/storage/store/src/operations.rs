@@ -39,6 +39,9 @@ pub(crate) fn execute(
             txn, group, mailbox, at,
         )?
         .remove_messages(folder, uid_validity, uids),
+        Operation::SetSpecialUse { mailbox, folder, special_use } => {
+            crate::folders::Mailbox::open(txn, group, mailbox, at)?.set_special_use(folder, special_use)
+        }
         Operation::RestoreReferences { mailbox, previous } => {
             crate::references::restore(txn, mailbox, previous)
         }

@@ -13,17 +13,41 @@ pub(super) enum Authentication {
 }
 
 /// RFC 8601 5: only fields with our own name count, because the pipeline removes those that a sender supplies.
-pub(super) fn of_message(message: &[u8], hostname: &str) -> Authentication {
-    if suspect::is_marked(message) && suspect::explanation(message) != suspect::SPAM {
-        return Authentication::Failed;
-    }
+fn own_results(message: &[u8], hostname: &str) -> String {
     let own = headers::fields(message).filter(|field| field.is("Authentication-Results")).find_map(|field| {
         let value = String::from_utf8_lossy(&mime::value(field.raw)).into_owned();
         let (id, results) = value.split_once(';')?;
         id.trim().eq_ignore_ascii_case(hostname).then(|| results.to_owned())
     });
     // Quoted strings hold text that the sender chose, such as the HELO name.
-    let unquoted: String = own.unwrap_or_default().split('"').step_by(2).collect();
+    own.unwrap_or_default().split('"').step_by(2).collect()
+}
+
+/// Whether a domain whose DKIM signature passed has signed all these fields.
+pub(super) fn are_signed(message: &[u8], hostname: &str, names: &[&str]) -> bool {
+    let results = own_results(message, hostname).to_ascii_lowercase();
+    let passed: Vec<&str> = results
+        .split(';')
+        .filter(|result| result.trim_start().starts_with("dkim=pass"))
+        .flat_map(str::split_whitespace)
+        .filter_map(|word| {
+            word.strip_prefix("header.d=").or_else(|| word.strip_prefix("header.i=")?.rsplit('@').next())
+        })
+        .collect();
+    headers::fields(message).filter(|field| field.is("DKIM-Signature")).any(|field| {
+        let tags =
+            String::from_utf8_lossy(&mime::value(field.raw)).to_ascii_lowercase().replace([' ', '\t'], "");
+        let tag = |name| tags.split(';').find_map(|tag| tag.strip_prefix(name)).unwrap_or_default();
+        passed.contains(&tag("d="))
+            && names.iter().all(|name| tag("h=").split(':').any(|signed| signed.eq_ignore_ascii_case(name)))
+    })
+}
+
+pub(super) fn of_message(message: &[u8], hostname: &str) -> Authentication {
+    if suspect::is_marked(message) && suspect::explanation(message) != suspect::SPAM {
+        return Authentication::Failed;
+    }
+    let unquoted = own_results(message, hostname);
     let results: Vec<&str> =
         unquoted.split(';').filter_map(|result| result.split_whitespace().next()).collect();
     let has = |result: &str| results.contains(&result);

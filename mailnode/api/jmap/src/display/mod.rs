@@ -6,6 +6,7 @@ mod authentication;
 mod domains;
 mod render;
 mod report;
+mod unsubscribe;
 mod warnings;
 
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub(crate) fn routes() -> Router<Arc<Jmap>> {
         .route("/jmap/view/{account}/{email}", get(view))
         .route("/jmap/safety/{account}/{email}", get(safety))
         .route("/jmap/phishing/{account}/{email}", post(report::post))
+        .route("/jmap/unsubscribe/{account}/{email}", post(unsubscribe::post))
 }
 
 #[derive(Deserialize)]
@@ -58,7 +60,7 @@ async fn view(
     let remote_images = options.images.as_deref() == Some("1");
     let html = read_scope::run(async {
         let account = Account::open(&jmap, &user, &account).await?;
-        with_rendered(account, email, remote_images, |_, _, rendered| rendered.html).await
+        with_rendered(account, email, remote_images, |_, _, (rendered, _)| rendered.html).await
     });
     let html = html.await?;
     let reservation = jmap.memory().try_send(html.len())?;
@@ -79,9 +81,10 @@ async fn safety(
     Authenticated(user): Authenticated,
     Path((account, email)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
-    let describe = |account: &Account, message: &[u8], rendered: Rendered| {
+    let describe = |account: &Account, message: &[u8], (rendered, embedded): (Rendered, Vec<String>)| {
         json!({
             "remoteImages": rendered.has_remote_images,
+            "embeddedParts": embedded,
             "truncated": rendered.is_truncated,
             "warnings": warnings::of_message(account, message, &rendered.links),
         })
@@ -98,7 +101,7 @@ async fn with_rendered<T: Send + 'static>(
     account: Account,
     email: String,
     remote_images: bool,
-    finish: impl FnOnce(&Account, &[u8], Rendered) -> T + Send + 'static,
+    finish: impl FnOnce(&Account, &[u8], (Rendered, Vec<String>)) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let _slot = account.jmap.open.downloads.take(account.user.id).ok_or_else(Problem::unavailable)?;
     let (message, reservation) =

@@ -10,8 +10,15 @@ use crate::parts::{Part, Structure};
 const IMAGE_TYPES: [&str; 6] =
     ["image/png", "image/jpeg", "image/gif", "image/webp", "image/bmp", "image/avif"];
 
+/// Returns the document, and the ids of the parts that its HTML shows as images.
+///
 /// `account_id` and `blob_id` have been looked up, so they are safe in a URL.
-pub(super) fn render(message: &[u8], account_id: &str, blob_id: &str, remote_images: bool) -> Rendered {
+pub(super) fn render(
+    message: &[u8],
+    account_id: &str,
+    blob_id: &str,
+    remote_images: bool,
+) -> (Rendered, Vec<String>) {
     let structure = Structure::of(message);
     let url = |part: &Part| {
         let (id, media_type) = (part.id.as_deref()?, image_type(part)?);
@@ -42,7 +49,15 @@ pub(super) fn render(message: &[u8], account_id: &str, blob_id: &str, remote_ima
             }
         }
     }
-    document.finish()
+    // Of several images with one Content-ID, the last is shown.
+    let mut seen = std::collections::HashSet::new();
+    let is_shown = |part: &&Part| {
+        url(part).is_some()
+            && part.cid.as_ref().is_some_and(|cid| document.shows_image(cid) && seen.insert(cid.clone()))
+    };
+    let embedded =
+        structure.leaves().into_iter().rev().filter(is_shown).filter_map(|part| part.id.clone()).collect();
+    (document.finish(), embedded)
 }
 
 /// The type to serve a part as, if it may be an image. Browsers recognise a raster format whatever its label.

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use quorumail_access::{
     groups,
-    mailbox::{Rights, emails::Email},
+    mailbox::{Edit, FolderKey, MailboxError, Rights, emails::Email},
 };
 use quorumail_memory::Reservation;
 use quorumail_message::headers::header_section;
-use quorumail_store::{Flags, Timestamp, reply_link};
+use quorumail_store::{Flags, Timestamp, Uid, reply_link};
 use quorumail_text::{content_hash, email_id_of, thread_id};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ use crate::{
     blobs,
     call::Call,
     conditional, dates,
-    error::{MethodError, SetError},
+    error::{MethodError, SetError, Validation},
 };
 
 /// Room for the fields that delivery adds, so that received mail can be copied and imported. As for IMAP APPEND.
@@ -63,11 +63,23 @@ struct Target<'a> {
     folders: Vec<&'a AccountFolder>,
     flags: Option<Flags>,
     received: Option<Timestamp>,
+    replaced: Vec<(FolderKey, Uid, Edit)>,
 }
 
-/// Creates one email of an `Email/set`.
-pub(super) async fn create(call: &Call<'_>, account: &Account, object: Object) -> Result<Value, SetError> {
-    let target = Target::new(call, account, &object)?;
+/// Creates one email of an `Email/set`, in place of those of the `replaced` emails that are still drafts.
+pub(super) async fn create(
+    call: &Call<'_>,
+    account: &Account,
+    object: Object,
+    replaced: &[String],
+) -> Result<Value, SetError> {
+    let (errors, object) = blocking(move || (draft::errors(&object), object)).await?;
+    let mut validation = Validation::default();
+    for invalid in errors {
+        validation.require(false, &invalid.property, &invalid.reason);
+    }
+    let mut target = Target::new(call, account, &object, validation)?;
+    target.replaced = super::versions::removals(account, replaced).await?;
     let (domain, now, limit) =
         (account.user.address.domain().to_string(), groups::now(), account.jmap.max_message_size);
     let segments = blocking(move || draft::build(&object, &domain, now.0, limit)).await?;
@@ -145,8 +157,7 @@ pub(crate) async fn copy(call: &mut Call<'_>, args: Args) -> MethodResult {
 }
 
 async fn import_one(call: &Call<'_>, account: &Account, object: &Object) -> Result<Value, SetError> {
-    only_metadata_and("blobId", object)?;
-    let target = Target::new(call, account, object)?;
+    let target = Target::new(call, account, object, only_metadata_and("blobId", object))?;
     let missing = || SetError::invalid("blobId", "there is no such blob");
     let blob_id = object.get("blobId").and_then(Value::as_str).ok_or_else(missing)?;
     let blob = blobs::find(account, blob_id).await?.ok_or_else(missing)?;
@@ -166,8 +177,7 @@ async fn copy_one(
     account: &Account,
     object: &Object,
 ) -> Result<Value, SetError> {
-    only_metadata_and("id", object)?;
-    let mut target = Target::new(call, account, object)?;
+    let mut target = Target::new(call, account, object, only_metadata_and("id", object))?;
     let original = original.ok_or_else(SetError::not_found)?;
     let size = original.size as usize;
     let _memory = account.jmap.memory().replicate(size, 2).await?;
@@ -225,18 +235,22 @@ async fn assemble(account: &Account, segments: Vec<Segment>) -> Result<(Bytes, R
 }
 
 impl<'a> Target<'a> {
-    fn new(call: &Call<'_>, account: &'a Account, object: &Object) -> Result<Self, SetError> {
+    fn new(
+        call: &Call<'_>,
+        account: &'a Account,
+        object: &Object,
+        mut validation: Validation,
+    ) -> Result<Self, SetError> {
         let given = |name: &str| object.get(name).filter(|value| !value.is_null());
-        let folders = update::folders(call, account, given("mailboxIds").unwrap_or(&Value::Null))?;
+        let folders =
+            validation.check(update::folders(call, account, given("mailboxIds").unwrap_or(&Value::Null)));
+        let flags = validation.check(given("keywords").map(keywords::to_flags).transpose());
+        let received = validation.check(dates::property("receivedAt", given("receivedAt")));
+        validation.finish()?;
         for folder in &folders {
             update::require(folder, Rights::INSERT, "add mail to")?;
         }
-        Ok(Self {
-            account,
-            folders,
-            flags: given("keywords").map(keywords::to_flags).transpose()?,
-            received: dates::property("receivedAt", given("receivedAt"))?,
-        })
+        Ok(Self { account, folders, flags, received, replaced: Vec::new() })
     }
 
     /// Stores the message in all folders or none, with the first of `dates` that gives it an unused id.
@@ -254,7 +268,11 @@ impl<'a> Target<'a> {
         let flags = self.flags.clone().unwrap_or_default();
         if account.mailbox.has_atomic_edits() {
             let folders = self.folders.iter().map(|folder| folder.folder.id).collect();
-            account.mailbox.append_to_all(folders, flags, dates[unused], raw.clone()).await?;
+            let added = account
+                .mailbox
+                .append_replacing(self.replaced.clone(), folders, flags, dates[unused], raw.clone())
+                .await;
+            added.map_err(|error| if error.is_conflict() { MailboxError::Unavailable } else { error })?;
         } else {
             self.add_stepwise(&raw, flags, dates[unused]).await?;
         }
@@ -295,14 +313,11 @@ impl<'a> Target<'a> {
     }
 }
 
-fn only_metadata_and(property: &str, object: &Object) -> Result<(), SetError> {
-    match object
-        .keys()
-        .find(|name| ![property, "mailboxIds", "keywords", "receivedAt"].contains(&name.as_str()))
-    {
-        Some(other) => Err(SetError::invalid(other, format!("{other} cannot be set"))),
-        None => Ok(()),
-    }
+fn only_metadata_and(property: &str, object: &Object) -> Validation {
+    let mut validation = Validation::default();
+    validation.only(&[property, "mailboxIds", "keywords", "receivedAt"], object);
+    validation.require(object.get(property).is_some_and(Value::is_string), property, "it must be an id");
+    validation
 }
 
 fn only_creations(mut response: Value) -> Value {

@@ -87,12 +87,7 @@ pub(super) fn build(
         if METADATA.contains(&name.as_str()) || BODY.contains(&name.as_str()) {
             continue;
         }
-        let property = HeaderProperty::of_email(name).ok_or_else(|| invalid(name, "cannot be set"))?;
-        if property.field.to_ascii_lowercase().starts_with("content-") {
-            return Err(invalid(name, "belongs to a body part"));
-        }
-        write_once(&property, value, &mut fields, &mut writer.out)
-            .map_err(|reason| invalid(name, &reason))?;
+        write_property(name, value, &mut fields, &mut writer.out)?;
     }
     let (name, root) = body(email)?;
     let is_on_root = |field: &str| {
@@ -113,6 +108,31 @@ pub(super) fn build(
     writer.part(&root, fields, 0).map_err(|reason| invalid(name, &reason))?;
     writer.flush();
     Ok((writer.room > 0).then_some(writer.segments))
+}
+
+fn write_property(
+    name: &str,
+    value: &Value,
+    fields: &mut HashSet<String>,
+    out: &mut Vec<u8>,
+) -> Result<(), Invalid> {
+    let property = HeaderProperty::of_email(name).ok_or_else(|| invalid(name, "cannot be set"))?;
+    if property.field.to_ascii_lowercase().starts_with("content-") {
+        return Err(invalid(name, "belongs to a body part"));
+    }
+    write_once(&property, value, fields, out).map_err(|reason| invalid(name, &reason))
+}
+
+/// The errors of all header properties and of the body's outline. [`build`] stops at the first.
+pub(super) fn errors(email: &Map<String, Value>) -> Vec<Invalid> {
+    let mut fields = HashSet::new();
+    let given = email.iter().filter(|(name, value)| {
+        !value.is_null() && !METADATA.contains(&name.as_str()) && !BODY.contains(&name.as_str())
+    });
+    given
+        .filter_map(|(name, value)| write_property(name, value, &mut fields, &mut Vec::new()).err())
+        .chain(body(email).err())
+        .collect()
 }
 
 /// Fills a [`Segment::Blob`]. Base64 keeps every byte, but an attached message must not be encoded (RFC 2046 5.2.1).

@@ -10,6 +10,7 @@ pub(crate) mod set;
 pub(crate) mod snippet;
 pub(crate) mod stored;
 mod update;
+mod versions;
 
 /// `maxMailboxesPerEmail`. IMAP clients may copy a message to more folders.
 pub(crate) const MAX_MAILBOXES_PER_EMAIL: usize = 50;

@@ -27,7 +27,7 @@ pub(super) async fn state(account: &Account) -> Result<String, MailboxError> {
 }
 
 /// The state, and the emails in the order of `ids`.
-pub(super) async fn locate(
+pub(crate) async fn locate(
     account: &Account,
     ids: &[String],
 ) -> Result<(String, Vec<Option<Email>>), MailboxError> {
@@ -82,7 +82,7 @@ pub(super) fn metadata(account: &Account, email: &Email) -> Object {
 }
 
 /// The email's keywords as flags.
-pub(super) fn flags(email: &Email) -> Flags {
+pub(crate) fn flags(email: &Email) -> Flags {
     email.keywords().iter().map(|keyword| keyword_flag(keyword)).collect()
 }
 

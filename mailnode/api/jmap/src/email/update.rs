@@ -14,7 +14,7 @@ use crate::{
     account::{Account, AccountFolder},
     args::Object,
     call::Call,
-    error::SetError,
+    error::{SetError, Validation},
     patch::unescape,
 };
 
@@ -72,6 +72,8 @@ impl Change {
 
     pub(super) fn of_patch(call: &Call<'_>, account: &Account, patch: &Object) -> Result<Self, SetError> {
         let mut change = Self::default();
+        let mut validation = Validation::default();
+
         for (path, value) in patch {
             let (property, member) =
                 path.split_once('/').map_or((path.as_str(), None), |(a, b)| (a, Some(b)));
@@ -80,36 +82,59 @@ impl Change {
                     SetError::new("invalidPatch").describe(format!("{path:?} is too deep or overlaps"))
                 );
             }
-            match (property, member.map(unescape)) {
-                ("keywords", None) if value.is_null() => change.keywords.whole = Some(Flags::new()),
-                ("keywords", None) => change.keywords.whole = Some(keywords::to_flags(value)?),
-                ("keywords", Some(keyword)) => {
-                    change.keywords.patch(property, keywords::to_flag(&keyword)?, value)?
-                }
-                ("mailboxIds", None) => {
-                    change.folders.whole =
-                        Some(folders(call, account, value)?.iter().map(|one| one.folder.id).collect());
-                }
-                ("mailboxIds", Some(id)) => match account.folder(&call.resolve(&id)) {
-                    Some(folder) => change.folders.patch(property, folder.folder.id, value)?,
-                    None if value.is_null() => {}
-                    None => return Err(no_such_mailbox()),
-                },
-                _ => drop(change.immutable.insert(path.clone(), value.clone())),
-            }
+            validation.check(change.add(call, account, path, (property, member), value));
         }
-        Ok(change)
+        for name in change.immutable.keys() {
+            validation.require(
+                super::render::METADATA.contains(&name.as_str()) || name == "hasAttachment",
+                name,
+                "only keywords and mailboxIds can be changed",
+            );
+        }
+        validation.finish().map(|()| change)
+    }
+
+    fn add(
+        &mut self,
+        call: &Call<'_>,
+        account: &Account,
+        path: &str,
+        (property, member): (&str, Option<&str>),
+        value: &Value,
+    ) -> Result<(), SetError> {
+        match (property, member.map(unescape)) {
+            ("keywords", None) if value.is_null() => self.keywords.whole = Some(Flags::new()),
+            ("keywords", None) => self.keywords.whole = Some(keywords::to_flags(value)?),
+            ("keywords", Some(keyword)) => {
+                self.keywords.patch(property, keywords::to_flag(&keyword)?, value)?
+            }
+            ("mailboxIds", None) => {
+                self.folders.whole =
+                    Some(folders(call, account, value)?.iter().map(|one| one.folder.id).collect());
+            }
+            ("mailboxIds", Some(id)) => match account.folder(&call.resolve(&id)) {
+                Some(folder) => self.folders.patch(property, folder.folder.id, value)?,
+                None if value.is_null() => {}
+                None => return Err(no_such_mailbox()),
+            },
+            _ => drop(self.immutable.insert(path.to_owned(), value.clone())),
+        }
+        Ok(())
     }
 
     /// Checks the whole change before its first step.
     fn prepare(&mut self, account: &Account, email: &Email) -> Result<(), SetError> {
         if !self.immutable.is_empty() {
             let metadata = stored::metadata(account, email);
-            if let Some((name, _)) =
-                self.immutable.iter().find(|(name, value)| metadata.get(*name) != Some(*value))
-            {
-                return Err(SetError::invalid(name, "only keywords and mailboxIds can be changed"));
+            let mut validation = Validation::default();
+            for (name, value) in &self.immutable {
+                validation.require(
+                    metadata.get(name) == Some(value),
+                    name,
+                    "only keywords and mailboxIds can be changed",
+                );
             }
+            validation.finish()?;
         }
         let (current, wanted) = self.folder_sets(email)?;
         if wanted.len() > MAX_MAILBOXES_PER_EMAIL.max(current.len()) {

@@ -7,17 +7,21 @@ use quorumail_access::{
     mailbox::{MailboxError, Rights, USERS_NAMESPACE},
     precondition::Conditions,
 };
+use quorumail_store::{SpecialUse, mailbox_data::IMPORTANT_KEY};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{COUNTS, MAX_NAME_BYTES, Node, Preferences, Tree, object, tree::write_order};
+use super::{
+    COUNTS, MAX_NAME_BYTES, Node, Preferences, Tree, object,
+    tree::{IMPORTANT, write_order},
+};
 use crate::{
     account::{Account, AccountFolder, ROLES},
     args::{Args, MethodResult, Object, SetArgs, SetResponse, or_default},
     call::Call,
     conditional,
-    error::SetError,
-    patch,
+    error::{SetError, Validation},
+    patch, records,
 };
 
 const SETTABLE: [&str; 5] = ["name", "parentId", "role", "sortOrder", "isSubscribed"];
@@ -73,7 +77,10 @@ async fn change(
         }
     }
     let mut destroyed: Vec<String> = args.destroy.iter().map(|id| call.resolve(id)).collect();
-    for (id, changes) in &args.update {
+    // A role is given up before another Mailbox takes it.
+    let mut updates = Vec::from_iter(&args.update);
+    updates.sort_by_key(|(_, changes)| changes.get("role") != Some(&Value::Null));
+    for (id, changes) in updates {
         let id = call.resolve(id);
         let outcome = if destroyed.contains(&id) {
             Err(SetError::new("willDestroy"))
@@ -175,32 +182,65 @@ impl Editor {
         format!("{USERS_NAMESPACE}{}/{path}", self.account.owner.address)
     }
 
-    fn parse(&self, call: &Call<'_>, properties: &Object) -> Result<Wanted, SetError> {
-        let name: String = property(properties, "name")?.unwrap_or_default();
-        if name.is_empty()
-            || name.len() > MAX_NAME_BYTES
-            || name.contains(|c: char| c == '/' || c.is_control())
-        {
-            let text = format!("a name has 1 to {MAX_NAME_BYTES} bytes, without / and control characters");
-            return Err(SetError::invalid("name", text));
-        }
-        let path = match property::<String>(properties, "parentId")? {
+    /// `node` is the Mailbox that is updated.
+    fn parse(
+        &self,
+        call: &Call<'_>,
+        properties: &Object,
+        node: Option<&Node>,
+        mut validation: Validation,
+    ) -> Result<Wanted, SetError> {
+        let name: String = validation.check(property(properties, "name")).unwrap_or_default();
+        let is_name = (1..=MAX_NAME_BYTES).contains(&name.len())
+            && !name.contains(|c: char| c == '/' || c.is_control());
+        let text = format!("a name has 1 to {MAX_NAME_BYTES} bytes, without / and control characters");
+        validation.require(is_name, "name", &text);
+        let path = match validation.check(property::<String>(properties, "parentId")) {
             Some(id) => {
-                let parent = self.tree.find(&call.resolve(&id));
-                format!(
-                    "{}/{name}",
-                    parent.ok_or_else(|| SetError::invalid("parentId", "no such mailbox"))?.path
-                )
+                let path = self.tree.find(&call.resolve(&id)).map(|parent| format!("{}/{name}", parent.path));
+                validation.check(path.ok_or_else(|| SetError::invalid("parentId", "no such mailbox")))
             }
             None if name.eq_ignore_ascii_case("INBOX") => "INBOX".to_owned(),
             None => name,
         };
-        let sort_order: Option<u32> = property(properties, "sortOrder")?;
-        if sort_order.is_some_and(|order| order > i32::MAX as u32) {
-            return Err(SetError::invalid("sortOrder", "it must be below 2^31"));
+        let sort_order: Option<u32> = validation.check(property(properties, "sortOrder"));
+        validation.require(sort_order <= Some(i32::MAX as u32), "sortOrder", "it must be below 2^31");
+        let (role, current): (Option<String>, _) =
+            (validation.check(property(properties, "role")), node.and_then(|node| node.role));
+        // A repeated creation is to get `alreadyExists`.
+        let is_free =
+            |role| self.tree.nodes.values().all(|other| other.role != Some(role) || other.path == path);
+        let is_allowed = self.account.is_own()
+            && current != Some("inbox")
+            && role
+                .as_deref()
+                .is_none_or(|role| (role == IMPORTANT || special_use(Some(role)).is_some()) && is_free(role));
+        validation.require(
+            role.as_deref() == current || is_allowed,
+            "role",
+            "the role is taken, unknown or fixed",
+        );
+        let is_subscribed = validation.check(property(properties, "isSubscribed"));
+        validation.finish().map(|()| Wanted { path, role, sort_order, is_subscribed })
+    }
+
+    async fn set_role(&mut self, node: &Node, role: Option<&str>) -> Result<(), MailboxError> {
+        let (mailbox, folder) = (&self.account.mailbox, node.folder.ok_or(MailboxError::ReadOnly)?);
+        if node.role == role {
+            return Ok(());
         }
-        let (role, is_subscribed) = (property(properties, "role")?, property(properties, "isSubscribed")?);
-        Ok(Wanted { path, role, sort_order, is_subscribed })
+        self.is_outdated = true;
+        if special_use(role) != special_use(node.role) {
+            if !mailbox.has_atomic_edits() {
+                return Err(MailboxError::Unavailable);
+            }
+            mailbox.set_special_use(folder, special_use(role)).await?;
+        }
+        if [role, node.role].contains(&Some(IMPORTANT)) {
+            let key = if role == Some(IMPORTANT) { node.key } else { 0 };
+            records::update(&mailbox.data(), IMPORTANT_KEY, |stored: &mut u64| *stored = key).await?;
+        }
+        self.refresh().await
     }
 
     /// Siblings have different names. A placeholder gives way to a folder.
@@ -215,20 +255,11 @@ impl Editor {
 
     async fn create(&mut self, call: &Call<'_>, properties: &Object) -> Result<Value, SetError> {
         self.refresh().await?;
-        if let Some(name) = properties.keys().find(|name| !SETTABLE.contains(&name.as_str())) {
-            return Err(SetError::invalid(name, "it cannot be set"));
-        }
-        let wanted = self.parse(call, properties)?;
+        let mut validation = Validation::default();
+        validation.only(&SETTABLE, properties);
+        let wanted = self.parse(call, properties, None, validation)?;
         self.check_free(&wanted.path)?;
-        let special_use = match wanted.role.as_deref() {
-            None => None,
-            Some(role) => {
-                let known = ROLES
-                    .iter()
-                    .find(|(name, _)| *name == role && self.account.folder_by_role(role).is_none());
-                Some(known.ok_or_else(|| SetError::invalid("role", "the role is taken or not supported"))?.1)
-            }
-        };
+        let special_use = special_use(wanted.role.as_deref());
         let name = self.name_of(&wanted.path);
         self.is_outdated = true;
         self.account.mailbox.create(&name, special_use).await?;
@@ -246,6 +277,7 @@ impl Editor {
         // Without the right to look it up, its creator does not see it.
         let node = self.tree.nodes.get(&wanted.path).cloned().ok_or(MailboxError::ReadOnly)?;
         // The folder exists now, so the creation has succeeded. The response tells which preferences took effect.
+        let _ = self.set_role(&node, wanted.role.as_deref()).await;
         let _ =
             self.set_preferences(&node, wanted.sort_order, Some(wanted.is_subscribed.unwrap_or(true))).await;
         let _ = self.refresh().await;
@@ -267,20 +299,19 @@ impl Editor {
         patch::apply(&mut after, changes)?;
         // RFC 8620 5.3: a client may send the whole object. Its counts may be outdated by now, and are ignored.
         let is_ignored = |name: &str| SETTABLE.contains(&name) || COUNTS.contains(&name);
-        if let Some((name, _)) =
-            after.iter().find(|(name, value)| !is_ignored(name) && before[*name] != **value)
-        {
-            return Err(SetError::invalid(name, "it cannot be changed"));
+        let mut validation = Validation::default();
+        for (name, value) in &after {
+            validation.require(is_ignored(name) || before[name] == *value, name, "it cannot be changed");
         }
-        let wanted = self.parse(call, &after)?;
-        if wanted.role.as_deref() != node.role {
-            return Err(SetError::invalid("role", "a role can only be given to a new mailbox"));
-        }
+        let wanted = self.parse(call, &after, Some(&node), validation)?;
         if wanted.path != node.path {
             self.rename(&node, &wanted.path).await?;
             self.refresh().await?;
         }
         let node = self.tree.find(id).cloned().unwrap_or(node);
+        if wanted.role.as_deref() != node.role {
+            self.set_role(&node, wanted.role.as_deref()).await?;
+        }
         let is_subscribed = wanted.is_subscribed.filter(|_| changes.contains_key("isSubscribed"));
         Ok(self.set_preferences(&node, Some(wanted.sort_order.unwrap_or(0)), is_subscribed).await?)
     }
@@ -358,6 +389,10 @@ impl Editor {
         self.is_outdated = self.tree.involves_placeholder(&node.path);
         Ok(())
     }
+}
+
+fn special_use(role: Option<&str>) -> Option<SpecialUse> {
+    ROLES.iter().find(|(name, _)| Some(*name) == role).map(|(_, special_use)| *special_use)
 }
 
 fn check_movable(node: &Node) -> Result<(), SetError> {

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use quorumail_access::mailbox::{FolderKey, Mailbox, MailboxError, Rights};
-use quorumail_store::{RecordCondition, RecordWrite, UidValidity, mailbox_data::FOLDER_ORDER_KEY};
+use quorumail_store::{
+    RecordCondition, RecordWrite, UidValidity,
+    mailbox_data::{FOLDER_ORDER_KEY, IMPORTANT_KEY},
+};
 use serde_json::json;
 
 use super::snapshot::{Snapshot, Version};
@@ -13,6 +16,8 @@ use crate::account::{Account, AccountFolder};
 const PLACEHOLDER: u64 = 1 << 48;
 /// The default `sortOrder` of the roles is their position here, from 1.
 const ROLE_ORDER: [&str; 6] = ["inbox", "drafts", "sent", "archive", "junk", "trash"];
+/// RFC 8457. The store has no special use for it.
+pub(super) const IMPORTANT: &str = "important";
 const DEFAULT_ORDER: u32 = 10;
 /// Folders whose `sortOrder` a user may set; they fit one record.
 const MAX_ORDERED: usize = 4000;
@@ -25,6 +30,8 @@ pub(crate) struct Preferences {
     subscriptions: HashSet<String>,
     /// By account id and key.
     order: Order,
+    /// The key of the own folder with the role [`IMPORTANT`].
+    important: u64,
 }
 
 type Order = BTreeMap<String, BTreeMap<u64, u32>>;
@@ -36,7 +43,8 @@ impl Preferences {
 
     pub(crate) async fn read(mailbox: &Mailbox) -> Result<Self, MailboxError> {
         let subscriptions = mailbox.subscriptions().await?.into_iter().collect();
-        Ok(Self { subscriptions, order: read_order(mailbox).await?.0 })
+        let (important, _) = crate::records::read(&mailbox.data(), IMPORTANT_KEY).await?;
+        Ok(Self { subscriptions, important, order: read_order(mailbox).await?.0 })
     }
 }
 
@@ -101,7 +109,7 @@ impl Node {
             key,
             path: entry.path.clone(),
             folder: Some(entry.folder.id),
-            role: entry.role,
+            role: entry.role.or((account.is_own() && preferences.important == key).then_some(IMPORTANT)),
             rights: entry.rights,
             is_subscribed: entry.folder.subscribed || preferences.subscriptions.contains(&entry.folder.name),
             sort_order: preferences

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 
 use quorumail_access::emails::{
-    Comparator, Emails, Filter, MAX_THREAD_KEYWORDS, Search, SortBy, Text, keyword_flag, search_terms,
+    Comparator, Emails, FILE_NAME_FIELD, Filter, MAX_THREAD_KEYWORDS, Search, SortBy, Text, keyword_flag,
+    search_terms,
 };
 use quorumail_store::{Flag, FolderId, Timestamp};
 use quorumail_text::{Scope, TextKey};
@@ -21,7 +22,7 @@ const MAX_TEXT_TERMS: usize = 32;
 /// Longest text of one condition, in bytes.
 const MAX_TEXT_BYTES: usize = 1024;
 /// The header fields that the `text` condition searches, besides the body.
-const TEXT_FIELDS: [&str; 5] = ["from", "to", "cc", "bcc", "subject"];
+const TEXT_FIELDS: [&str; 6] = ["from", "to", "cc", "bcc", "subject", FILE_NAME_FIELD];
 pub(crate) const SORT_PROPERTIES: [&str; 9] = [
     "receivedAt",
     "size",
@@ -157,6 +158,7 @@ impl Conditions<'_> {
                 self.terms(&scopes, text()?)?
             }
             "from" | "to" | "cc" | "bcc" | "subject" => self.terms(&[field(name)], text()?)?,
+            "attachmentName" => self.terms(&[field(FILE_NAME_FIELD)], text()?)?,
             "body" => self.terms(&[Scope::Body], text()?)?,
             "header" => match *texts()?.as_slice() {
                 [header] => self.term(&[field(bounded(header)?)], "")?,

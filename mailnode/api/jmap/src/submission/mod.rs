@@ -8,7 +8,7 @@ mod send;
 
 use std::collections::{BTreeMap, HashMap};
 
-use quorumail_store::{RecordCommit, mailbox_data};
+use quorumail_store::{RecordCommit, Timestamp, mailbox_data};
 use serde::Deserialize;
 
 use self::history::{History, Record, Stage};
@@ -16,11 +16,11 @@ use crate::{
     args::{Args, ChangesArgs, GetArgs, MethodResult, Object, SetArgs, or_default},
     call::Call,
     email,
-    error::{MethodError, SetError},
+    error::{MethodError, SetError, Validation},
 };
 
 /// `maxDelayedSend`.
-pub(crate) const MAX_DELAY_SECONDS: u32 = 24 * 60 * 60;
+pub(crate) const MAX_DELAY_SECONDS: u32 = 30 * 24 * 60 * 60;
 
 const PROPERTIES: [&str; 10] = [
     "id",
@@ -49,7 +49,7 @@ struct SubmissionSetArgs {
 pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
     let args: GetArgs = args.parse()?;
     let history = read(call, &args.account_id).await?;
-    let all = history.visible().map(|record| record.to_json(history.now())).collect();
+    let all = history.visible().map(|record| describe(call, record, history.now())).collect();
     args.select(call, &history.state(), &PROPERTIES, all)
 }
 
@@ -81,7 +81,7 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     for (creation_id, object) in &args.create {
         let outcome = send::send(call, &account, object, since).await.map(|record| {
             call.created(creation_id, &record.id);
-            let mut created = record.to_json(quorumail_access::groups::now());
+            let mut created = describe(call, &record, quorumail_access::groups::now());
             if let Some(created) = created.as_object_mut() {
                 created.retain(|name, _| object.get(name).is_none_or(|given| given.is_null()));
             }
@@ -120,6 +120,22 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
     Ok(response.finish(state.as_deref()))
 }
 
+/// Adds our property `senderAccountId` if the reverse-path belongs to another mailbox.
+fn describe(call: &Call<'_>, record: &Record, now: Timestamp) -> serde_json::Value {
+    let mut object = record.to_json(now);
+    let sender = record
+        .envelope
+        .mail_from
+        .email
+        .parse()
+        .ok()
+        .and_then(|from| call.jmap.groups.directory().owner(&from));
+    if let Some(sender) = sender.filter(|sender| sender.id != call.user.account.id) {
+        object["senderAccountId"] = crate::account::account_id(&sender).into();
+    }
+    object
+}
+
 async fn read(call: &Call<'_>, account_id: &str) -> Result<History, MethodError> {
     call.require_own_account(account_id).await?;
     Ok(History::read(&call.mailbox.data()).await?)
@@ -129,14 +145,15 @@ async fn read(call: &Call<'_>, account_id: &str) -> Result<History, MethodError>
 async fn update(call: &Call<'_>, id: &str, patch: &Object) -> Result<String, SetError> {
     let history = History::read(&call.mailbox.data()).await?;
     let record = history.find(id).ok_or_else(SetError::not_found)?;
-    let current = record.to_json(history.now());
+    let current = describe(call, record, history.now());
     let mut cancels = false;
+    let mut validation = Validation::default();
+
     for (name, value) in patch.iter().filter(|(name, value)| current.get(name.as_str()) != Some(*value)) {
         cancels = name == "undoStatus" && *value == "canceled";
-        if !cancels {
-            return Err(SetError::invalid(name, "only undoStatus can be changed, and only to canceled"));
-        }
+        validation.require(cancels, name, "only undoStatus can be changed, and only to canceled");
     }
+    validation.finish()?;
     if cancels {
         cancel(call, record).await?;
     }

@@ -22,7 +22,7 @@ use crate::{
         headers,
         stored::{self, blocking},
     },
-    error::{MethodError, SetError},
+    error::{MethodError, SetError, Validation},
     identity, records,
 };
 
@@ -40,17 +40,18 @@ pub(super) async fn send(
     object: &Object,
     since: u64,
 ) -> Result<Record, SetError> {
-    if let Some(other) =
-        object.keys().find(|name| !["identityId", "emailId", "envelope"].contains(&name.as_str()))
-    {
-        return Err(SetError::invalid(other, format!("{other} cannot be set")));
-    }
+    let mut validation = Validation::default();
+    validation.only(&["identityId", "emailId", "envelope"], object);
     let id = |name: &str| call.resolve(object.get(name).and_then(Value::as_str).unwrap_or_default());
     let (identity_id, email_id) = (id("identityId"), id("emailId"));
     let identity = identity::address(call, &identity_id).await?;
-    let identity = identity.ok_or_else(|| SetError::invalid("identityId", "there is no such identity"))?;
+    let identity = identity.ok_or_else(|| SetError::invalid("identityId", "there is no such identity"));
     let no_email = || SetError::invalid("emailId", "there is no such email");
-    let email = stored::find(account, &email_id).await?.ok_or_else(no_email)?;
+    let email = stored::find(account, &email_id).await?.ok_or_else(no_email);
+    validation.check(identity.clone().map(drop));
+    validation.check(email.clone().map(drop));
+    validation.finish()?;
+    let (identity, email) = (identity?, email?);
     let (size, limit) = (email.size as usize, call.jmap.max_message_size);
     if size > limit {
         return Err(too_large(limit));

@@ -58,6 +58,7 @@ const GUIDES: &[(&str, &[Guide])] = &[
     (
         "Use mail well",
         &[
+            guide("webmail", "Use webmail", "Read, write and search in the browser, and on your phone."),
             guide("phishing", "Spot phishing", "Recognise forged mail, and know what to do."),
             guide("organise", "Organise your mail", "Archive, search, folders and filters."),
             guide("etiquette", "Mail etiquette", "Write messages that get answered."),
@@ -100,6 +101,7 @@ async fn page(portal: &Portal, request: &Parts, slug: &'static str, title: &str)
         tokio::time::timeout(LOOKUP_TIMEOUT, portal.gate.browser(request)).await.ok().and_then(Result::ok);
     let mut desk = None;
     if let Some(user) = &user {
+        crate::locale::adopt(&portal.groups, user).await;
         let lookup =
             tokio::time::timeout(LOOKUP_TIMEOUT, support::desk_address(&portal.groups, &user.account));
         desk = lookup.await.ok().and_then(Result::ok).flatten().map(|address| address.to_string());

@@ -14,10 +14,16 @@ pub(crate) fn bytes(bytes: u64) -> String {
     unit.map_or_else(|| format!("{bytes} B"), |unit| format!("{value:.1} {unit}"))
 }
 
-/// A time such as `3 Feb 2027, 14:05 UTC`. Without scripts, a page does not know the browser's time zone.
+/// A time such as `3 Feb 2027, 14:05 UTC`, in the user's time zone and language.
 pub(crate) fn time(at: Timestamp) -> String {
     let at = jiff::Timestamp::from_millisecond(at.0).unwrap_or(jiff::Timestamp::MAX);
-    at.strftime("%-d %b %Y, %H:%M UTC").to_string()
+    let locale = crate::locale::current();
+    let layout = match locale.language {
+        "en" => "%-d %b %Y, %H:%M %Z",
+        "de" => "%d.%m.%Y, %H:%M %Z",
+        _ => "%d/%m/%Y, %H:%M %Z",
+    };
+    at.to_zoned(locale.zone).strftime(layout).to_string()
 }
 
 /// A number with its noun, such as `1 message` or `2 messages`.

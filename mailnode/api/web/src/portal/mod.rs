@@ -52,6 +52,18 @@ pub struct Portal {
     pub hostname: Domain,
 }
 
+impl Portal {
+    /// The user of a request for a public page, if one is signed in. The page gets that user's language.
+    pub(crate) async fn visitor(
+        &self,
+        request: &axum::http::request::Parts,
+    ) -> Option<quorumail_session::User> {
+        let user = self.gate.browser(request).await.ok()?;
+        crate::locale::adopt(&self.groups, &user).await;
+        Some(user)
+    }
+}
+
 /// All pages. Serve them only over TLS, with [`crate::listener`].
 pub fn routes(portal: Arc<Portal>) -> Router {
     let not_found = || get(async || PageError::not_found("There is no page at this address."));
@@ -69,6 +81,7 @@ pub fn routes(portal: Arc<Portal>) -> Router {
         .route("/account/icon.svg", get(asset::handler(asset::SVG, ICON, CACHE_SECONDS)))
         .route("/account/{*unknown}", not_found())
         .layer(middleware::from_fn(flash::clear_once_shown))
+        .route_layer(middleware::from_fn(crate::locale::localise))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .with_state(portal)
 }

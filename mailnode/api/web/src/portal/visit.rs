@@ -48,6 +48,7 @@ impl FromRequestParts<Arc<Portal>> for Visit {
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
         let user = portal.gate.browser(parts).await.map_err(IntoResponse::into_response)?;
+        crate::locale::adopt(&portal.groups, &user).await;
         Ok(Self { portal: Arc::clone(portal), user, notice: flash::COOKIE.notice(&parts.headers) })
     }
 }

@@ -1,7 +1,10 @@
 //! The out-of-office reply. JMAP's VacationResponse is the same setting.
 
 use askama::Template;
-use jiff::{civil::DateTime, tz::Offset};
+use jiff::{
+    civil::DateTime,
+    tz::{Offset, TimeZone},
+};
 use quorumail_access::{
     auto_reply::{self, OutOfOffice},
     groups,
@@ -18,6 +21,8 @@ pub(super) const PATH: &str = "/account/out-of-office";
 const TITLE: &str = "Out of office";
 /// The offset that the user last chose, in minutes east of UTC.
 const OFFSET_KEY: &str = "account/utc-offset";
+/// In place of an offset: the user's time zone, with its summer time.
+const OWN_ZONE: i32 = 9999;
 /// The offsets in use that are no whole hours, in minutes.
 const ODD_OFFSETS: [i32; 13] = [-570, -210, -150, 210, 270, 330, 345, 390, 525, 570, 630, 765, 825];
 
@@ -48,7 +53,9 @@ impl Page {
     fn offsets(&self) -> Vec<Choice> {
         let mut all: Vec<i32> = (-12..=14).map(|hours| hours * 60).chain(ODD_OFFSETS).collect();
         all.sort_unstable();
+        all.splice(..0, own_zone().map(|_| OWN_ZONE));
         let label = |minutes: i32| match minutes {
+            OWN_ZONE => own_zone().unwrap_or_default(),
             0 => "UTC".to_owned(),
             _ => format!(
                 "UTC{}{:02}:{:02}",
@@ -68,8 +75,8 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     }
     let (reply, saved) =
         tokio::try_join!(auto_reply::get(&data, &visit.user.account), data.get(&[OFFSET_KEY]))?;
-    let offset =
-        saved.first().and_then(|record| str::from_utf8(&record.value).ok()?.parse().ok()).unwrap_or(0);
+    let offset = saved.first().and_then(|record| str::from_utf8(&record.value).ok()?.parse().ok());
+    let offset = offset.filter(|saved| *saved != OWN_ZONE).or(own_zone().map(|_| OWN_ZONE)).unwrap_or(0);
     let local = |time: Option<Timestamp>| time.and_then(|time| to_local(time, offset)).unwrap_or_default();
     // Once its period is over, the reply is off as far as the user is concerned.
     let enabled = reply.enabled && reply.end.is_none_or(|end| groups::now() < end);
@@ -120,10 +127,20 @@ async fn store(visit: &Visit, form: &Form) -> Result<String, PageError> {
     Ok(state)
 }
 
+fn own_zone() -> Option<String> {
+    crate::locale::current().zone.iana_name().filter(|name| *name != "UTC").map(str::to_owned)
+}
+
+fn zone(offset_minutes: i32) -> Option<TimeZone> {
+    if offset_minutes == OWN_ZONE {
+        return Some(crate::locale::current().zone);
+    }
+    Offset::from_seconds(offset_minutes.checked_mul(60)?).ok().map(TimeZone::fixed)
+}
+
 /// The value of a `datetime-local` field.
 fn to_local(time: Timestamp, offset_minutes: i32) -> Option<String> {
-    let offset = Offset::from_seconds(offset_minutes.checked_mul(60)?).ok()?;
-    let local = offset.to_datetime(jiff::Timestamp::from_millisecond(time.0).ok()?);
+    let local = zone(offset_minutes)?.to_datetime(jiff::Timestamp::from_millisecond(time.0).ok()?);
     Some(local.strftime("%Y-%m-%dT%H:%M").to_string())
 }
 
@@ -131,10 +148,7 @@ fn from_local(text: &str, offset_minutes: i32) -> Result<Option<Timestamp>, Page
     if text.trim().is_empty() {
         return Ok(None);
     }
-    let parse = || {
-        let offset = Offset::from_seconds(offset_minutes.checked_mul(60)?).ok()?;
-        offset.to_timestamp(text.trim().parse::<DateTime>().ok()?).ok()
-    };
+    let parse = || zone(offset_minutes)?.to_timestamp(text.trim().parse::<DateTime>().ok()?).ok();
     let time =
         parse().ok_or_else(|| PageError::invalid("Enter a date and a time, such as 2027-07-01 09:00."))?;
     Ok(Some(Timestamp(time.as_millisecond())))

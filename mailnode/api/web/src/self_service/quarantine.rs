@@ -57,7 +57,11 @@ pub(super) async fn show(visit: Visit, query: Fields) -> PageResult {
     let newest: Vec<_> = newest.take(PAGE_SIZE + 1).collect();
     let rows = newest.iter().take(PAGE_SIZE).map(|message| Row {
         id: MessageId::of(message).to_string(),
-        summary: quarantine.summary(account, message),
+        summary: Summary {
+            received: format::time(message.received),
+            expires: format::time(quarantine.expiry(message)),
+            ..quarantine.summary(account, message)
+        },
         is_dangerous: message.reason.needs_administrator(),
     });
     let older = newest.get(PAGE_SIZE).map(|next| next.number + 1);

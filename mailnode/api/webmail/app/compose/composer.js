@@ -8,13 +8,19 @@ import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { useStore } from "../store.js";
 import { t } from "../texts/index.js";
+import { confirmAction } from "../ui/dialog.js";
 import { Icon, IconButton } from "../ui/icon.js";
+import { Menu } from "../ui/menu.js";
+import { showError } from "../ui/toast.js";
 import { formatAddress, unique } from "./addresses.js";
 import { Attachments } from "./attachments.js";
 import { Editor, Toolbar } from "./editor.js";
-import { CID, SIGNATURE, toEditable } from "./html.js";
+import { CID, SIGNATURE, toBodies, toEditable } from "./html.js";
 import { isWildcard, signatureBlock } from "./identities.js";
+import { textToHtml } from "./plain-text.js";
+import { asPlain } from "./prepare.js";
 import { Recipients } from "./recipients.js";
+import { insertTemplate, saveTemplate } from "./templates.js";
 
 const INLINE_IMAGE = /^image\/(?:png|jpeg|gif|webp)$/;
 
@@ -26,7 +32,7 @@ function valueOf(event) {
 /**
  * @param {object} props
  * @param {DraftController} props.controller
- * @param {() => void} props.onSend
+ * @param {(isLater?: boolean) => void} props.onSend
  * @param {() => void} props.onClose
  * @param {() => void} props.onDiscard
  * @param {number} props.attention changes when the window should come to the front
@@ -36,7 +42,9 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
   const { draft, phase, uploads, error } = state;
   const root = useRef(/** @type {HTMLElement | null} */ (null));
   const picker = useRef(/** @type {HTMLInputElement | null} */ (null));
-  const [editor, setEditor] = useState(/** @type {Squire | null} */ (null));
+  const [richEditor, setEditor] = useState(/** @type {Squire | null} */ (null));
+  const isPlain = draft.text !== undefined;
+  const editor = isPlain ? null : richEditor;
   const [size, setSize] = useState(/** @type {"docked" | "minimized" | "expanded"} */ ("docked"));
   const [shown, setShown] = useState({ cc: draft.cc.length > 0, bcc: draft.bcc.length > 0 });
   const [wantedField, focusField] = useState({ id: "" });
@@ -45,10 +53,10 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
 
   useLayoutEffect(() => {
     if (size === "minimized") setSize("docked");
-    if (editor) focusField({ id: draft.to.length === 0 ? "to" : draft.subject ? "text" : "subject" });
+    if (editor || isPlain) focusField({ id: draft.to.length === 0 ? "to" : draft.subject ? "text" : "subject" });
   }, [editor, attention]);
   useLayoutEffect(() => {
-    if (wantedField.id === "text" && !isLocked) editor?.focus();
+    if (wantedField.id === "text" && !isLocked && editor) editor.focus();
     else if (wantedField.id) (isLocked ? root.current : document.getElementById(`compose-${wantedField.id}`))?.focus();
   }, [wantedField]);
   // A locked form cannot hold the focus.
@@ -131,6 +139,20 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
       focusField({ id: field });
     },
   }, t(`compose.${field}`));
+  const togglePlain = async () => {
+    const question = { title: t("compose.plain"), text: t("compose.plainLoses"), action: t("format.clear") };
+    if (!isPlain && /<(?!\/|div|br)/.test(controller.draft.html) && !(await confirmAction(question))) return;
+    const { text } = controller.draft;
+    setEditor(null);
+    controller.change(text === undefined ? asPlain(controller.draft) : { text: undefined, html: textToHtml(text) });
+  };
+  /** @type {import("../ui/menu.js").MenuItems} */
+  const options = isLocked ? [] : [
+    { label: t("compose.sendLater"), icon: "clock", run: () => onSend(true) },
+    { label: t("template.insert"), icon: "drafts", run: () => insertTemplate(controller, editor).catch(showError) },
+    { label: t("template.save"), icon: "plus", run: () => saveTemplate(controller).catch(showError) },
+    { label: t("compose.plain"), checked: isPlain, run: togglePlain },
+  ];
   const resize = (/** @type {typeof size} */ wanted) => () => setSize(size === wanted ? "docked" : wanted);
 
   const events = { onKeyDown, onKeyDownCapture, onPasteCapture, onDragOver: onDrag, onDragLeave: onDrag };
@@ -162,7 +184,7 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
           onInput: (/** @type {Event} */ event) => controller.change({ subject: valueOf(event) }),
         })),
       h("div", { class: "composer-text" },
-        h(Editor, {
+        isPlain ? h(PlainEditor, { controller }) : h(Editor, {
           html: draft.html,
           label: t("compose.text"),
           onInput: (html) => controller.change({ html }),
@@ -171,7 +193,8 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
         }),
         draft.quote && h(Original, { controller, editor, quote: draft.quote })),
       h(Attachments, { controller, attachments: draft.attachments, uploads }),
-      h(Toolbar, { editor })),
+      !isPlain && h(Toolbar, { editor })),
+    state.isForked && h("p", { class: "body-notice", role: "status" }, t("compose.forked")),
     error && h("p", { class: "composer-error", role: "alert" }, h(Icon, { name: "warning" }), error),
     h("div", { class: "composer-foot" },
       h("button", {
@@ -182,9 +205,20 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
         icon: "attachment", label: t("compose.attach"), disabled: isLocked, onClick: () => picker.current?.click(),
       }),
       h("input", { ref: picker, type: "file", multiple: true, hidden: true, onChange: onPicked }),
+      h(Menu, { label: t("compose.more"), items: options }),
       h(Status, state),
       h(IconButton, { icon: "trash", label: t("compose.discard"), disabled: isLocked, onClick: onDiscard })),
     isDragging && h("div", { class: "composer-drop" }, t("compose.drop")));
+}
+
+/** @param {{controller: DraftController}} props */
+function PlainEditor({ controller }) {
+  const ref = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  // Above the signature.
+  useLayoutEffect(() => ref.current?.setSelectionRange(0, 0), []);
+  const onInput = (/** @type {Event} */ event) => controller.change({ text: valueOf(event) });
+  const names = { id: "compose-text", class: "editor", "aria-label": t("compose.text") };
+  return h("textarea", { ref, ...names, dir: "auto", value: controller.draft.text, onInput });
 }
 
 /**
@@ -213,6 +247,10 @@ function Sender({ controller, editor }) {
     if (!chosen) return;
     const bcc = unique([...unique(draft.bcc, current?.bcc ?? []), ...(chosen.bcc ?? [])]);
     controller.change({ identityId: chosen.id, from: chosen.email.replace(/^\*@/, "@"), bcc });
+    if (draft.text !== undefined) {
+      const [old, next] = [current, chosen].map((each) => toBodies(signatureBlock(each)).text);
+      controller.change({ text: old ? draft.text.replace(old, () => next) : draft.text + (next && `\n\n${next}`) });
+    }
     const root = editor?.getRoot();
     const [before, after] = [current, chosen].map((each) => toEditable(signatureBlock(each), () => undefined));
     const present = root?.querySelector(`:scope > [${SIGNATURE}]`);
@@ -241,7 +279,11 @@ function Original({ controller, editor, quote }) {
     preview.current?.replaceChildren(toEditable(quote, (cid) => controller.imageUrl(cid)));
   }, [isOpen, quote]);
   const edit = () => {
-    if (!editor) return;
+    if (!editor) {
+      const { text, attachments } = asPlain({ ...controller.draft, html: quote });
+      controller.change({ text: `${controller.draft.text}\n${text}`, attachments, quote: "" });
+      return;
+    }
     editor.setHTML(editor.getHTML() + quote).focus();
     controller.change({ html: editor.getHTML(), quote: "" });
   };

@@ -1,8 +1,7 @@
 // One draft while it is open: its state, automatic saving, uploads and sending. It knows nothing of the page.
 
 /** @import { Id } from "../jmap/types.js" */
-/** @import { Submission } from "./submission.js" */
-/** @import { Attachment, ComposerState, Context, Draft, Upload } from "./types.js" */
+/** @import { Attachment, ComposerState, Context, Draft, Submission, Upload } from "./types.js" */
 
 import { describeError, formatSize } from "../format.js";
 import { CORE, JmapError, MAIL, backOff, currentSession, downloadUrl } from "../jmap/client.js";
@@ -10,7 +9,7 @@ import { Store } from "../store.js";
 import { t } from "../texts/index.js";
 import { isValid } from "./addresses.js";
 import { writeBackup } from "./backup.js";
-import { createVersion, destroyVersions, discardVersions, findVersions, usedAttachments } from "./drafts.js";
+import { createVersion, discardVersions, findCopies, findVersions, newMessageId, usedAttachments } from "./drafts.js";
 import { contentIds } from "./html.js";
 import { submit } from "./submission.js";
 import { upload } from "./upload.js";
@@ -62,8 +61,6 @@ export class DraftController {
   #isClosed = false;
   /** Saves run one after the other. @type {Promise<unknown>} */
   #saves = Promise.resolve();
-  /** Earlier versions that may still exist. @type {Set<Id>} */
-  #replaced = new Set();
   /** Files by the key of their attachment. @type {Map<string, {file: File, abort: AbortController}>} */
   #files = new Map();
   /** @type {Set<Promise<void>>} */
@@ -177,27 +174,36 @@ export class DraftController {
   }
 
   async #replaceVersion() {
-    let result = await createVersion(this.draft, this.context);
+    const { savedId, messageId } = this.draft;
+    const versions = await findVersions(messageId, [savedId], this.context);
+    const unconfirmed = versions.find((id) => id !== savedId);
+    if (unconfirmed) await this.#adopt(unconfirmed);
+    else if (savedId && versions.length === 0) this.#set({ isForked: true });
+    let result = await createVersion(this.draft, this.context, versions);
     // An attachment has two sources at most.
     for (let attempt = 0; attempt < 2 && "missingBlobs" in result; attempt++) {
       const missing = result.missingBlobs;
       this.#updateAttachments(({ blobId, savedBlobId }) =>
         blobId && missing.includes(blobId) ? { blobId: blobId === savedBlobId ? null : savedBlobId } : {});
-      result = await createVersion(this.draft, this.context);
+      result = await createVersion(this.draft, this.context, versions);
     }
     if ("missingBlobs" in result) throw new JmapError("blobNotFound");
-    const { id, blobIds } = result;
-    if (this.draft.savedId) this.#replaced.add(this.draft.savedId);
+    await this.#adopt(result.id);
+    this.#amend({ messageId: newMessageId(this.draft.from) });
+  }
+
+  /**
+   * Continues from a saved version. The parts of the previous one are gone.
+   * @param {Id} id
+   */
+  async #adopt(id) {
+    const blobIds = await findCopies(id, this.attachments, this.context);
     this.#amend({ savedId: id });
-    // The parts of the previous version are about to go.
     this.#updateAttachments(({ key, blobId, savedBlobId }) => {
       const copy = blobIds.get(key) ?? null;
       return { savedBlobId: copy, blobId: blobId && blobId === savedBlobId ? copy : blobId };
     });
     this.backUp();
-    const versions = await findVersions(this.draft.messageId, [...this.#replaced], this.context);
-    await destroyVersions(versions.filter((other) => other !== id), this.context);
-    this.#replaced.clear();
   }
 
   /** @param {(attachment: Attachment) => Partial<Attachment>} changes */
@@ -303,14 +309,16 @@ export class DraftController {
   /**
    * Saves and submits the draft, or finds out what became of an earlier attempt.
    * @param {number} holdSeconds how long the user can take it back
+   * @param {string} [sendAt] schedules it instead
    * @returns {Promise<Submission | null>} null if the state has an error now
    */
-  async send(holdSeconds) {
+  async send(holdSeconds, sendAt) {
     const wasSubmitted = this.draft.isSubmitted;
     this.#set({ phase: "sending", error: null });
     try {
       if (!wasSubmitted) {
         await Promise.all(this.#transfers);
+        this.#amend({ sendAt });
         // The date of sending is a change too.
         this.#version++;
         while (this.#version !== this.#savedVersion) await persist(SEND_ATTEMPTS, () => this.#save());
@@ -328,7 +336,7 @@ export class DraftController {
       if (this.draft.isSubmitted && isTemporary(error)) {
         this.#set({ phase: "unconfirmed", error: t("compose.unconfirmed") });
       } else {
-        this.#amend({ isSubmitted: false });
+        this.#amend({ isSubmitted: false, sendAt: undefined });
         this.#set({ phase: "editing", error: t("compose.notSent", { reason: explain(error) }) });
         this.backUp();
         if (this.state.value.saving === "retrying") this.saveInBackground();

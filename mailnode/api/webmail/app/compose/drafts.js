@@ -1,10 +1,12 @@
-// Saves drafts on the server. An Email cannot change, so each save creates one and then removes its predecessors.
+// Saves drafts on the server. An Email cannot change, so each save creates one in place of its predecessors.
 
 /** @import { BodyPart, EmailState, GetResponse, Id } from "../jmap/types.js" */
 /** @import { Attachment, Context, Draft } from "./types.js" */
 
 import { call, checkSet, request, resultOf } from "../jmap/client.js";
+import { offsetAt, toWallTime } from "../time.js";
 import { toBodies } from "./html.js";
+import { upload } from "./upload.js";
 
 /** How many of the newest drafts are searched for versions whose response was lost. */
 const SEARCHED_DRAFTS = 50;
@@ -20,27 +22,56 @@ export function usedAttachments(attachments, cids) {
   return [...attachments.filter(({ cid }) => cid && cids.has(cid)), ...attachments.filter(({ cid }) => !cid)];
 }
 
-/**
- * The current time with the user's offset, which the Date field should show (RFC 5322 3.3).
- * @returns {string}
- */
-function localTimestamp() {
-  const now = new Date();
-  const offset = -now.getTimezoneOffset();
-  const local = new Date(now.getTime() + offset * 60_000).toISOString().slice(0, 19);
-  return `${local}${offset < 0 ? "-" : "+"}${new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16)}`;
+/** Embedded images by their data URL. Gmail and Outlook show them only as parts. @type {Map<string, Attachment>} */
+let embeddedImages = new Map();
+
+/** @param {string} from */
+export function newMessageId(from) {
+  return `${crypto.randomUUID()}@${/[a-z\d.-]+$/i.exec(from)?.[0] ?? "localhost"}`;
 }
 
 /**
- * Creates a new version of a draft.
+ * The texts of a draft, and the parts that follow them.
+ * @param {Draft} draft
+ * @param {Id} accountId
+ */
+async function contentOf(draft, accountId) {
+  if (draft.text !== undefined) {
+    const { text: quote, cids } = toBodies("", draft.quote);
+    const files = usedAttachments(draft.attachments, cids).map((each) => ({ ...each, cid: null }));
+    return { html: null, text: quote ? `${draft.text}\n${quote}` : draft.text, files };
+  }
+  /** @type {typeof embeddedImages} */
+  const images = new Map();
+  const { html, text, cids } = toBodies(draft.html, draft.quote, (url) => {
+    const [, type, extension] = /^data:(image\/(\w+));base64,(?:[a-z\d+/]{4})[a-z\d+/]*={0,2}$/i.exec(url) ?? [];
+    if (!type || (url.length - url.indexOf(",")) % 4 !== 1) return null;
+    const cid = newMessageId(draft.from);
+    const fresh = { key: cid, cid, name: `image.${extension}`, type, size: 0, blobId: null, savedBlobId: null };
+    return images.set(url, images.get(url) ?? embeddedImages.get(url) ?? fresh).get(url)?.cid ?? null;
+  });
+  embeddedImages = images;
+  for (const [url, image] of images) {
+    const bytes = Uint8Array.from(atob(url.split(",")[1]), (character) => character.charCodeAt(0));
+    image.blobId ??= await upload(accountId, new Blob([bytes]), () => {}, new AbortController().signal);
+  }
+  return { html, text, files: [...images.values(), ...usedAttachments(draft.attachments, cids)] };
+}
+
+/**
+ * Creates a new version of a draft, which takes the place of the `replaced` ones.
  * @param {Draft} draft
  * @param {Context} context
- * @returns {Promise<{id: Id, blobIds: Map<string, Id>} | {missingBlobs: Id[]}>} `blobIds` by the attachments' keys
+ * @param {Id[]} replaced
+ * @param {object} [properties] those that differ from a draft's
+ * @returns {Promise<{id: Id} | {missingBlobs: Id[]}>}
  */
-export async function createVersion(draft, { accountId, identities, folders }) {
+export async function createVersion(draft, context, replaced, properties) {
+  const { accountId, identities, folders } = context;
   const identity = identities.find(({ id }) => id === draft.identityId);
-  const { html, text, cids } = toBodies(draft.html, draft.quote);
-  const attachments = usedAttachments(draft.attachments, cids).filter(({ blobId }) => blobId);
+  const { html, text, files } = await contentOf(draft, accountId);
+  const attachments = files.filter(({ blobId }) => blobId);
+  const date = new Date(draft.sendAt ?? Date.now());
   // A half-typed address must not keep the text from being saved.
   const addresses = (/** @type {Draft["to"]} */ list) => list.length === 0 ? null : list.map(({ name, email }) => (
     { name: name?.slice(0, 200) ?? null, email: email.replace(/[<>\p{Cc}]/gu, "").slice(0, 254) }));
@@ -50,7 +81,8 @@ export async function createVersion(draft, { accountId, identities, folders }) {
     messageId: [draft.messageId],
     inReplyTo: draft.inReplyTo,
     references: draft.references,
-    sentAt: localTimestamp(),
+    // RFC 5322 3.3: in the user's time zone.
+    sentAt: toWallTime(date).toISOString().slice(0, 19) + offsetAt(date),
     from: addresses([{ name: identity?.name || null, email: draft.from }]),
     replyTo: addresses(identity?.replyTo ?? []),
     to: addresses(draft.to),
@@ -59,20 +91,46 @@ export async function createVersion(draft, { accountId, identities, folders }) {
     subject: draft.subject,
     bodyValues: { text: { value: `${text}\n` }, html: { value: `<!doctype html><html><body>${html}</body></html>` } },
     textBody: [{ partId: "text", type: "text/plain" }],
-    htmlBody: [{ partId: "html", type: "text/html" }],
+    htmlBody: html === null ? null : [{ partId: "html", type: "text/html" }],
     attachments: attachments.map(({ blobId, name, type, cid }) => (
       { blobId, name, type, cid, disposition: cid ? "inline" : "attachment" })),
   };
-  const response = await call("Email/set", { accountId, create: { draft: email } }, ONCE);
+  const create = { draft: { ...email, ...properties } };
+  const response = await call("Email/set", { accountId, create, replaceDrafts: replaced }, ONCE);
   const refusal = response.notCreated?.draft;
-  if (refusal?.type === "blobNotFound") return { missingBlobs: refusal.notFound };
+  if (refusal?.type === "blobNotFound") {
+    embeddedImages.clear();
+    return { missingBlobs: refusal.notFound };
+  }
   checkSet(response, ["alreadyExists"]);
   const id = refusal?.existingId ?? response.created.draft.id;
-  if (attachments.length === 0) return { id, blobIds: new Map() };
+  // During an upgrade the server may not replace drafts yet.
+  if (!response.replacedDrafts) await destroyVersions(replaced.filter((other) => other !== id), context);
+  return { id };
+}
+
+/**
+ * The copies that a saved version has of attachments, by their keys.
+ * @param {Id} id
+ * @param {Attachment[]} attachments
+ * @param {Context} context
+ */
+export async function findCopies(id, attachments, { accountId }) {
+  /** @type {Map<string, Id>} */
+  const copies = new Map();
+  if (attachments.length === 0) return copies;
   const { list } = await call("Email/get", { accountId, ids: [id], properties: ["attachments"] }, ONCE);
   /** @type {BodyPart[]} */
-  const parts = list[0]?.attachments.length === attachments.length ? list[0].attachments : [];
-  return { id, blobIds: new Map(parts.map(({ blobId }, index) => [attachments[index].key, blobId])) };
+  const parts = list[0]?.attachments ?? [];
+  const letters = (/** @type {string | null} */ name) => name?.normalize().replace(/[\s\p{Cc}]/gu, "");
+  for (const { key, cid, name, size, type } of attachments) {
+    // The line ends of an attached message may have changed.
+    const at = parts.findIndex((part) => cid && part.cid
+      ? part.cid === cid
+      : letters(part.name) === letters(name) && (part.size === size || type === "message/rfc822"));
+    if (at >= 0) copies.set(key, parts.splice(at, 1)[0].blobId);
+  }
+  return copies;
 }
 
 /**

@@ -9,8 +9,10 @@ import Squire from "../../vendor/squire.js";
 import { t } from "../texts/index.js";
 import { openDialog } from "../ui/dialog.js";
 import { Icon } from "../ui/icon.js";
+import { Menu } from "../ui/menu.js";
 import { isValid } from "./addresses.js";
 import { toEditable } from "./html.js";
+import { COLOR, painted } from "./styles.js";
 
 /**
  * @typedef {object} Tool
@@ -44,6 +46,15 @@ const TOOLS = [
   { icon: "link", label: "format.link", tag: "A", apply: askForLink, remove: (e) => e.removeLink() },
   { icon: "clearFormat", label: "format.clear", apply: (e) => e.removeAllFormatting() },
 ];
+const PALETTE = /** @type {const} */ ([
+  ["color.red", "color", "#c5221f"],
+  ["color.orange", "color", "#b45309"],
+  ["color.green", "color", "#137333"],
+  ["color.blue", "color", "#1a56db"],
+  ["color.purple", "color", "#7e22ce"],
+  ["color.highlight", "background-color", "#fde047"],
+]);
+
 /** The undo history of a text beyond this many bytes is limited. */
 const UNDO = { documentSizeThreshold: 20_000, undoLimit: 100 };
 
@@ -74,6 +85,14 @@ export function Editor({ html, label, onInput, onReady, imageUrl = () => undefin
     editor.addEventListener("input", () => {
       const current = editor.getHTML();
       if (current !== previous) latest.current.onInput(previous = current);
+    });
+    editor.addEventListener("willPaste", (/** @type {Event} */ event) => {
+      // Squire merges the first pasted block into the current line, which would take a list's first item out of it.
+      const { fragment } = /** @type {CustomEvent<{fragment?: DocumentFragment}>} */ (event).detail;
+      const first = fragment?.querySelector("li")?.textContent?.trim();
+      if (first && fragment?.textContent?.trim().startsWith(first) && !editor.hasFormat("LI")) {
+        fragment.prepend(editor.createDefaultBlock());
+      }
     });
     for (const key of ["Ctrl-k", "Meta-k"]) {
       editor.setKeyHandler(key, (_, event) => {
@@ -106,6 +125,17 @@ export function Toolbar({ editor }) {
     if (editor) (isActive(tool) && tool.remove ? tool.remove : tool.apply)(editor);
     rerender({});
   };
+  /** @type {(property: string, color?: string) => void} */
+  const setColor = (property, color) => {
+    const old = { tag: "SPAN", attributes: { [COLOR]: property } };
+    const attributes = color && { ...old.attributes, ...painted(`${property}:${color}`) };
+    editor?.changeFormat(attributes ? { tag: "SPAN", attributes } : null, old);
+  };
+  const icon = /** @type {const} */ ("color");
+  const colors = [
+    ...PALETTE.map(([key, property, color]) => ({ label: t(key), icon, color, run: () => setColor(property, color) })),
+    { label: t("color.none"), icon, run: () => ["color", "background-color"].forEach((each) => setColor(each)) },
+  ];
   const onKeyDown = (/** @type {KeyboardEvent} */ event) => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     const toolbar = /** @type {HTMLElement} */ (event.currentTarget);
@@ -123,7 +153,8 @@ export function Toolbar({ editor }) {
       // Keeps the selection in the editor.
       onMouseDown: (/** @type {Event} */ event) => event.preventDefault(),
       onClick: () => run(tool),
-    }, h(Icon, { name: tool.icon }))));
+    }, h(Icon, { name: tool.icon }))),
+    h(Menu, { label: t("color.menu"), items: colors }, h(Icon, { name: icon })));
 }
 
 /**

@@ -1,26 +1,28 @@
 // Sanitises the HTML that enters the composer: quoted mail, drafts, signatures and pasted content.
 //
-// The editor is part of the application's document, so it gets structure only: no styles, classes or remote images. The
-// original of a reply or forward keeps its looks, but only as a string that is sent and never rendered here.
+// The editor is part of the application's document, so it gets structure and colours, but no layout or remote images.
+// The original of a reply or forward keeps its looks, but only as a string that is sent and never rendered here.
 
 import DOMPurify from "../../vendor/purify.js";
 import { toPlainText } from "./plain-text.js";
+import { STYLE, inlineStyles, meaningfulStyle, parseStyle } from "./styles.js";
 
 /** Names the attachment that an image in the editor shows. */
 export const CID = "data-qm-cid";
 /** Mark the signature and the original, so that a saved draft can be taken apart again. */
 export const SIGNATURE = "data-qm-signature";
 const QUOTE = "data-qm-quote";
-/** Stands in for `style`, which the Content-Security-Policy refuses even in a document that is never displayed. */
-const STYLE = "data-qm-style";
 
 const words = (/** @type {string} */ text) => text.trim().split(/\s+/);
 const STRUCTURE_TAGS = words(`a b blockquote br caption code dd del div dl dt em h1 h2 h3 h4 h5 h6 hr i img li ol p pre
-  s strike strong sub sup table tbody td tfoot th thead tr u ul`);
-const STRUCTURE_ATTRIBUTES = ["alt", "colspan", "dir", "href", "rowspan", "src", "type", CID, SIGNATURE];
-const TAGS = [...STRUCTURE_TAGS, ...words("address big center col colgroup font small span tt")];
-const LAYOUT_ATTRIBUTES = words("align bgcolor border cellpadding cellspacing color face height size valign width");
-const ATTRIBUTES = [...STRUCTURE_ATTRIBUTES, ...LAYOUT_ATTRIBUTES, QUOTE, STYLE];
+  ins mark q s strike strong sub sup table tbody td tfoot th thead tr u ul`);
+const LIST_ATTRIBUTES = words("reversed start type value");
+const STRUCTURE_ATTRIBUTES = [...words("alt border colspan dir href rowspan src"), ...LIST_ATTRIBUTES, CID, SIGNATURE];
+/** They become <div> in the editor. */
+const SECTION_TAGS = words("address article aside center details figcaption figure footer header main section summary");
+const TAGS = [...STRUCTURE_TAGS, ...SECTION_TAGS, ...words("bdi bdo big col colgroup font rp rt ruby small span tt")];
+const LAYOUT_ATTRIBUTES = words("align bgcolor cellpadding cellspacing color face height size valign width");
+const ATTRIBUTES = [...STRUCTURE_ATTRIBUTES, ...LAYOUT_ATTRIBUTES, "class", "hidden", "id", QUOTE, STYLE];
 const LINK = /^(?:https?|mailto|tel):/i;
 const EMBEDDED_IMAGE = /^data:image\/(?:png|gif|jpeg|webp);base64,/;
 const UNSAFE_DECLARATION = /\\|url\s*\(|image-set|expression|position|behavior|binding/i;
@@ -39,15 +41,25 @@ function renameInlineCode(match) {
  * @param {string} html
  */
 function parse(html) {
+  let css = "";
   // These steps only avoid CSP violations. DOMPurify does not rely on them.
   const quiet = html
     // Chromium tries to load media even in a document that is never displayed.
     .replace(/<(?=(?:audio|video)\b)/gi, "<qm-")
-    .replace(/<style\b[^]*?(?:<\/style[^<>]*>?|$)|<(?:base|link|meta)\b[^<>]*>/gi, "")
+    // Comments hold the styles that only Outlook is to see.
+    .replace(/<!--[^]*?(?:(?<=--)>|$)|<style\b[^<>]*>([^]*?)(?:<\/style[^<>]*>?|$)/gi, (_, sheet = "") => {
+      css += sheet;
+      return "";
+    })
+    .replace(/<(?:base|link|meta)\b[^<>]*>/gi, "")
     .replace(/<[a-z][^<>]*>/gi, (tag) => tag.replace(VALUE_OR_INLINE_CODE, renameInlineCode));
   const allowed = { ALLOWED_TAGS: TAGS, ALLOWED_ATTR: ATTRIBUTES, ALLOW_DATA_ATTR: false, ALLOW_ARIA_ATTR: false };
   const options = { ...allowed, ADD_URI_SAFE_ATTR: [CID, STYLE], RETURN_DOM: /** @type {const} */ (true) };
   const body = /** @type {HTMLElement} */ (DOMPurify.sanitize(quiet, options));
+  if (css) inlineStyles(body, css);
+  for (const element of body.querySelectorAll("[class], [id]")) {
+    for (const name of ["class", "id"]) element.removeAttribute(name);
+  }
   for (const element of body.querySelectorAll("[href]")) {
     if (element.tagName !== "A" || !LINK.test(element.getAttribute("href") ?? "")) element.removeAttribute("href");
   }
@@ -74,18 +86,7 @@ function contentId(image) {
  */
 export function toEditable(html, imageUrl) {
   const body = parse(html);
-  for (const element of body.querySelectorAll("*")) {
-    const style = element.getAttribute(STYLE) ?? "";
-    if (/display\s*:\s*none/i.test(style)) element.remove();
-    if (/font-weight\s*:\s*(?:bold|[6-9]00)/i.test(style)) wrapText(element, "b");
-    if (/font-style\s*:\s*italic/i.test(style)) wrapText(element, "i");
-    for (const name of element.getAttributeNames()) {
-      if (!STRUCTURE_ATTRIBUTES.includes(name)) element.removeAttribute(name);
-    }
-    // Google Docs wraps everything that is copied in a <b> that is not bold.
-    const isNotBold = element.tagName === "B" && /font-weight\s*:\s*normal/i.test(style);
-    if (isNotBold || !STRUCTURE_TAGS.includes(element.localName)) element.replaceWith(...element.childNodes);
-  }
+  for (const element of body.querySelectorAll("*")) simplify(element);
   for (const image of body.querySelectorAll("img")) {
     const cid = contentId(image);
     const url = cid && imageUrl(cid);
@@ -102,14 +103,56 @@ export function toEditable(html, imageUrl) {
 }
 
 /**
+ * Reduces an element to what the editor keeps.
+ * @param {Element} element
+ */
+function simplify(element) {
+  const style = parseStyle(element.getAttribute(STYLE));
+  if (style.display === "none" || element.hasAttribute("hidden")) return element.remove();
+  const emphases = {
+    b: /bold|[6-9]00/.test(style.fontWeight),
+    i: style.fontStyle === "italic",
+    s: style.textDecorationLine.includes("line-through"),
+    u: style.textDecorationLine.includes("underline") && !element.closest("a"),
+    sup: style.verticalAlign === "super",
+    sub: style.verticalAlign === "sub",
+  };
+  for (const [tag, applies] of Object.entries(emphases)) if (applies) wrapText(element, tag);
+  const kept = Object.entries(meaningfulStyle(element, style));
+  for (const name of element.getAttributeNames()) {
+    if (!STRUCTURE_ATTRIBUTES.includes(name) && !(name === "width" && element.matches("img"))) {
+      element.removeAttribute(name);
+    }
+  }
+  let result = element;
+  // Google Docs wraps everything that is copied in a <b> that is not bold.
+  if ((element.matches("b") && style.fontWeight === "normal") || !STRUCTURE_TAGS.includes(element.localName)) {
+    const isSection = SECTION_TAGS.includes(element.localName);
+    if (!isSection && kept.length === 0) return element.replaceWith(...element.childNodes);
+    result = element.ownerDocument.createElement(isSection ? "div" : "span");
+    result.append(...element.childNodes);
+    element.replaceWith(result);
+  }
+  return kept.forEach(([name, value]) => result.setAttribute(name, value));
+}
+
+/**
  * @param {Element} element
  * @param {string} tag
  */
 function wrapText(element, tag) {
-  if (element.children.length > 0 || !element.textContent) return;
-  const wrapper = element.ownerDocument.createElement(tag);
-  wrapper.append(...element.childNodes);
-  element.append(wrapper);
+  for (const parent of [element, ...element.querySelectorAll("*")].filter((each) => !each.closest(tag))) {
+    for (const node of [...parent.childNodes].filter((each) => each instanceof Text && each.data.trim())) {
+      parent.insertBefore(element.ownerDocument.createElement(tag), node).append(node);
+    }
+  }
+}
+
+/** @param {string} html */
+export function withoutSignature(html) {
+  const body = parse(html);
+  body.querySelector(`[${SIGNATURE}]`)?.remove();
+  return body.innerHTML;
 }
 
 /**
@@ -147,13 +190,15 @@ export function splitDraft(html) {
  * The two alternatives of a message, and the Content-IDs that it uses.
  * @param {string} html the editor's content
  * @param {string} [quote] the original
+ * @param {(dataUrl: string) => string | null} [attach] turns an embedded image into a part, and returns its Content-ID
  */
-export function toBodies(html, quote = "") {
+export function toBodies(html, quote = "", attach = () => null) {
   const body = parse(quote ? `${html}<div ${QUOTE}>${quote}</div>` : html);
   /** @type {Set<string>} */
   const cids = new Set();
   for (const image of body.querySelectorAll("img")) {
-    const cid = contentId(image);
+    const source = image.getAttribute("src") ?? "";
+    const cid = EMBEDDED_IMAGE.test(source) ? attach(source) : contentId(image);
     if (cid) {
       cids.add(cid);
       image.setAttribute("src", `cid:${encodeURIComponent(cid).replaceAll("%40", "@")}`);

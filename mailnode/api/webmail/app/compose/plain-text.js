@@ -1,6 +1,6 @@
 // Converts between HTML and the plain text that accompanies it in every message.
 
-const BLOCKS = /^(?:ADDRESS|BLOCKQUOTE|CAPTION|CENTER|D[DLT]|DIV|H[1-6R]|LI|[OU]L|P|PRE|TABLE|TR)$/;
+const BLOCKS = /^(?:ADDRESS|ARTICLE|ASIDE|FIG\w+|FOOTER|HEADER|SECTION|SUMMARY|BLOCKQUOTE|CAPTION|CENTER|D[DLT]|DIV|H[1-6R]|LI|[OU]L|P|PRE|TABLE|TR)$/;
 const SPACED_BLOCKS = /^(?:H[1-6]|P)$/;
 /** Deeper elements contribute their text without structure. */
 const MAX_DEPTH = 200;
@@ -41,7 +41,7 @@ export function toPlainText(root) {
   /** Replaces the end of the prefix on the next line. */
   let marker = "";
   /** @type {Map<Element | null, number>} */
-  const itemCounts = new Map();
+  const nextNumbers = new Map();
 
   const endLine = () => {
     const start = prefix.slice(0, prefix.length - marker.length) + marker;
@@ -71,6 +71,9 @@ export function toPlainText(root) {
       return;
     }
     const tag = node.tagName;
+    const style = node.getAttribute("data-qm-style") ?? "";
+    if (node.hasAttribute("hidden") || /display\s*:\s*none/i.test(style)) return;
+    const isStruck = /^(?:DEL|S|STRIKE)$/.test(tag) || /line-through/i.test(style);
     const outerPrefix = prefix;
     if (BLOCKS.test(tag)) endBlock();
     if (tag === "BR") endLine();
@@ -80,12 +83,17 @@ export function toPlainText(root) {
     else if (tag === "BLOCKQUOTE") prefix += "> ";
     else if (tag === "LI") {
       const list = node.parentElement;
-      itemCounts.set(list, (itemCounts.get(list) ?? 0) + 1);
-      marker = list?.tagName === "OL" ? `${itemCounts.get(list)}. ` : "- ";
+      const step = list?.hasAttribute("reversed") ? -1 : 1;
+      const first = numberIn(list, "start") ?? (step < 0 ? (list?.childElementCount ?? 1) : 1);
+      const number = numberIn(node, "value") ?? nextNumbers.get(list) ?? first;
+      nextNumbers.set(list, number + step);
+      marker = list?.tagName === "OL" ? `${numeral(number, list)}. ` : "- ";
       prefix += " ".repeat(marker.length);
     } else if (/^[OU]L$/.test(tag) && /^[OU]L$/.test(node.parentElement?.tagName ?? "")) prefix += "  ";
 
+    line += isStruck ? "~~" : tag === "SUP" && /^[\d-]/.test(node.textContent ?? "") ? "^" : "";
     for (const child of node.childNodes) visit(child, depth + 1, isPreformatted || tag === "PRE");
+    if (isStruck) line += "~~";
 
     if (tag === "A") line += linkSuffix(node);
     if (BLOCKS.test(tag)) endBlock();
@@ -107,4 +115,31 @@ function linkSuffix(link) {
   const bare = (/** @type {string} */ url) => url.trim().replace(/^(?:https?:\/\/|mailto:|tel:)|\/$/gi, "");
   const [target, text] = [link.getAttribute("href") ?? "", link.textContent ?? ""];
   return target && text.trim() && bare(target) !== bare(text) ? ` <${target}>` : "";
+}
+
+/**
+ * @param {Element | null} element
+ * @param {string} attribute
+ */
+function numberIn(element, attribute) {
+  const number = parseInt(element?.getAttribute(attribute) ?? "");
+  return Number.isNaN(number) ? null : number;
+}
+
+/**
+ * An item's number, in the digits, letters or Roman numerals of its list.
+ * @param {number} number
+ * @param {Element} list
+ */
+function numeral(number, list) {
+  const style = /(?:lower|upper)-\w+|decimal/.exec(list.getAttribute("data-qm-style") ?? "")?.[0];
+  const type = style ?? list.getAttribute("type") ?? "";
+  let [text, rest] = ["", number < 4000 ? number : 0];
+  if (/^i$|roman/i.test(type)) {
+    const all = { m: 1000, cm: 900, d: 500, cd: 400, c: 100, xc: 90, l: 50, xl: 40, x: 10, ix: 9, v: 5, iv: 4, i: 1 };
+    for (const [letters, value] of Object.entries(all)) for (; rest >= value; rest -= value) text += letters;
+  } else if (/^a$|alpha|latin/i.test(type)) {
+    for (; rest > 0; rest = Math.floor((rest - 1) / 26)) text = (10 + ((rest - 1) % 26)).toString(36) + text;
+  }
+  return (/^[AI]$|upper/.test(type) ? text.toUpperCase() : text) || String(number);
 }

@@ -4,11 +4,12 @@
 /** @import { Address } from "./addresses.js" */
 /** @import { Attachment, ComposeRequest, Context, Draft } from "./types.js" */
 
-import { fullDate } from "../format.js";
+import { fileName, fullDate } from "../format.js";
 import { JmapError, call, checkSet, currentSession, ownAccountId, request } from "../jmap/client.js";
 import { t } from "../texts/index.js";
 import { formatAddress, parseMailto, replyRecipients, unique } from "./addresses.js";
-import { contentIds, splitDraft, toQuotable } from "./html.js";
+import { newMessageId, usedAttachments } from "./drafts.js";
+import { contentIds, splitDraft, toBodies, toQuotable } from "./html.js";
 import { identityFor, isWildcard, ownIdentity, signatureBlock } from "./identities.js";
 import { escapeHtml, textToHtml } from "./plain-text.js";
 
@@ -88,7 +89,7 @@ function emptyDraft({ identities }, { identity, from, text } = {}) {
   const sender = identity ?? identities.find((each) => !isWildcard(each)) ?? identities[0];
   const signature = signatureBlock(sender);
   return {
-    messageId: `${crypto.randomUUID()}@${sender.email.split("@").at(-1)}`,
+    messageId: newMessageId(sender.email),
     savedId: null,
     identityId: sender.id,
     from: from ?? sender.email,
@@ -163,11 +164,13 @@ function reopened(source, accountId, context) {
   const draft = emptyDraft(context, identity && { identity, from });
   const html = bodyHtml(source);
   const isOwn = accountId === context.accountId;
+  const isPlain = source.htmlBody.every(({ type }) => type === "text/plain");
+  const texts = source.htmlBody.map(({ partId }) => source.bodyValues[partId ?? ""]?.value);
   const attachments = attachmentsOf(source, html);
   return {
     ...draft,
     ...splitDraft(html),
-    messageId: (isOwn && source.messageId?.[0]) || draft.messageId,
+    text: isPlain ? texts.join("").replace(/\n$/, "") : undefined,
     savedId: isOwn ? source.id : null,
     to: source.to ?? [],
     cc: source.cc ?? [],
@@ -182,7 +185,7 @@ function reopened(source, accountId, context) {
 /**
  * @param {Source} source
  * @param {Id} accountId
- * @param {"reply" | "replyAll" | "forward"} mode
+ * @param {"reply" | "replyAll" | "forward" | "attach"} mode
  * @param {Context} context
  * @returns {Draft}
  */
@@ -202,14 +205,15 @@ function answer(source, accountId, mode, context) {
   const thread = [...(source.references ?? source.inReplyTo ?? []), ...(source.messageId ?? [])];
   const latest = thread.slice(1).slice(1 - MAX_REFERENCES);
   const references = thread.length > 0 ? [thread[0], ...latest] : null;
-  if (mode === "forward") {
-    const isTruncated = Object.values(source.bodyValues).some((value) => value.isTruncated);
-    const whole = { key: "message", name: "message.eml", type: "message/rfc822", size: source.size, cid: null };
+  if (mode === "forward" || mode === "attach") {
+    const name = `${[...fileName(subject)].slice(0, 100).join("")}.eml`;
+    const isWhole = mode === "attach" || Object.values(source.bodyValues).some((value) => value.isTruncated);
+    const whole = { key: "message", name, type: "message/rfc822", size: source.size, cid: null };
     return {
       ...draft,
       subject: /^\s*fwd?:/i.test(subject) ? subject : `Fwd: ${subject}`.trim(),
-      quote: forwardHeader(source) + (isTruncated ? "" : body),
-      attachments: isTruncated ? [{ ...whole, blobId: source.blobId, savedBlobId: null }] : attachments,
+      quote: mode === "attach" ? "" : forwardHeader(source) + (isWhole ? "" : body),
+      attachments: isWhole ? [{ ...whole, blobId: source.blobId, savedBlobId: null }] : attachments,
       references,
       origin: { accountId, emailId: source.id, keyword: "$forwarded" },
     };
@@ -274,4 +278,15 @@ async function withCopiedBlobs(draft, fromAccountId, { accountId }) {
     attachments.push({ ...attachment, blobId: copied?.[blobId] ?? null });
   }
   return { ...draft, attachments };
+}
+
+/**
+ * The changes that remove a draft's formatting. Its images become attached files.
+ * @param {Draft} draft
+ * @returns {Partial<Draft>}
+ */
+export function asPlain({ html, quote, attachments }) {
+  const { text, cids } = toBodies(html);
+  const all = usedAttachments(attachments, contentIds(html + quote));
+  return { text, html: "", attachments: all.map((each) => (cids.has(each.cid ?? "") ? { ...each, cid: null } : each)) };
 }

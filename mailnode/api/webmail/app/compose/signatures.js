@@ -12,6 +12,25 @@ import { Editor, Toolbar } from "./editor.js";
 import { toBodies } from "./html.js";
 import { signatureHtml } from "./identities.js";
 
+/** An identity has 64 KiB, with the rest of its signature. */
+const MAX_LOGO_LENGTH = 40_000;
+const MAX_LOGO_PX = 400;
+
+/**
+ * The image as a data URL, scaled down until it fits.
+ * @param {File} file
+ */
+async function toLogo(file) {
+  const image = await createImageBitmap(file);
+  for (let scale = Math.min(MAX_LOGO_PX / Math.max(image.width, image.height), 1); ; scale *= 0.85) {
+    const [width, height] = [image.width, image.height].map((size) => Math.ceil(size * scale));
+    const canvas = Object.assign(document.createElement("canvas"), { width, height });
+    canvas.getContext("2d")?.drawImage(image, 0, 0, width, height);
+    const url = canvas.toDataURL(file.type === "image/jpeg" ? file.type : "image/png");
+    if (url.length <= MAX_LOGO_LENGTH) return url;
+  }
+}
+
 export function SignatureEditor() {
   const [identities, setIdentities] = useState(/** @type {Identity[]} */ ([]));
   const [chosen, setChosen] = useState(0);
@@ -37,6 +56,15 @@ export function SignatureEditor() {
   const save = () => call("Identity/set", { accountId: ownAccountId(), update: changes })
     .then(checkSet)
     .then(() => setOutcome({ text: t("signature.saved"), isError: false }), fail);
+  const addLogo = (/** @type {File} */ file) =>
+    toLogo(file).then((url) => editor?.insertImage(url, { alt: "" }), fail);
+  const onTransfer = (/** @type {ClipboardEvent | DragEvent} */ event) => {
+    const { files = [], types = [] } = ("clipboardData" in event ? event.clipboardData : event.dataTransfer) ?? {};
+    if (files.length === 0 || (types.includes("text/html") && types.includes("text/plain"))) return;
+    event.preventDefault();
+    event.stopPropagation();
+    [...files].forEach(addLogo);
+  };
   const field = (/** @type {Event} */ event) => /** @type {HTMLInputElement} */ (event.target);
 
   return h("div", { class: "form signatures" },
@@ -54,7 +82,7 @@ export function SignatureEditor() {
       })),
     h("div", { class: "field" },
       h("span", { class: "signature-label", "aria-hidden": true }, t("signature.text")),
-      h("div", { class: "signature-box" },
+      h("div", { class: "signature-box", onPasteCapture: onTransfer, onDropCapture: onTransfer },
         h(Editor, {
           key: identity.id, html: signatureHtml(identity), label: t("signature.text"),
           onInput: onSignature, onReady: setEditor,

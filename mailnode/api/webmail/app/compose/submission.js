@@ -1,12 +1,11 @@
 // Sends a saved draft exactly once, and takes it back while the server still holds it.
 
 /** @import { GetResponse, Id, Invocation } from "../jmap/types.js" */
-/** @import { Context, Draft } from "./types.js" */
+/** @import { Context, Draft, Submission } from "./types.js" */
 
 import { JmapError, call, checkSet, request, resultOf } from "../jmap/client.js";
+import { folderWithRole } from "../mail/folders.js";
 import { unique } from "./addresses.js";
-
-/** @typedef {{id: Id, undoStatus: "pending" | "final" | "canceled"}} Submission */
 
 const ONCE = { retry: false };
 /** The server's deadline has whole seconds, and a click on "Undo" needs time to arrive. */
@@ -39,7 +38,8 @@ export async function submit(draft, { accountId, folders }, { holdSeconds, isRet
     // Guards against an earlier attempt that completes only now.
     ifInState = before.state;
   }
-  const parameters = holdSeconds > 0 ? { HOLDFOR: String(holdSeconds + UNDO_MARGIN_SECONDS) } : null;
+  const hold = holdSeconds > 0 ? { HOLDFOR: String(holdSeconds + UNDO_MARGIN_SECONDS) } : null;
+  const parameters = draft.sendAt ? { HOLDUNTIL: draft.sendAt } : hold;
   const rcptTo = unique([...draft.to, ...draft.cc, ...draft.bcc]).map(({ email }) => ({ email }));
   const envelope = { mailFrom: { email: draft.from, parameters }, rcptTo };
   const create = { send: { identityId: draft.identityId, emailId, envelope } };
@@ -52,7 +52,24 @@ export async function submit(draft, { accountId, folders }, { holdSeconds, isRet
   if (after.list[0]?.mailboxIds[folders.drafts]) {
     call("Email/set", { accountId, update: { [emailId]: sent } }).catch(console.error);
   }
-  return response.created.send;
+  return { ...response.created.send, emailId };
+}
+
+/**
+ * Copies mail that was sent as a shared mailbox into its Sent folder, if the user may.
+ * @param {Submission} submission
+ * @param {Context} context
+ */
+export async function shareSent({ emailId, senderAccountId: accountId = "" }, { accountId: fromAccountId }) {
+  const sent = folderWithRole(accountId, "sent");
+  if (!sent?.myRights.mayAddItems) return;
+  const create = { copy: { id: emailId, mailboxIds: { [sent.id]: true }, keywords: { $seen: true } } };
+  checkSet(await call("Email/copy", { fromAccountId, accountId, create }), ["alreadyExists"]);
+}
+
+/** @param {Draft} draft */
+export function unmarkOrigin({ origin }) {
+  if (origin) request([setKeyword(origin, null)]).catch(console.error);
 }
 
 /**
@@ -91,17 +108,19 @@ function setKeyword({ accountId, emailId, keyword }, value) {
 /**
  * Cancels a submission, and returns its message to Drafts.
  * @param {Submission} submission
- * @param {Draft} draft
  * @param {Context} context
- * @param {Promise<boolean>} originMarked the result of `markOrigin`
+ * @param {Promise<unknown>} [shared] the result of `shareSent`
  * @returns {Promise<boolean>} false if the message has left already
  */
-export async function cancel({ id }, draft, { accountId, folders }, originMarked) {
+export async function cancel({ id, emailId, senderAccountId = "" }, { accountId, folders }, shared) {
   const response = await call("EmailSubmission/set", { accountId, update: { [id]: { undoStatus: "canceled" } } });
   if (response.notUpdated?.[id]?.type === "cannotUnsend") return false;
   checkSet(response);
   const unsent = { mailboxIds: { [folders.drafts]: true }, "keywords/$draft": true };
-  await call("Email/set", { accountId, update: { [draft.savedId ?? ""]: unsent } });
-  if (draft.origin && await originMarked) request([setKeyword(draft.origin, null)]).catch(console.error);
+  await call("Email/set", { accountId, update: { [emailId]: unsent } });
+  if (folderWithRole(senderAccountId, "sent")) {
+    await shared;
+    await call("Email/set", { accountId: senderAccountId, destroy: [emailId] }).catch(console.error);
+  }
   return true;
 }

@@ -5,7 +5,7 @@ import type { Address } from "./addresses.js";
 
 export type ComposeRequest =
   | { mode: "new"; to?: Address[] }
-  | { mode: "reply" | "replyAll" | "forward" | "draft"; accountId: Id; emailId: Id }
+  | { mode: "reply" | "replyAll" | "forward" | "attach" | "draft"; accountId: Id; emailId: Id }
   | { mode: "mailto"; url: string }
   /** A draft that this page has had before. */
   | { mode: "resume"; draft: Draft };
@@ -26,7 +26,7 @@ export interface Attachment {
 
 /** Plain JSON, so that it can be kept in the browser until the server has it. */
 export interface Draft {
-  /** The same in all saved versions, by which they find each other. */
+  /** That of the next saved version. Each has its own, so that a tab never replaces what another has saved. */
   messageId: string;
   /** The Email that holds the latest saved version. */
   savedId: Id | null;
@@ -38,6 +38,10 @@ export interface Draft {
   subject: string;
   /** The editor's content. */
   html: string;
+  /** Takes the place of `html` in a message without formatting. */
+  text?: string;
+  /** The UTCDate for which it is being scheduled. */
+  sendAt?: string;
   /** The original of a reply or forward, while it is outside the editor. */
   quote: string;
   attachments: Attachment[];
@@ -67,7 +71,18 @@ export interface ComposerState {
   saving: "untouched" | "pending" | "saved" | "retrying" | "failed";
   /** `unconfirmed`: see `Draft.isSubmitted`. */
   phase: "editing" | "sending" | "unconfirmed" | "closing";
+  /** Whether the draft was changed, sent or deleted elsewhere, so that this one is now separate. */
+  isForked?: boolean;
   /** By the key of the attachment, until it is uploaded. */
   uploads: Record<string, Upload>;
   error: string | null;
+}
+
+export interface Submission {
+  id: Id;
+  emailId: Id;
+  sendAt: string;
+  undoStatus: "pending" | "final" | "canceled";
+  /** The mailbox that owns the From address, if it is not the user's. */
+  senderAccountId?: Id;
 }

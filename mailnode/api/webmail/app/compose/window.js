@@ -3,16 +3,19 @@
 /** @import { ComposeRequest } from "./types.js" */
 
 import { h } from "../../vendor/preact.js";
+import { fullDate } from "../format.js";
 import { SUBMISSION, currentSession } from "../jmap/client.js";
 import { settings } from "../settings.js";
 import { t } from "../texts/index.js";
 import { confirmAction } from "../ui/dialog.js";
+import { pickTime } from "../ui/time-picker.js";
 import { showError, toast } from "../ui/toast.js";
+import { loadStatus } from "../views/notices.js";
 import { Composer } from "./composer.js";
 import { DraftController } from "./controller.js";
 import { composerWindow, openComposer } from "./open.js";
-import { loadContext, prepareDraft } from "./prepare.js";
-import { cancel, markOrigin } from "./submission.js";
+import { asPlain, loadContext, prepareDraft } from "./prepare.js";
+import { cancel, markOrigin, shareSent, unmarkOrigin } from "./submission.js";
 
 const MAX_UNDO_SECONDS = 120;
 
@@ -42,6 +45,7 @@ export function open(request) {
     const opener = document.activeElement;
     const context = await loadContext();
     const draft = await prepareDraft(request, context);
+    if (settings.value.plainText && !["draft", "resume"].includes(request.mode)) Object.assign(draft, asPlain(draft));
     current = { controller: new DraftController(draft, context, request.mode === "resume"), request, opener };
     return render();
   });
@@ -64,7 +68,9 @@ function isOpen(request) {
 function render() {
   const handlers = { onSend: send, onClose: close, onDiscard: discard, attention: ++attention };
   const controller = current?.controller;
-  composerWindow.set(controller && h(Composer, { key: controller, controller, ...handlers }));
+  const origin = controller?.draft.origin;
+  const answers = origin?.keyword === "$answered" ? origin.emailId : undefined;
+  composerWindow.set(controller ? { view: h(Composer, { key: controller, controller, ...handlers }), answers } : null);
 }
 
 /** @param {DraftController} controller */
@@ -101,20 +107,29 @@ function discard() {
   if (!isUntouched) toast(t("compose.discarded"), { key: "compose", action: { label: t("common.undo"), run } });
 }
 
-async function send() {
+async function send(isLater = false) {
   const controller = current?.controller;
   if (!controller || !(await isReadyToSend(controller))) return;
   const { context } = controller;
   const { maxDelayedSend } = currentSession().accounts[context.accountId].accountCapabilities[SUBMISSION];
   const seconds = Math.max(0, Math.min(Math.round(settings.value.undoSendSeconds), maxDelayedSend, MAX_UNDO_SECONDS));
-  const submission = await controller.send(seconds);
+  const sendAt = isLater ? await pickTime(t("compose.sendLater"), maxDelayedSend) : undefined;
+  if (isLater && !sendAt) return;
+  const submission = await controller.send(seconds, sendAt);
   if (!submission) return;
   dismiss(controller);
   const { draft } = controller;
   const originMarked = markOrigin(draft);
+  const shared = shareSent(submission, context).catch(() => toast(t("compose.notShared"), { error: true }));
+  if (draft.sendAt) {
+    toast(t("scheduled.done", { time: fullDate(draft.sendAt) }));
+    loadStatus().catch(console.warn);
+    return;
+  }
   const run = async () => {
     try {
-      if (await cancel(submission, draft, context, originMarked)) {
+      if (await cancel(submission, context, shared)) {
+        if (await originMarked) unmarkOrigin(draft);
         toast(t("compose.unsent"), { key: "compose" });
         await openComposer({ mode: "resume", draft });
       } else toast(t("compose.tooLate"), { error: true });

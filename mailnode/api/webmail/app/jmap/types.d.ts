@@ -49,6 +49,7 @@ export interface BodyPart {
   size: number;
   name: string | null;
   type: string;
+  charset?: string | null;
   disposition: string | null;
   cid: string | null;
 }
@@ -79,6 +80,8 @@ export interface Email extends EmailSummary {
   replyTo: EmailAddress[] | null;
   sentAt: string | null;
   attachments: BodyPart[];
+  "header:List-Id:asText"?: string | null;
+  "header:List-Unsubscribe:asURLs"?: string[] | null;
 }
 
 export interface Identity {

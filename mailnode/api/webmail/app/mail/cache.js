@@ -10,11 +10,13 @@ import { Store } from "../store.js";
 
 const MAX_ENTRIES = 20_000;
 
+export const LIST_ID = "header:List-Id:asText";
+export const UNSUBSCRIBE = "header:List-Unsubscribe:asURLs";
 export const STATE_PROPERTIES = ["id", "threadId", "mailboxIds", "keywords"];
 export const SUMMARY_PROPERTIES =
   [...STATE_PROPERTIES, "from", "to", "subject", "preview", "receivedAt", "hasAttachment"];
 export const DETAIL_PROPERTIES =
-  [...SUMMARY_PROPERTIES, "blobId", "size", "cc", "bcc", "replyTo", "sentAt", "attachments"];
+  [...SUMMARY_PROPERTIES, "blobId", "size", "cc", "bcc", "replyTo", "sentAt", "attachments", LIST_ID, UNSUBSCRIBE];
 
 /** @typedef {EmailState & Partial<Email>} CachedEmail */
 

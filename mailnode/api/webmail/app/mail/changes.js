@@ -100,9 +100,9 @@ function plan(emails, operation) {
 /**
  * The emails of a target's keys.
  * @param {Target} target
- * @param {Operation} operation
+ * @param {Partial<Operation>} operation
  */
-async function resolve({ accountId, folder, byThread, keys }, { permanent, newestOnly }) {
+export async function resolve({ accountId, folder, byThread, keys }, { permanent, newestOnly }) {
   const uncached = byThread ? [...keys].filter((id) => !getThread(accountId, id)) : [];
   storeThreads(accountId, await fetchAll("Thread", accountId, uncached));
   const groups = [...keys].map((key) => (byThread ? (getThread(accountId, key) ?? []) : [key]));

@@ -6,17 +6,20 @@
 /** @import { Operation, Target } from "./changes.js" */
 /** @import { Folder } from "./folders.js" */
 
+import { ownAccountId } from "../jmap/client.js";
 import { listRoute, navigate, route } from "../route.js";
+import { settings } from "../settings.js";
 import { t } from "../texts/index.js";
 import { confirmAction } from "../ui/dialog.js";
+import { showError } from "../ui/toast.js";
 import { pickFolder } from "../views/folder-dialogs.js";
 import { getEmails, getThread } from "./cache.js";
 import { perform } from "./changes.js";
 import { folderWithRole, foldersOf, foldersOfEmail } from "./folders.js";
-import { NO_SELECTION, cursor, openKey, selectedCount, selection, view } from "./view.js";
+import { NO_SELECTION, cursor, openKey, openRow, selectedCount, selection, view } from "./view.js";
 
 /** @typedef {{label: string, icon: IconName, run: () => unknown}} Command */
-/** @typedef {"archive" | "delete" | "junk" | "move" | "read" | "unread" | "flag"} CommandName */
+/** @typedef {"archive" | "delete" | "junk" | "move" | "read" | "unread" | "flag" | "snooze"} CommandName */
 
 /**
  * Rows of the current list.
@@ -74,12 +77,18 @@ export function cachedEmailsOf({ accountId, folder, byThread, keys, filter }) {
 /**
  * Closes the open conversation and ends the selection, as far as the target includes them.
  * @param {Target} target
+ * @param {boolean} [advances] whether the next conversation opens, or at the end of the list the previous one
  */
-function leave({ accountId, folder, byThread, keys, filter }) {
+function leave({ accountId, folder, byThread, keys, filter }, advances = settings.value.openNext) {
   const shown = view.value;
   if (accountId !== shown.accountId || (shown.folder && folder?.id !== shown.folder.id)) return;
   const open = byThread ? route.value.thread : route.value.message;
-  if (route.value.thread && keys.has(open ?? "") !== Boolean(filter)) navigate(listRoute(), { replace: true });
+  if (route.value.thread && keys.has(open ?? "") !== Boolean(filter)) {
+    const index = advances && !filter && keys.size === 1 ? (shown.list?.indexOf(open) ?? -1) : -1;
+    const next = [index + 1, index - 1].find((each) => index >= 0 && shown.list?.emailAt(each));
+    if (next === undefined) navigate(listRoute(), { replace: true });
+    else openRow(next, { replace: true });
+  }
   if (filter || [...keys].some((key) => selection.value.keys.has(key))) selection.set(NO_SELECTION);
 }
 
@@ -132,7 +141,7 @@ export async function deletePermanently(target, question) {
  * @param {boolean} seen
  */
 export function markRead(target, seen) {
-  if (!seen) leave(target);
+  if (!seen) leave(target, false);
   /** @param {number} count */
   const report = (count) => t(seen ? "change.read" : "change.unread", { count });
   return perform(target, { change: setKeyword("$seen", seen), report, newestOnly: !seen });
@@ -177,6 +186,10 @@ export function commandsFor(target) {
       if (destination) await moveTo(target, destination);
     };
     commands.move = { label: t("command.move"), icon: "move", run: move };
+    if (accountId === ownAccountId() && !target.filter && !isIn("drafts") && !isIn("sent")) {
+      const run = () => import("./snooze.js").then(({ snooze }) => snooze(target)).catch(showError);
+      commands.snooze = { label: t("command.snooze"), icon: "clock", run };
+    }
   }
   if (may("maySetSeen")) {
     commands.read = { label: t("command.read"), icon: "read", run: () => markRead(target, true) };

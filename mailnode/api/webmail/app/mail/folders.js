@@ -4,10 +4,13 @@
 
 import { JmapError, QUOTA, call, checkSet, currentSession, loadSession, ownAccountId } from "../jmap/client.js";
 import { Store } from "../store.js";
-import { LANGUAGE, t } from "../texts/index.js";
+import { locale, t } from "../texts/index.js";
 
 /** In the order in which they are listed. */
 const ROLES = /** @type {const} */ (["inbox", "drafts", "sent", "archive", "junk", "trash"]);
+
+/** Top-level folders that are known by their names, in every language. */
+const NAMED = /** @type {const} */ (["Snoozed", "Templates"]);
 
 /** @typedef {typeof ROLES[number]} Role */
 /**
@@ -42,7 +45,7 @@ function arrange(accountId, mailboxes) {
   /** @param {Mailbox} mailbox */
   const rank = ({ role }) => (ROLES.findIndex((known) => known === role) + 1 || ROLES.length + 1);
   /** @type {(a: Mailbox, b: Mailbox) => number} */
-  const byName = (a, b) => (collator ??= new Intl.Collator(LANGUAGE, { numeric: true })).compare(a.name, b.name);
+  const byName = (a, b) => (collator ??= new Intl.Collator(locale.tag, { numeric: true })).compare(a.name, b.name);
   for (const mailbox of mailboxes.toSorted((a, b) => rank(a) - rank(b) || byName(a, b))) {
     const siblings = children.get(mailbox.parentId) ?? [];
     siblings.push(mailbox);
@@ -52,7 +55,8 @@ function arrange(accountId, mailboxes) {
   const childrenOf = (parent) =>
     (children.get(parent?.id ?? null) ?? []).map((mailbox) => {
       const role = ROLES.find((known) => known === mailbox.role) ?? null;
-      const label = role ? t(`folder.${role}`) : mailbox.name;
+      const known = role ?? NAMED.find((name) => !parent && name === mailbox.name);
+      const label = known ? t(`folder.${known}`) : mailbox.name;
       const path = parent ? `${parent.path}/${label}` : label;
       const ancestors = parent ? [...parent.ancestors, parent.id] : [];
       return { ...mailbox, accountId, role, label, path, ancestors, hasChildren: children.has(mailbox.id) };
@@ -150,4 +154,24 @@ export function mayContain(parent, folder) {
 export async function changeFolders(accountId, changes) {
   checkSet(await call("Mailbox/set", { accountId, ...changes }, { retry: false }));
   await loadFolders(accountId);
+}
+
+/** Labels the loaded folders in the current language. */
+export function translateFolders() {
+  collator = undefined;
+  folders.set(Object.fromEntries(Object.keys(folders.value).map((id) => [id, arrange(id, foldersOf(id))])));
+}
+
+/** @param {typeof NAMED[number]} name */
+export function namedFolder(name) {
+  return foldersOf(ownAccountId()).find((folder) => folder.name === name && !folder.parentId);
+}
+
+/**
+ * Creates the folder if it is missing.
+ * @param {typeof NAMED[number]} name
+ */
+export async function requireFolder(name) {
+  if (!namedFolder(name)) await changeFolders(ownAccountId(), { create: { folder: { name } } });
+  return /** @type {Folder} */ (namedFolder(name));
 }

@@ -15,6 +15,15 @@ const MAX_WINDOW_ROWS = 1000;
 /** A row sums up this many of the newest emails of its thread. */
 const MAX_THREAD_EMAILS = 100;
 export const NEWEST_FIRST = [{ property: "receivedAt", isAscending: false }];
+export const SORT_ORDERS = {
+  newest: NEWEST_FIRST,
+  oldest: [{ property: "receivedAt" }],
+  unread: [{ property: "hasKeyword", keyword: "$seen" }],
+  from: [{ property: "from" }],
+  to: [{ property: "to" }],
+  subject: [{ property: "subject" }],
+  size: [{ property: "size", isAscending: false }],
+};
 
 /**
  * @typedef {object} Query
@@ -22,6 +31,7 @@ export const NEWEST_FIRST = [{ property: "receivedAt", isAscending: false }];
  * @property {Filter} filter
  * @property {boolean} byThread whether a row is a conversation or a single message
  * @property {boolean} isSearch
+ * @property {object[]} [sort]
  */
 
 export class MessageList {
@@ -150,12 +160,12 @@ export class MessageList {
    * @returns {Promise<Thread[]>} the threads of the new rows
    */
   async #fetchRows({ position, limit, replaces }) {
-    const { accountId, filter, byThread, isSearch } = this.query;
+    const { accountId, filter, byThread, isSearch, sort = NEWEST_FIRST } = this.query;
     const window = { position, limit, calculateTotal: true };
     const ids = resultOf(0, "Email/query", "/ids");
     /** @type {Invocation[]} */
     const calls = [
-      ["Email/query", { accountId, filter, sort: NEWEST_FIRST, collapseThreads: byThread, ...window }],
+      ["Email/query", { accountId, filter, sort, collapseThreads: byThread, ...window }],
       ["Email/get", { accountId, "#ids": ids, properties: SUMMARY_PROPERTIES }],
     ];
     if (byThread) calls.push(["Thread/get", { accountId, "#ids": resultOf(1, "Email/get", "/list/*/threadId") }]);

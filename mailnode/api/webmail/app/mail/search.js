@@ -4,9 +4,10 @@
 /** @typedef {{id: string, role: string | null, label: string, path: string}} NamedFolder */
 
 import { t } from "../texts/index.js";
+import { fromWallTime, toUtcDate } from "../time.js";
 
-/** An optional minus, an optional operator, and a word or a quoted phrase. */
-const TERM = /(-?)(?:([a-z]+):)?(?:"([^"]*)"?|(\S+))/gi;
+/** An optional minus, an optional operator, and a parenthesis, a quoted phrase or a word. */
+const TERM = /(-?)(?:([a-z]+):)?(?:([()])|"([^"]*)"?|((?:[^\s()]|\([^\s()]*\))+))/gi;
 
 /** @type {Map<string, Filter>} */
 const STATES = new Map([
@@ -21,25 +22,53 @@ const STATES = new Map([
 export class SearchError extends Error {}
 
 /**
- * All terms must match. Trash and Junk are searched only if `in:` asks for them.
+ * All terms must match; OR joins its two neighbours. Trash and Junk are searched only if `in:` asks for them.
  * @param {string} text
  * @param {NamedFolder[]} folders
+ * @param {string} [username] what "me" stands for
  * @returns {Filter}
  */
-export function parseSearch(text, folders) {
-  /** @type {Filter[]} */
-  const conditions = [];
+export function parseSearch(text, folders, username = "me") {
+  const terms = [...text.replace(/[“”„]/g, '"').matchAll(TERM)];
   let namesFolder = false;
-  for (const [, minus, operator = "", phrase, word] of text.matchAll(TERM)) {
-    const value = (phrase ?? word).trim();
-    if (!value) continue;
-    const condition = parseTerm(operator.toLowerCase(), value, folders);
-    namesFolder ||= operator.toLowerCase() === "in" && !minus;
-    conditions.push(minus ? { operator: "NOT", conditions: [condition] } : condition);
-  }
+  /** @type {(depth: number, outerOperator: string) => Filter[]} */
+  const parseGroup = (depth, outerOperator) => {
+    /** @type {Filter[][]} */
+    const alternatives = [];
+    for (let term, joins = false; (term = terms.shift()); ) {
+      const [whole, minus, name = outerOperator, parenthesis, phrase, word] = term;
+      const [operator, value] = [name.toLowerCase(), (phrase ?? word ?? "").trim()];
+      if (parenthesis === ")" && depth > 0) break;
+      if (["OR", "AND"].includes(whole) && alternatives.length > 0 && terms.length > 0) joins = whole === "OR";
+      else if (value || parenthesis === "(") {
+        const isMe = word?.toLowerCase() === "me" && ["from", "to", "cc"].includes(operator);
+        const condition = parenthesis
+          ? { operator: "AND", conditions: parseGroup(depth + 1, operator) }
+          : isMe ? ownMail(operator, username, folders) : parseTerm(operator, value, folders);
+        namesFolder ||= operator === "in" && !minus;
+        if (!joins) alternatives.push([]);
+        alternatives.at(-1)?.push(minus ? { operator: "NOT", conditions: [condition] } : condition);
+        joins = false;
+      }
+    }
+    return alternatives.map((conditions) => (conditions.length > 1 ? { operator: "OR", conditions } : conditions[0]));
+  };
+  const conditions = parseGroup(0, "");
   const discarded = folders.filter(({ role }) => role === "trash" || role === "junk").map(({ id }) => id);
   if (!namesFolder && discarded.length > 0) conditions.push({ inMailboxOtherThan: discarded });
   return { operator: "AND", conditions };
+}
+
+/**
+ * Mail from an alias is recognised by being in Sent.
+ * @param {string} operator
+ * @param {string} username
+ * @param {NamedFolder[]} folders
+ * @returns {Filter}
+ */
+function ownMail(operator, username, folders) {
+  const [named, sent] = [parseTerm(operator, username, folders), operator === "from" && inFolder("sent", folders)];
+  return sent ? { operator: "OR", conditions: [named, sent] } : named;
 }
 
 /**
@@ -64,6 +93,10 @@ function parseTerm(operator, value, folders) {
       return { [operator]: startOfDay(value, 0) };
     case "on":
       return { after: startOfDay(value, 0), before: startOfDay(value, 1) };
+    case "filename":
+      return { attachmentName: quoted(value) };
+    case "smaller":
+      return { maxSize: parseSize(value) };
     case "larger":
       return { minSize: parseSize(value) };
     case "in":
@@ -106,7 +139,7 @@ function inFolder(name, folders) {
 function startOfDay(text, daysLater) {
   const [year, month, day] = /^([12]\d{3})[-/](\d\d?)[-/](\d\d?)$/.exec(text)?.slice(1).map(Number) ?? [];
   if (new Date(year, month - 1, day).getMonth() !== month - 1) fail(t("search.badDate", { text }));
-  return new Date(year, month - 1, day + daysLater).toISOString().replace(".000", "");
+  return toUtcDate(fromWallTime(new Date(Date.UTC(year, month - 1, day + daysLater))));
 }
 
 /** @param {string} text a number, and optionally K or M */

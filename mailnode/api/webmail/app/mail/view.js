@@ -14,7 +14,7 @@ import { Store } from "../store.js";
 import { t } from "../texts/index.js";
 import { getEmails, getThread, revision } from "./cache.js";
 import { discardedFolderIds, folders, loadFolders } from "./folders.js";
-import { MessageList } from "./list.js";
+import { MessageList, SORT_ORDERS } from "./list.js";
 import { SearchError, parseSearch } from "./search.js";
 
 export const FLAGGED_SEARCH = "is:flagged";
@@ -64,14 +64,15 @@ export function openList(query) {
 function computeView() {
   const { account: accountId = ownAccountId(), folder: folderId, search } = route.value;
   const all = folders.value[accountId];
+  const sort = Object.entries(SORT_ORDERS).find(([name]) => name === route.value.sort)?.[1];
   const missing = { accountId, title: t("app.title"), problem: t("list.noSuchFolder") };
   if (!Object.hasOwn(currentSession().accounts, accountId)) return missing;
   if (!all) return { accountId, title: t("common.loading") };
   if (search) {
     const title = t(search === FLAGGED_SEARCH ? "folder.flagged" : "search.results");
     try {
-      const filter = parseSearch(search, all);
-      return { accountId, title, list: openList({ accountId, filter, byThread: false, isSearch: true }) };
+      const filter = parseSearch(search, all, currentSession().accounts[accountId].name);
+      return { accountId, title, list: openList({ accountId, filter, byThread: false, isSearch: true, sort }) };
     } catch (error) {
       if (error instanceof SearchError) return { accountId, title, problem: error.message };
       throw error;
@@ -80,7 +81,7 @@ function computeView() {
   const folder = all.find(({ id, myRights }) => myRights.mayReadItems && (!folderId || id === folderId));
   if (!folder) return missing;
   const byThread = settings.value.conversations && folder.role !== "drafts";
-  const list = openList({ accountId, filter: { inMailbox: folder.id }, byThread, isSearch: false });
+  const list = openList({ accountId, filter: { inMailbox: folder.id }, byThread, isSearch: false, sort });
   return { accountId, title: folder.label, folder, list };
 }
 

@@ -10,6 +10,8 @@ const SANDBOX = "allow-same-origin allow-popups allow-popups-to-escape-sandbox";
 const MIN_ZOOM = 0.5;
 /** Taller content scrolls within the frame. */
 const MAX_HEIGHT = 100_000;
+/** A table with this many columns holds data rather than the layout of a newsletter. */
+const MIN_DATA_COLUMNS = 4;
 const POLL_INTERVAL_MS = 30;
 /** Keys that belong to a focused link or to a quotation's button. */
 const ACTIVATING_KEYS = ["Enter", " "];
@@ -59,6 +61,7 @@ function attach(frame, content) {
   const fit = () => {
     if (root.clientWidth === 0) return;
     body.style.zoom = body.style.width = "";
+    scrollWideTables(content);
     const [needed, available] = [root.scrollWidth, root.clientWidth];
     if (needed > available + 1) {
       body.style.width = `${needed}px`;
@@ -95,4 +98,22 @@ function attach(frame, content) {
     cancelAnimationFrame(scheduled);
     observer.disconnect();
   };
+}
+
+/**
+ * Gives each wide table of data a scroll bar, so that the text around it keeps its size.
+ * @param {Document} content
+ */
+function scrollWideTables(content) {
+  const { clientWidth, scrollWidth } = content.documentElement;
+  if (scrollWidth <= clientWidth + 1) return;
+  const wide = [...content.querySelectorAll("table")].filter((table) =>
+    table.offsetWidth > clientWidth && !table.matches(".qm-scroll > *") && !table.querySelector("table")
+      && [...table.rows].some(({ cells }) => cells.length >= MIN_DATA_COLUMNS));
+  for (const table of wide) {
+    const scroller = Object.assign(content.createElement("div"), { className: "qm-scroll", tabIndex: 0 });
+    scroller.style.cssText = "overflow-x: auto; max-width: 100vw";
+    table.replaceWith(scroller);
+    scroller.append(table);
+  }
 }

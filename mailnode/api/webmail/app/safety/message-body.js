@@ -25,7 +25,14 @@ const MAX_IMAGE_SENDERS_LENGTH = 12_000;
  */
 /** @typedef {{kind: WarningKind, detail: string}} Warning */
 /** @typedef {{remoteImages: boolean, truncated: boolean, warnings: Warning[]}} Safety */
-/** @typedef {{accountId: Id, email: {id: Id, from?: EmailAddress[] | null}, onReported?: () => void}} Props */
+/**
+ * @typedef {object} Props
+ * @property {Id} accountId
+ * @property {{id: Id, from?: EmailAddress[] | null}} email the id may be the blob id of an attached message
+ * @property {() => void} [onReported]
+ * @property {(partIds: string[]) => void} onEmbedded receives the parts that the text shows
+ * @property {import("../../vendor/preact.js").ComponentChildren} [children] shown below the warnings
+ */
 
 /** @param {Props} props */
 export function MessageBody(props) {
@@ -33,7 +40,7 @@ export function MessageBody(props) {
 }
 
 /** @param {Props} props */
-function Body({ accountId, email, onReported }) {
+function Body({ accountId, email, onReported, onEmbedded, children }) {
   const [safety, setSafety] = useState(/** @type {Safety | "failed" | null} */ (null));
   const [wantsImages, setWantsImages] = useState(false);
   const [failures, setFailures] = useState(0);
@@ -43,7 +50,11 @@ function Body({ accountId, email, onReported }) {
   useEffect(() => {
     const abort = new AbortController();
     fetchResource("GET", messageUrl("safety", accountId, email.id), abort.signal)
-      .then(setSafety, () => setSafety("failed"));
+      .catch(() => "failed")
+      .then((loaded) => {
+        setSafety(loaded);
+        onEmbedded(loaded.embeddedParts ?? []);
+      });
     return () => abort.abort();
   }, [round]);
 
@@ -58,7 +69,8 @@ function Body({ accountId, email, onReported }) {
       action(t("common.retry"), retry)));
   }
 
-  const sender = email.from?.length === 1 ? email.from[0].email.toLowerCase() : null;
+  const [storedId, isAttached] = email.id.split("-");
+  const sender = !isAttached && email.from?.length === 1 ? email.from[0].email.toLowerCase() : null;
   const warnings = safety?.warnings ?? [];
   const isListed = sender !== null && imageSenders.includes(sender);
   // Anybody can write any From address, so trust ends at the first warning.
@@ -80,7 +92,8 @@ function Body({ accountId, email, onReported }) {
   const isLoading = isWaiting || (isListed && !safety);
 
   return h("div", { class: "safe-body" },
-    warnings.length > 0 && h(Warnings, { warnings, report: () => reportPhishing(accountId, email.id), onReported }),
+    warnings.length > 0 && h(Warnings, { warnings, report: () => reportPhishing(accountId, storedId), onReported }),
+    children,
     safety?.remoteImages && !showsImages && h(Notice, { icon: "image", text: t("safety.imagesBlocked") },
       action(t("safety.loadImages"), () => setWantsImages(true)),
       sender && warnings.length === 0 && action(t("safety.alwaysLoad"), () => trust(true))),
@@ -94,7 +107,7 @@ function Body({ accountId, email, onReported }) {
  * @param {string} label
  * @param {() => void} onClick
  */
-function action(label, onClick) {
+export function action(label, onClick) {
   return h("button", { type: "button", class: "link-button", onClick }, label);
 }
 
@@ -105,7 +118,7 @@ function action(label, onClick) {
  * @param {boolean} [props.isQuiet]
  * @param {import("../../vendor/preact.js").ComponentChildren} [props.children] buttons
  */
-function Notice({ icon, text, isQuiet, children }) {
+export function Notice({ icon, text, isQuiet, children }) {
   return h("div", { class: isQuiet ? "body-notice quiet" : "body-notice" },
     h(Icon, { name: icon }),
     h("div", null, h("span", null, text), children));

@@ -11,7 +11,7 @@ const TIMEOUT_MS = 60_000;
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
 
 /**
- * @param {"view" | "safety" | "phishing"} resource
+ * @param {"view" | "safety" | "phishing" | "unsubscribe"} resource
  * @param {Id} accountId
  * @param {Id} emailId
  */
@@ -20,7 +20,7 @@ export function messageUrl(resource, accountId, emailId) {
 }
 
 /**
- * Repeats the request while no node answers. Both resources that it is used for are idempotent.
+ * Repeats the request while no node answers. The resources that it is used for are idempotent.
  * @param {"GET" | "POST"} method
  * @param {string} url
  * @param {AbortSignal} [signal]

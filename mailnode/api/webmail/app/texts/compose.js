@@ -62,6 +62,12 @@ export default {
   "compose.notSent": "The message was not sent. {reason}",
   "compose.unconfirmed": "The server has not confirmed this message. Try again: it will not be sent twice.",
   "compose.checkSent": "Your message may have been sent. Look in Sent before you send it again from Drafts.",
+  "compose.more": "More options",
+  "compose.sendLater": "Send later",
+  "compose.plain": "Plain text",
+  "compose.plainLoses": "The formatting is removed, and pictures become attached files.",
+  "compose.forked": "This draft was changed or sent elsewhere. What you write here is saved as a separate draft.",
+  "compose.notShared": "The message is in your Sent folder, but could not be copied to that of the shared mailbox.",
 
   "format.toolbar": "Formatting",
   "format.bold": "Bold",
@@ -105,4 +111,23 @@ export default {
   "safety.reported": "Reported to the support desk. Thank you.",
   "safety.moved": "Marked as phishing and moved to Junk.",
   "safety.notReported": "The message could not be moved, and there is no support desk to report it to.",
+
+  "template.insert": "Insert a template",
+  "template.save": "Save as a template",
+  "template.saved": "Saved in Templates.",
+  "template.none": "There are none yet. Write a message, and save it as a template.",
+
+  "scheduled.count": { one: "{count} scheduled message", other: "{count} scheduled messages" },
+  "scheduled.show": "Show",
+  "scheduled.cancel": "Cancel sending",
+  "scheduled.done": "It will be sent on {time}.",
+
+  "color.menu": "Colour",
+  "color.red": "Red",
+  "color.orange": "Orange",
+  "color.green": "Green",
+  "color.blue": "Blue",
+  "color.purple": "Purple",
+  "color.highlight": "Highlight",
+  "color.none": "No colour",
 };

@@ -1,12 +1,36 @@
-// The text catalogue. A translation replaces the sections imported here and LANGUAGE.
+// The text catalogue. English is built in; the model-translated languages load on demand.
 
 import compose from "./compose.js";
 import mail from "./mail.js";
 
-export const LANGUAGE = "en";
-
+export const LANGUAGES = { en: "English", de: "Deutsch", es: "Español", fr: "Français" };
 const CATALOGUE = { ...mail, ...compose };
-const plurals = new Intl.PluralRules(LANGUAGE);
+
+/** `tag` has the browser's region, if that is for the language. Without a `timeZone`, the browser's applies. */
+export const locale = { language: "en", tag: "en", timeZone: /** @type {string | undefined} */ (undefined) };
+let plurals = new Intl.PluralRules("en");
+
+/**
+ * Call it before anything is shown. The texts stay English if their translation cannot be loaded.
+ * @param {{language: string, timeZone: string}} wanted empty or unknown values mean those of the browser
+ */
+export async function setLocale(wanted) {
+  const primary = (/** @type {string} */ tag) => tag.split("-")[0];
+  const candidates = [wanted.language, ...navigator.languages].map(primary);
+  const language = candidates.find((each) => Object.hasOwn(LANGUAGES, each)) ?? "en";
+  const translation = language !== "en" && await import(`./${language}.js`).catch(console.warn);
+  if (translation) {
+    Object.assign(CATALOGUE, translation.default);
+    locale.language = language;
+    plurals = new Intl.PluralRules(language);
+  }
+  locale.tag = navigator.languages.find((tag) => primary(tag) === locale.language) ?? locale.language;
+  try {
+    locale.timeZone = Intl.DateTimeFormat("en", { timeZone: wanted.timeZone }).resolvedOptions().timeZone;
+  } catch {
+    locale.timeZone = undefined;
+  }
+}
 
 /** @typedef {keyof typeof CATALOGUE} TextKey */
 
@@ -21,5 +45,5 @@ export function t(key, values = {}) {
   /** @type {string | Record<string, string>} */
   const entry = CATALOGUE[key];
   const text = typeof entry === "string" ? entry : (entry[plurals.select(Number(values.count))] ?? entry.other);
-  return text.replace(/\{(\w+)\}/g, (_, name) => values[name]?.toLocaleString(LANGUAGE) ?? "");
+  return text.replace(/\{(\w+)\}/g, (_, name) => values[name]?.toLocaleString(locale.tag) ?? "");
 }

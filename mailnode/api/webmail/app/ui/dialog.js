@@ -34,6 +34,16 @@ export function Dialog({ title, onClose, class: extra = "", children }) {
  * @returns {Promise<T | undefined>} the argument of `close`; undefined if the user dismissed the dialog
  */
 export function openDialog(title, content, className) {
+  return mountDialog((close) => h(Dialog, { title, class: className, onClose: () => close() }, content(close)));
+}
+
+/**
+ * As `openDialog`, for content that renders the `Dialog` itself.
+ * @template T
+ * @param {(close: (result?: T) => void) => ComponentChildren} content
+ * @returns {Promise<T | undefined>}
+ */
+export function mountDialog(content) {
   const container = document.body.appendChild(document.createElement("div"));
   return new Promise((resolve) => {
     /** @param {T} [result] */
@@ -42,7 +52,7 @@ export function openDialog(title, content, className) {
       container.remove();
       resolve(result);
     };
-    render(h(Dialog, { title, class: className, onClose: () => close() }, content(close)), container);
+    render(content(close), container);
   });
 }
 

@@ -9,7 +9,16 @@ import { Icon } from "./icon.js";
 
 const MARGIN_PX = 8;
 
-/** @typedef {{label: string, icon?: IconName, run?: () => unknown, href?: string, download?: string}} MenuItem */
+/**
+ * @typedef {object} MenuItem
+ * @property {string} label
+ * @property {IconName} [icon]
+ * @property {boolean} [checked] replaces the icon
+ * @property {string} [color] that of the icon
+ * @property {() => unknown} [run]
+ * @property {string} [href]
+ * @property {string} [download]
+ */
 /** @typedef {(MenuItem | false | null | undefined)[]} MenuItems */
 
 /**
@@ -73,13 +82,15 @@ function Popup({ label, heading, items, anchor, onClose }) {
     if (target !== undefined || event.key === "Escape") event.preventDefault();
   };
   /** @param {MenuItem} item */
-  const entry = ({ label: text, icon, run, href, download }) => {
+  const entry = ({ label: text, icon, checked, color, run, href, download }) => {
     const onClick = () => {
       close();
       run?.();
     };
-    const shared = { class: "menu-item", role: /** @type {const} */ ("menuitem"), tabIndex: -1, onClick };
-    const content = [icon && h(Icon, { name: icon }), text];
+    const role = checked === undefined ? /** @type {const} */ ("menuitem") : /** @type {const} */ ("menuitemcheckbox");
+    const style = color ? { "--muted": color } : undefined;
+    const shared = { class: "menu-item", role, "aria-checked": checked, tabIndex: -1, style, onClick };
+    const content = [checked === undefined ? icon && h(Icon, { name: icon }) : h(Icon, { name: "check" }), text];
     if (href) return h("a", { ...shared, href, download }, content);
     return h("button", { ...shared, type: "button" }, content);
   };

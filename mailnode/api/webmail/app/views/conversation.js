@@ -4,9 +4,9 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
-import { openComposer } from "../compose/open.js";
+import { ReplySlot, composerWindow, openComposer } from "../compose/open.js";
 import { describeError } from "../format.js";
-import { request } from "../jmap/client.js";
+import { currentSession, request } from "../jmap/client.js";
 import {
   DETAIL_PROPERTIES, STATE_PROPERTIES, afterWrites, batches, fetchAll, getEmail, getThread, notify, revision,
   storeEmails, storeThreads,
@@ -95,7 +95,11 @@ export function Conversation({ threadId }) {
   const { accountId, list } = useStore(view);
   const { loaded, problem } = useThread(accountId, threadId);
   const cached = openEmails();
-  const emails = /** @type {Email[]} */ (cached.filter(({ blobId }) => blobId));
+  // The saved versions of an open reply would move it up and down.
+  const answered = useStore(composerWindow)?.answers;
+  const isReplying = cached.some(({ id }) => id === answered);
+  const emails = /** @type {Email[]} */ (cached.filter(({ blobId, keywords }) =>
+    blobId && !(keywords.$draft && isReplying)));
   const isReady = loaded || (emails.length > 0 && emails.length === cached.length);
   const key = openKey();
   const index = list?.indexOf(key) ?? -1;
@@ -189,10 +193,12 @@ function Messages({ accountId, emails }) {
   const answer = (mode) => latest && h("button", {
     type: "button", class: "button", onClick: () => openComposer({ mode, accountId, emailId: latest.id }),
   }, h(Icon, { name: mode }), t(`command.${mode}`));
-  const hasOthers = (latest?.to?.length ?? 0) + (latest?.cc?.length ?? 0) > 1;
+  const own = currentSession().username.toLowerCase();
+  const hasOthers = [...(latest?.to ?? []), ...(latest?.cc ?? [])].some(({ email }) => email.toLowerCase() !== own);
   const group = { tabIndex: 0, role: /** @type {const} */ ("group"), "aria-labelledby": "conversation-subject" };
   return h("div", { ref, class: "conversation", ...group },
     h("h2", { id: "conversation-subject", dir: "auto" }, emails[0].subject?.trim() || t("list.noSubject")),
     h("div", { class: "messages" }, items),
-    h("div", { class: "answers" }, answer("reply"), hasOthers && answer("replyAll"), answer("forward")));
+    h("div", { class: "answers" }, answer("reply"), hasOthers && answer("replyAll"), answer("forward")),
+    h(ReplySlot, { ids: emails.map(({ id }) => id) }));
 }

@@ -20,6 +20,8 @@ const SEARCH_HINTS = [
   ["from:", "search.from"],
   ["to:", "search.to"],
   ["subject:", "search.subject"],
+  ["filename:", "search.filename"],
+  ["OR ", "search.or"],
   ["has:attachment ", "search.attachment"],
   ["is:unread ", "search.unread"],
   ["after:", "search.after"],

@@ -11,6 +11,7 @@ import { NO_SELECTION, cursor, openKey, selectAll, selectedCount, selection, vie
 import { listRoute, navigate, route } from "../route.js";
 import { useStore } from "../store.js";
 import { t } from "../texts/index.js";
+import { Icon } from "../ui/icon.js";
 import { Menu } from "../ui/menu.js";
 import { Loading, Placeholder } from "../ui/placeholder.js";
 import { folderIcon } from "./folder-dialogs.js";
@@ -52,6 +53,12 @@ export function ListPane() {
     return total > 0 && t(list?.query.byThread ? "list.conversations" : "list.messages", { count: total });
   };
   const showUnread = () => navigate({ ...listRoute(), search: `in:"${folder?.path}" is:unread` });
+  const person = folder?.role === "sent" || folder?.role === "drafts" ? "to" : "from";
+  const orders = /** @type {const} */ (["newest", "oldest", "unread", person, "subject", "size"]).map((sort) => ({
+    label: t(`sort.${sort}`),
+    checked: sort === (route.value.sort ?? "newest"),
+    run: () => navigate({ ...route.value, sort: sort === "newest" ? undefined : sort }),
+  }));
   return h("section", { class: `list${count > 0 ? " selecting" : ""}`, "aria-labelledby": "list-title" },
     h("div", { class: "toolbar" },
       h("label", { class: "select-all" }, all),
@@ -59,6 +66,7 @@ export function ListPane() {
       h("span", { class: "list-summary truncate", role: "status" }, summary()),
       h("span", { class: "spacer" }),
       count > 0 && h(Commands, { target: selectionTarget(), compact: true }),
+      count === 0 && list && h(Menu, { label: t("sort.menu"), items: orders }, h(Icon, { name: "sort" })),
       count === 0 && folder && h(Menu, {
         label: t("list.menu"),
         items: [{ label: t("list.showUnread"), icon: "unread", run: showUnread }, ...folderMenu(folder)],

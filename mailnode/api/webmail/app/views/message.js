@@ -1,88 +1,41 @@
 // One message of a conversation: its header, its body and its attachments.
 
-/** @import { ComponentChildren } from "../../vendor/preact.js" */
-/** @import { BodyPart, Email, EmailAddress, Id } from "../jmap/types.js" */
+/** @import { Email, Id } from "../jmap/types.js" */
 /** @import { MenuItems } from "../ui/menu.js" */
 
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { openComposer } from "../compose/open.js";
-import { displayName, formatSize, fullDate, shortDate } from "../format.js";
-import { downloadUrl, ownAccountId } from "../jmap/client.js";
+import { displayName, fileName, fullDate, shortDate } from "../format.js";
+import { call, downloadUrl, ownAccountId } from "../jmap/client.js";
+import { LIST_ID, UNSUBSCRIBE } from "../mail/cache.js";
 import { commandsFor, messageTarget } from "../mail/commands.js";
-import { foldersOfEmail } from "../mail/folders.js";
+import { foldersOfEmail, namedFolder } from "../mail/folders.js";
 import { openEmails, refresh, view } from "../mail/view.js";
 import { listRoute, navigate } from "../route.js";
-import { MessageBody } from "../safety/message-body.js";
+import { Notice, action } from "../safety/message-body.js";
+import { printMessage } from "../safety/print.js";
 import { reportPhishing } from "../safety/report.js";
 import { t } from "../texts/index.js";
 import { Avatar } from "../ui/avatar.js";
 import { Icon, IconButton } from "../ui/icon.js";
+import { useLoaded } from "../ui/loaded.js";
 import { Menu } from "../ui/menu.js";
 import { showError } from "../ui/toast.js";
+import { Content, Details, viewPart } from "./content.js";
 import { badge, nameList, shortName } from "./row.js";
 
-const THUMBNAIL_TYPES = ["image/png", "image/jpeg", "image/gif", "image/webp"];
-const MAX_THUMBNAIL_BYTES = 4 << 20;
-const MAX_THUMBNAILS = 12;
 const MAX_RECIPIENT_NAMES = 20;
-
-/**
- * A name for a saved file. Direction controls are removed, because they can make "fdp.exe" read as "exe.pdf".
- * @param {string | null} name
- */
-function fileName(name) {
-  return name?.replace(/[\p{Cc}\p{Bidi_Control}]/gu, "").replace(/[/\\]/g, "_").trim() || t("message.unnamed");
-}
-
-/** @param {{accountId: Id, parts: BodyPart[]}} props */
-function Attachments({ accountId, parts }) {
-  /**
-   * @param {BodyPart} part
-   * @param {number} index
-   */
-  const item = (part, index) => {
-    const name = fileName(part.name ?? (part.type === "message/rfc822" ? `${t("message.attached")}.eml` : null));
-    const url = downloadUrl(accountId, { ...part, name });
-    const isPicture = THUMBNAIL_TYPES.includes(part.type) && part.size <= MAX_THUMBNAIL_BYTES && index < MAX_THUMBNAILS;
-    // The extension is never cut off.
-    const [, stem, extension] = /^(.*?)(\.[^.\s]{1,10})?$/su.exec(name) ?? [];
-    return h("li", null, h("a", { class: "attachment", href: url, download: name, title: name },
-      h("span", { class: "attachment-picture" },
-        isPicture ? h("img", { src: url, alt: "", loading: "lazy" }) : h(Icon, { name: "file" })),
-      h("span", { class: "attachment-text" },
-        h("span", { class: "attachment-name" }, h("bdi", { class: "truncate" }, stem), extension),
-        h("span", { class: "muted" }, formatSize(part.size))),
-      h(Icon, { name: "download" })));
-  };
-  // Pictures that the text embeds come last.
-  const rank = (/** @type {BodyPart} */ { disposition }) => Number(disposition !== "attachment");
-  const sorted = parts.toSorted((a, b) => rank(a) - rank(b));
-  return h("ul", { class: "attachments", "aria-label": t("message.attachments") }, sorted.map(item));
-}
-
-/** @param {{email: Email}} props */
-function Details({ email }) {
-  /** @param {EmailAddress} address */
-  const address = ({ name, email: mailbox }) => h("div", null, name && [h("bdi", null, name), " "],
-    h("bdi", { class: name ? "muted" : "" }, name ? `<${mailbox}>` : mailbox));
-  /** @type {(label: string, value: ComponentChildren) => ComponentChildren} */
-  const entry = (label, value) => [h("dt", null, label), h("dd", null, value)];
-  const fields = /** @type {const} */ (["from", "replyTo", "to", "cc", "bcc"]);
-  return h("dl", { class: "message-details" },
-    fields.map((field) => !!email[field]?.length && entry(t(`message.${field}`), email[field]?.map(address))),
-    entry(t("message.subject"), h("bdi", null, email.subject)),
-    entry(t("message.date"), fullDate(email.sentAt ?? email.receivedAt)),
-    entry(t("message.size"), formatSize(email.size)));
-}
 
 /** @param {{accountId: Id, email: Email, isExpanded: boolean, onToggle: () => void}} props */
 export function Message({ accountId, email, isExpanded, onToggle }) {
   const [showsDetails, setShowsDetails] = useState(false);
   const sender = email.from?.[0];
   const isDraft = email.keywords.$draft;
-  /** @param {"reply" | "replyAll" | "forward" | "draft"} mode */
+  /** @param {"reply" | "replyAll" | "forward" | "attach" | "draft"} mode */
   const compose = (mode) => () => openComposer({ mode, accountId, emailId: email.id });
+  const unsubscribe = () =>
+    import("../mail/unsubscribe.js").then((module) => module.unsubscribe(accountId, email)).catch(showError);
   const onReported = () => {
     if (openEmails().every(({ id }) => id === email.id)) navigate(listRoute(), { replace: true });
     refresh(accountId);
@@ -95,13 +48,21 @@ export function Message({ accountId, email, isExpanded, onToggle }) {
     const original = downloadUrl(accountId, { blobId: email.blobId, name, type: "message/rfc822" });
     const report = () => reportPhishing(accountId, email.id).then(onReported, showError);
     const search = () => navigate({ ...listRoute(), search: `from:${sender?.email}` });
+    const list = /<(.+)>/.exec(email[LIST_ID] ?? "")?.[1];
+    const filter = `/account/filters/new?${new URLSearchParams(list ? { list } : { from: sender?.email ?? "" })}`;
+    const { blobId, size } = email, type = "text/plain";
+    const source = { blobId, size, name: `${name}.txt`, type, partId: null, disposition: null, cid: null };
     return [
       !isDraft && { label: t("command.reply"), icon: "reply", run: compose("reply") },
       !isDraft && { label: t("command.replyAll"), icon: "replyAll", run: compose("replyAll") },
       !isDraft && { label: t("command.forward"), icon: "forward", run: compose("forward") },
+      !isDraft && { label: t("command.attach"), icon: "attachment", run: compose("attach") },
       commands.flag,
       commands.delete && { ...commands.delete, label: t("message.delete") },
       sender && { label: t("message.findFromSender"), icon: "search", run: search },
+      accountId === ownAccountId() && { label: t("message.filter"), icon: "filter", href: filter },
+      { label: t("message.print"), icon: "print", run: () => printMessage(email.id) },
+      { label: t("message.source"), icon: "code", run: () => viewPart(accountId, source) },
       { label: t("message.download"), icon: "download", href: original, download: name },
       !isDraft && { label: t("message.reportPhishing"), icon: "shield", run: report },
     ];
@@ -137,7 +98,17 @@ export function Message({ accountId, email, isExpanded, onToggle }) {
           h(IconButton, { class: "wide-only", icon: "reply", label: t("command.reply"), onClick: compose("reply") }),
         h(Menu, { label: t("message.menu"), items: menu() }))),
     isExpanded && h("div", { class: "message-content" },
-      showsDetails && h(Details, { email }),
-      h(MessageBody, { accountId, email, onReported }),
-      email.hasAttachment && email.attachments.length > 0 && h(Attachments, { accountId, parts: email.attachments })));
+      h("div", { class: showsDetails ? "" : "print-only" }, h(Details, { email })),
+        homes.some((home) => home === namedFolder("Snoozed")) && h(SnoozedUntil, { accountId, id: email.id }),
+        // In Junk, it would only confirm the address to a spammer.
+        !!email[UNSUBSCRIBE]?.length && !homes.some(({ role }) => role === "junk") &&
+          h(Notice, { icon: "info", text: t("unsubscribe.offer"), isQuiet: true },
+            action(t("unsubscribe.action"), unsubscribe)),
+        h(Content, { accountId, email, onReported })));
+}
+
+/** @param {{accountId: Id, id: Id}} props */
+function SnoozedUntil({ accountId, id }) {
+  const until = useLoaded(() => call("Snooze/get", { accountId }))?.until[id];
+  return until ? h(Notice, { icon: "clock", text: t("message.snoozed", { time: fullDate(until) }) }) : null;
 }

@@ -1,15 +1,48 @@
-// Outages and maintenance that the support desk has announced.
+// Banners: outages that the support desk has announced, the out-of-office reply, and scheduled mail.
 
 import { useEffect, useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
-import { call, connection, ownAccountId } from "../jmap/client.js";
+import { call, checkSet, connection, ownAccountId, request, resultOf } from "../jmap/client.js";
+import { action } from "../safety/message-body.js";
 import { recall, remember } from "../settings.js";
+import { Store, useStore } from "../store.js";
 import { t } from "../texts/index.js";
 import { Icon } from "../ui/icon.js";
+import { showError } from "../ui/toast.js";
 
 const POLL_MILLISECONDS = 120_000;
 
 /** @typedef {{id: string, title: string, text: string}} Notice */
+
+const status = new Store({ isAway: false, scheduled: /** @type {import("../compose/types.js").Submission[]} */ ([]) });
+
+/** Reads whether the out-of-office reply is on, and what is scheduled. */
+export async function loadStatus() {
+  const accountId = ownAccountId();
+  const [{ list: [{ isEnabled, fromDate, toDate }] }, , pending] = await request([
+    ["VacationResponse/get", { accountId }],
+    ["EmailSubmission/query", { accountId, filter: { undoStatus: "pending" } }],
+    ["EmailSubmission/get", { accountId, "#ids": resultOf(1, "EmailSubmission/query", "/ids") }],
+  ]);
+  status.set({
+    isAway: isEnabled && !(Date.parse(fromDate) > Date.now() || Date.parse(toDate) <= Date.now()),
+    scheduled: pending.list.filter((/** @type {any} */ { envelope }) => envelope.mailFrom.parameters?.HOLDUNTIL),
+  });
+}
+
+function Status() {
+  const { isAway, scheduled } = useStore(status);
+  const update = { singleton: { isEnabled: false } };
+  const end = () =>
+    call("VacationResponse/set", { accountId: ownAccountId(), update }).then(checkSet).then(loadStatus, showError);
+  const show = () =>
+    import("../compose/scheduled.js").then(({ showScheduled }) => showScheduled(scheduled)).then(loadStatus, showError);
+  const count = scheduled.length;
+  return h(Fragment, null,
+    isAway && h("p", null, h(Icon, { name: "reply" }), t("away.on"), action(t("away.end"), end)),
+    count > 0 &&
+      h("p", null, h(Icon, { name: "clock" }), t("scheduled.count", { count }), action(t("scheduled.show"), show)));
+}
 
 export function Notices() {
   const [notices, setNotices] = useState(/** @type {Notice[]} */ ([]));
@@ -18,6 +51,7 @@ export function Notices() {
     const load = () => {
       if (document.hidden || connection.value !== "online") return;
       call("Notice/get", { accountId: ownAccountId() }).then(({ list }) => setNotices(list), console.warn);
+      loadStatus().catch(console.warn);
     };
     load();
     const timer = setInterval(load, POLL_MILLISECONDS);
@@ -29,7 +63,8 @@ export function Notices() {
     remember("notices", ids);
     setDismissed(ids);
   };
-  return h(Fragment, null, notices.filter(({ id }) => !dismissed.includes(id)).map(({ id, title, text }) =>
+  return h(Fragment, null, h(Status, null),
+    notices.filter(({ id }) => !dismissed.includes(id)).map(({ id, title, text }) =>
     h("p", { key: id },
       h(Icon, { name: "warning" }),
       h("span", null, h("strong", null, title), " · ", text),

@@ -19,6 +19,7 @@ import { t } from "../texts/index.js";
 import { Avatar } from "../ui/avatar.js";
 import { Icon, IconButton } from "../ui/icon.js";
 import { dragged } from "./sidebar.js";
+import { followSwipe } from "./swipe.js";
 
 const MAX_NAMES = 3;
 
@@ -109,7 +110,8 @@ export function Row({ list, index, style, hasCursor }) {
     onDragEnd: () => dragged.set(null),
   };
   const pick = (/** @type {MouseEvent} */ { shiftKey }) => toggleRow(index, shiftKey);
-  return h("li", { class: ["row", ...classes].join(" "), ...place },
+  const onPointerDown = (/** @type {PointerEvent} */ event) => followSwipe(event, key);
+  return h("li", { class: ["row", ...classes].join(" "), onPointerDown, ...place },
     h("span", { class: "row-pick" },
       h("input", { type: "checkbox", checked: selected, "aria-label": t("list.select", { subject }), onClick: pick }),
       h(Avatar, { address: (outgoing ? email.to : email.from)?.[0] }),

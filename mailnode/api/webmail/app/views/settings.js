@@ -6,17 +6,23 @@
 import { useEffect, useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { describeError } from "../format.js";
-import { settings, updateSettings } from "../settings.js";
+import { ownAccountId } from "../jmap/client.js";
+import { recall, settings, updateSettings } from "../settings.js";
 import { useStore } from "../store.js";
-import { t } from "../texts/index.js";
+import { LANGUAGES, t } from "../texts/index.js";
 import { openDialog } from "../ui/dialog.js";
 import { IconButton } from "../ui/icon.js";
+import { showError } from "../ui/toast.js";
 
 const THEMES = /** @type {const} */ (["system", "light", "dark"]);
 const UNDO_SECONDS = [0, 5, 10, 20, 30];
 
-export function showSettings() {
-  void openDialog(t("settings.title"), () => h(SettingsForm, null), "wide");
+export async function showSettings() {
+  const before = settings.value;
+  await openDialog(t("settings.title"), () => h(SettingsForm, null), "wide");
+  const { language, timeZone } = settings.value;
+  if (language === before.language && timeZone === before.timeZone) return;
+  updateSettings({ language, timeZone }).then(() => location.reload(), showError);
 }
 
 function SettingsForm() {
@@ -31,8 +37,25 @@ function SettingsForm() {
 
   /** @param {Partial<Settings>} changes */
   const save = (changes) => updateSettings(changes).catch(fail);
+  const [isNotified, setNotified] = useState(recall("notified") === ownAccountId());
+  const toggleNotifications = async () => {
+    setNotified(!isNotified);
+    try {
+      // Safari asks only during the click.
+      if (!isNotified && (await Notification.requestPermission()) !== "granted") setProblem(t("push.denied"));
+      else await (await import("../jmap/subscription.js"))[isNotified ? "unsubscribe" : "subscribe"]();
+    } catch (error) {
+      fail(error);
+    }
+    setNotified(recall("notified") === ownAccountId());
+  };
+  /** @type {[string, string][]} */
+  const languages = Object.entries(LANGUAGES).map(([code, name]) =>
+    [code, code === "en" ? name : t("settings.translated", { name })]);
+  /** @type {[string, string][]} */
+  const zones = [...new Set(["UTC", ...Intl.supportedValuesOf("timeZone")])].map((name) => [name, name]);
   /**
-   * @template {"theme" | "undoSendSeconds"} K
+   * @template {"theme" | "undoSendSeconds" | "language" | "timeZone"} K
    * @param {K} key
    * @param {[Settings[K], string][]} options
    */
@@ -44,7 +67,7 @@ function SettingsForm() {
       h("select", { id: `setting-${key}`, class: "input", onChange },
         options.map(([value, text]) => h("option", { selected: value === current[key] }, text))));
   };
-  /** @param {"conversations" | "shortcuts"} key */
+  /** @param {"conversations" | "shortcuts" | "openNext" | "plainText"} key */
   const toggle = (key) => h("label", { class: "check" },
     h("input", { type: "checkbox", checked: current[key], onChange: () => save({ [key]: !current[key] }) }),
     t(`settings.${key}`));
@@ -62,11 +85,15 @@ function SettingsForm() {
     problem && h("p", { class: "form-error", role: "alert" }, problem),
     h("section", null,
       h("div", { class: "settings-pair" },
+        choice("language", [["", t("settings.browser")], ...languages]),
+        choice("timeZone", [["", t("settings.browser")], ...zones]),
         choice("theme", THEMES.map((theme) => [theme, t(`settings.theme.${theme}`)])),
         choice("undoSendSeconds", UNDO_SECONDS.map((count) => {
           return [count, count ? t("settings.seconds", { count }) : t("settings.off")];
         }))),
-      h("div", null, toggle("conversations"), toggle("shortcuts")),
+      h("div", null, toggle("conversations"), toggle("openNext"), toggle("plainText"), toggle("shortcuts"),
+        "PushManager" in window && h("label", { class: "check" },
+          h("input", { type: "checkbox", checked: isNotified, onChange: toggleNotifications }), t("push.setting"))),
       "registerProtocolHandler" in navigator && h("p", null,
         h("button", { type: "button", class: "link-button", onClick: handleMailto }, t("settings.mailto")))),
     h("section", null, h("h3", null, t("settings.signatures")), signatures && h(signatures.editor, null)),

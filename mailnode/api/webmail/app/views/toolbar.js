@@ -10,9 +10,9 @@ import { Menu } from "../ui/menu.js";
 
 /** @param {{target: Target, compact?: boolean}} props `compact` puts the rarer commands into a menu */
 export function Commands({ target, compact }) {
-  const { archive, delete: remove, junk, move, read, unread, flag } = commandsFor(target);
-  const buttons = compact ? [archive, remove, move, read] : [archive, remove, junk, move, unread, flag];
+  const { archive, delete: remove, junk, move, read, unread, flag, snooze } = commandsFor(target);
+  const buttons = compact ? [archive, remove, move, read] : [archive, remove, junk, move, snooze, unread, flag];
   return h("div", { class: "commands" },
     buttons.map((each) => each && h(IconButton, { icon: each.icon, label: each.label, onClick: each.run })),
-    compact && h(Menu, { label: t("command.more"), items: [unread, flag, junk] }));
+    compact && h(Menu, { label: t("command.more"), items: [unread, flag, snooze, junk] }));
 }

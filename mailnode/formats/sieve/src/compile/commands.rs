@@ -2,20 +2,22 @@
 
 use super::{Compiler, arguments::Arguments};
 use crate::{
-    addresses,
+    addresses, editheader,
     error::quoted,
     flags,
     limits::{DAY_SECONDS, DEFAULT_TRACKING_SECONDS, MAX_INCLUDED_SCRIPTS, MAX_TRACKING_SECONDS},
-    script::{CommandKind, FlagChange, Include, Store, VacationCommand},
+    notify,
+    script::{CommandKind, DeleteHeader, FlagChange, Include, NotifyCommand, Store, VacationCommand},
     strings::{Modifier, Text, Variable},
     syntax::Node,
 };
 
 /// In the order in which they apply; one of each group. RFC 5229 4.1.
-const MODIFIERS: [&[(&str, Modifier)]; 4] = [
+const MODIFIERS: [&[(&str, Modifier)]; 5] = [
     &[("lower", Modifier::Lower), ("upper", Modifier::Upper)],
     &[("lowerfirst", Modifier::LowerFirst), ("upperfirst", Modifier::UpperFirst)],
     &[("quotewildcard", Modifier::QuoteWildcard), ("quoteregex", Modifier::QuoteRegex)],
+    &[("encodeurl", Modifier::EncodeUrl)],
     &[("length", Modifier::Length)],
 ];
 
@@ -49,6 +51,13 @@ impl Compiler {
                 as_ascii: name == "ereject",
             },
             "vacation" => CommandKind::Vacation(Box::new(self.vacation(&mut arguments)?)),
+            "notify" => CommandKind::Notify(Box::new(self.notify(&mut arguments)?)),
+            "addheader" => CommandKind::AddHeader {
+                last: arguments.flag("last"),
+                name: self.checked(arguments.string("a field name")?, editheader::check_name)?,
+                value: self.text(arguments.string("a value")?)?,
+            },
+            "deleteheader" => CommandKind::DeleteHeader(Box::new(self.delete_header(&mut arguments)?)),
             "set" => self.set(&mut arguments)?,
             "setflag" => self.change_flags(FlagChange::Set, &mut arguments)?,
             "addflag" => self.change_flags(FlagChange::Add, &mut arguments)?,
@@ -64,8 +73,35 @@ impl Compiler {
         if node.block.is_some() {
             return Err(format!("{name} takes no block; end it with ';'"));
         }
-        self.script.redirects |= matches!(kind, CommandKind::Redirect { .. });
+        self.script.redirects |= matches!(kind, CommandKind::Redirect { .. } | CommandKind::Notify(_));
         arguments.finish().map(|()| Some(kind))
+    }
+
+    fn notify(&mut self, arguments: &mut Arguments) -> Result<NotifyCommand, String> {
+        // RFC 5436 2.5: mailto has none.
+        arguments.tagged_list("options")?;
+        let importance = arguments.tagged_string("importance")?.unwrap_or_else(|| "2".to_owned());
+        Ok(NotifyCommand {
+            from: arguments
+                .tagged_string("from")?
+                .map(|from| self.checked(from, addresses::parse_one))
+                .transpose()?,
+            importance: self.checked(importance, notify::parse_importance)?,
+            message: arguments.tagged_string("message")?.map(|text| self.text(text)).transpose()?,
+            method: self.checked(arguments.string("a mailto: URI")?, notify::parse_method)?,
+        })
+    }
+
+    fn delete_header(&mut self, arguments: &mut Arguments) -> Result<DeleteHeader, String> {
+        let name = self.checked(arguments.string("a field name")?, editheader::check_name)?;
+        let patterns =
+            if arguments.remaining() > 0 { self.texts(arguments.list("patterns")?)? } else { Vec::new() };
+        Ok(DeleteHeader {
+            name,
+            index: super::conditions::index(arguments)?,
+            matching: self.matching(arguments)?,
+            patterns,
+        })
     }
 
     fn tagged_flags(&mut self, arguments: &mut Arguments) -> Result<Option<Vec<Text>>, String> {

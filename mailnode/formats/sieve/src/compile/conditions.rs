@@ -59,6 +59,7 @@ impl Compiler {
             },
             "exists" => Test::Exists(self.texts(arguments.list("header names")?)?),
             "mailboxexists" => Test::MailboxExists(self.texts(arguments.list("folders")?)?),
+            "valid_notify_method" => Test::ValidNotifyMethod(self.texts(arguments.list("URIs")?)?),
             "specialuse_exists" => {
                 let folder = (arguments.remaining() > 1).then(|| arguments.string("a folder")).transpose()?;
                 let folder = folder.map(|folder| self.text(folder)).transpose()?;
@@ -119,6 +120,12 @@ impl Compiler {
                 })
             }
             "string" => Source::Strings(self.texts(arguments.list("the values")?)?),
+            "environment" => Source::Environment(self.text(arguments.string("a name")?)?),
+            "spamtest" => Source::Spam { percent: arguments.flag("percent") },
+            "notify_method_capability" => Source::NotifyCapability {
+                method: self.text(arguments.string("a URI")?)?,
+                name: self.text(arguments.string("a capability")?)?,
+            },
             "hasflag" => {
                 let names =
                     if arguments.remaining() > 1 { arguments.list("variable names")? } else { Vec::new() };
@@ -147,7 +154,7 @@ impl Compiler {
         Ok(Source::Date { field, zone, part: self.checked(arguments.string("a date part")?, check)? })
     }
 
-    fn comparison(&mut self, source: Source, arguments: &mut Arguments) -> Result<Comparison, String> {
+    pub(super) fn matching(&self, arguments: &mut Arguments) -> Result<(Comparator, MatchType), String> {
         let comparator = self.comparator(arguments.tagged_string("comparator")?)?;
         let tag = arguments.one_of(&["is", "contains", "matches", "regex", "value", "count"])?;
         let match_type = match (arguments.tagged_string("value")?, arguments.tagged_string("count")?) {
@@ -159,6 +166,11 @@ impl Compiler {
         {
             return Err(format!("the comparator i;ascii-numeric does not support :{tag}"));
         }
+        Ok((comparator, match_type))
+    }
+
+    fn comparison(&mut self, source: Source, arguments: &mut Arguments) -> Result<Comparison, String> {
+        let (comparator, match_type) = self.matching(arguments)?;
         let keys = self.texts(arguments.list("the keys")?)?;
         if match_type == MatchType::Regex {
             for pattern in keys.iter().filter_map(Text::constant) {
@@ -186,7 +198,7 @@ fn part(arguments: &mut Arguments) -> Result<AddressPart, String> {
     Ok(arguments.choice(ADDRESS_PARTS)?.unwrap_or(AddressPart::All))
 }
 
-fn index(arguments: &mut Arguments) -> Result<Option<(usize, bool)>, String> {
+pub(super) fn index(arguments: &mut Arguments) -> Result<Option<(usize, bool)>, String> {
     match (arguments.tagged_number("index")?, arguments.flag("last")) {
         (None, false) => Ok(None),
         (None, true) => Err(":last needs :index".to_owned()),

@@ -26,6 +26,11 @@ fn extension_of(word: &str) -> Option<&'static str> {
         "date" | "currentdate" => "date",
         "duplicate" => "duplicate",
         "envelope" => "envelope",
+        "environment" => "environment",
+        "addheader" | "deleteheader" => "editheader",
+        "notify" | "valid_notify_method" | "notify_method_capability" | ":encodeurl" => "enotify",
+        "spamtest" => "spamtest",
+        ":percent" => "spamtestplus",
         "ereject" => "ereject",
         "fileinto" => "fileinto",
         "include" | "return" | "global" => "include",
@@ -84,6 +89,10 @@ impl Compiler {
             self.required
                 .insert(known.ok_or_else(|| format!("the extension {} is not supported", quoted(&name)))?);
         }
+        // RFC 5235 3.2.
+        if self.required.contains("spamtestplus") {
+            self.required.insert("spamtest");
+        }
         // RFC 6131 2.
         if self.required.contains("vacation-seconds") {
             self.required.insert("vacation");
@@ -101,6 +110,8 @@ impl Compiler {
     /// The arguments of a node, if the script requires the extensions of its name and its tags.
     fn arguments(&self, name: &str, arguments: Vec<syntax::Argument>) -> Result<Arguments, String> {
         let tags = arguments.iter().filter_map(|argument| match argument {
+            // RFC 5293 5 has an :index of its own.
+            syntax::Argument::Tag(tag) if name == "deleteheader" && tag == "index" => None,
             syntax::Argument::Tag(tag) => Some(format!(":{tag}")),
             _ => None,
         });

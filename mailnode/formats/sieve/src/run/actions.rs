@@ -3,9 +3,10 @@
 use super::Run;
 use crate::{
     addresses, ascii_reason, flags,
-    limits::{MAX_COPIES, MAX_REDIRECTS},
+    limits::{MAX_COPIES, MAX_NOTIFICATIONS, MAX_REDIRECTS},
+    notify::{self, Notification},
     outcome::{FileInto, Outcome},
-    script::{FlagChange, Store, VacationCommand},
+    script::{FlagChange, NotifyCommand, Store, VacationCommand},
     strings::{Modifier, Text, Variable},
     vacation::Vacation,
 };
@@ -45,7 +46,10 @@ impl Run<'_> {
             None if copies.len() == MAX_COPIES => {
                 return Err(format!("a message may be filed into at most {MAX_COPIES} folders"));
             }
-            None => copies.push(copy),
+            None => {
+                copies.push(copy);
+                self.effects.copy_edits.push(self.edits.clone());
+            }
         }
         Ok(())
     }
@@ -58,11 +62,42 @@ impl Run<'_> {
             self.outcome.has_denied_redirect = true;
             return Ok(());
         }
+        if self.outcome.redirects.is_empty() {
+            self.effects.redirect_edits = self.edits.clone();
+        }
         if !self.outcome.redirects.contains(&address) {
             self.outcome.redirects.push(address);
         }
         if self.outcome.redirects.len() > MAX_REDIRECTS {
             return Err(format!("a message may be redirected to at most {MAX_REDIRECTS} addresses"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn notify(&mut self, command: &NotifyCommand) -> Result<(), String> {
+        if self.frame.denies_redirects {
+            self.effects.has_denied_notification = true;
+            return Ok(());
+        }
+        let mailto = notify::parse_method(&self.expand(&command.method)?)?;
+        let importance = notify::parse_importance(&self.expand(&command.importance)?)?;
+        let from =
+            self.expand_optional(command.from.as_ref())?.and_then(|from| addresses::parse_one(&from).ok());
+        let subject = self.expand_optional(command.message.as_ref())?.or(mailto.subject);
+        let all = &mut self.effects.notifications;
+        for to in mailto.to {
+            if all.iter().all(|other| other.to != to) {
+                all.push(Notification {
+                    to,
+                    from: from.clone(),
+                    importance,
+                    subject: subject.clone(),
+                    body: mailto.body.clone(),
+                });
+            }
+            if all.len() > MAX_NOTIFICATIONS {
+                return Err(format!("at most {MAX_NOTIFICATIONS} addresses may be notified of a message"));
+            }
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Evaluates tests.
 
-use std::{collections::HashMap, rc::Rc};
+use std::{borrow::Cow, collections::HashMap, rc::Rc};
 
 use jiff::{Timestamp, tz::Offset};
 use quorumail_message::headers;
@@ -12,6 +12,7 @@ use crate::{
     body, date,
     limits::MAX_DUPLICATE_TESTS,
     matching::{Comparator, MatchType, find_match},
+    notify,
     outcome::{DuplicateCheck, TrackingKey},
     script::{BodyTransform, Comparison, DuplicateId, Fields, Source, Test},
     strings::Text,
@@ -24,18 +25,21 @@ const MAX_CACHED_BODIES: usize = 6;
 /// The work of decoding, for each byte of a header field.
 const DECODING_WORK: usize = 4;
 
-/// The raw values of the header fields, by their names in lower case.
-pub(super) type FieldIndex<'a> = HashMap<Vec<u8>, Vec<&'a [u8]>>;
+/// The whole header fields, by their names in lower case.
+pub(super) type FieldIndex<'a> = HashMap<Vec<u8>, Vec<Cow<'a, [u8]>>>;
 /// By the transform's name and content types, and the comparator that has folded the text.
 pub(super) type BodyCache = HashMap<(&'static str, Vec<String>, Comparator), Rc<[String]>>;
 
 pub(super) fn index_fields(message: &[u8]) -> FieldIndex<'_> {
     let mut index = FieldIndex::new();
     for field in headers::fields(message).take(MAX_FIELDS) {
-        let value = field.raw.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
-        index.entry(field.name.to_ascii_lowercase()).or_default().push(value);
+        index.entry(field.name.to_ascii_lowercase()).or_default().push(field.raw.into());
     }
     index
+}
+
+pub(super) fn value_of(field: &[u8]) -> &[u8] {
+    field.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default()
 }
 
 /// A structured value on one line. Encoded words stay, because they may hide commas and brackets.
@@ -43,7 +47,7 @@ fn unfolded(value: &[u8]) -> String {
     decode_charset(None, value).replace(['\r', '\n'], "")
 }
 
-impl<'a> Run<'a> {
+impl Run<'_> {
     pub(super) fn test(&mut self, test: &Test) -> Result<bool, String> {
         self.budget.step()?;
         let folders = self.input.folders;
@@ -61,6 +65,9 @@ impl<'a> Run<'a> {
             Test::MailboxExists(names) => {
                 self.budget.spend(names.len() * folders.len())?;
                 self.expand_all(names)?.iter().all(|name| Folder::find(folders, name).is_some())
+            }
+            Test::ValidNotifyMethod(uris) => {
+                self.expand_all(uris)?.iter().all(|uri| notify::parse_method(uri).is_ok())
             }
             Test::SpecialUseExists { folder, uses } => {
                 self.budget.spend(uses.len() * folders.len())?;
@@ -97,7 +104,10 @@ impl<'a> Run<'a> {
             DuplicateId::Value(value) => Some(self.expand(value)?),
             DuplicateId::Header(name) => {
                 let first = Fields { names: vec![name.clone()], index: Some((1, false)) };
-                self.field_values(&first)?.pop().map(decode_header).filter(|id| !id.is_empty())
+                self.field_values(&first)?
+                    .pop()
+                    .map(|value| decode_header(&value))
+                    .filter(|id| !id.is_empty())
             }
         };
         // RFC 7352 3.1 and 3.3: false without the field, and with a period of zero.
@@ -150,11 +160,13 @@ impl<'a> Run<'a> {
     fn values(&mut self, source: &Source, for_count: bool) -> Result<Rc<[String]>, String> {
         let values: Vec<String> = match source {
             Source::Body(transform) => return self.body(transform, Comparator::Octet),
-            Source::Header(fields) => self.field_values(fields)?.into_iter().map(decode_header).collect(),
+            Source::Header(fields) => {
+                self.field_values(fields)?.into_iter().map(|value| decode_header(&value)).collect()
+            }
             Source::Address(fields, part) => {
                 let values = self.field_values(fields)?;
                 self.budget.spend(values.iter().map(|value| 16 * value.len()).sum())?;
-                let all = values.into_iter().flat_map(|value| addresses::parse_list(&unfolded(value)));
+                let all = values.into_iter().flat_map(|value| addresses::parse_list(&unfolded(&value)));
                 all.filter_map(|found| part.of(&found.address).map(str::to_owned)).collect()
             }
             Source::Envelope(names, part) => self
@@ -162,6 +174,30 @@ impl<'a> Run<'a> {
                 .iter()
                 .filter_map(|name| self.envelope(name, *part, for_count))
                 .collect(),
+            // RFC 5183 4.1.
+            Source::Environment(name) => Vec::from_iter(
+                match self.expand(name)?.as_str() {
+                    "name" => Some("Quorumail"),
+                    "version" => Some(env!("CARGO_PKG_VERSION")),
+                    "location" => Some("MDA"),
+                    "phase" => Some("during"),
+                    "domain" => AddressPart::Domain.of(self.input.recipient),
+                    _ => None,
+                }
+                .map(str::to_owned),
+            ),
+            // RFC 5235 3.
+            Source::Spam { percent } => match self.spam_percent.map(u32::from) {
+                None if for_count => Vec::new(),
+                None => vec!["0".to_owned()],
+                Some(value) => vec![if *percent { value } else { 1 + value * 9 / 100 }.to_string()],
+            },
+            // RFC 5436 2.2.
+            Source::NotifyCapability { method, name } => {
+                let is_known = self.expand(name)?.eq_ignore_ascii_case("online")
+                    && notify::parse_method(&self.expand(method)?).is_ok();
+                Vec::from_iter(is_known.then(|| "maybe".to_owned()))
+            }
             // RFC 5229 5: an empty string counts as none.
             Source::Strings(texts) => {
                 self.expand_all(texts)?.into_iter().filter(|text| !(for_count && text.is_empty())).collect()
@@ -182,13 +218,13 @@ impl<'a> Run<'a> {
         Ok(values.into())
     }
 
-    fn field_values(&mut self, fields: &Fields) -> Result<Vec<&'a [u8]>, String> {
-        let mut values: Vec<&'a [u8]> = Vec::new();
+    fn field_values(&mut self, fields: &Fields) -> Result<Vec<Vec<u8>>, String> {
+        let mut values: Vec<Vec<u8>> = Vec::new();
         for name in self.expand_all(&fields.names)? {
             let found =
                 self.fields.get(name.to_ascii_lowercase().as_bytes()).map(Vec::as_slice).unwrap_or_default();
             self.budget.spend(found.iter().map(|value| 64 + DECODING_WORK * value.len()).sum())?;
-            values.extend(found);
+            values.extend(found.iter().map(|field| value_of(field).to_vec()));
         }
         Ok(match fields.index {
             None => values,
@@ -215,7 +251,7 @@ impl<'a> Run<'a> {
     ) -> Result<Option<String>, String> {
         let found = match field {
             Some(field) => {
-                self.field_values(field)?.pop().and_then(|value| date::parse_field(&unfolded(value)))
+                self.field_values(field)?.pop().and_then(|value| date::parse_field(&unfolded(&value)))
             }
             None => Timestamp::from_millisecond(self.input.now_millis).ok().map(|now| (now, Offset::UTC)),
         };

@@ -2,14 +2,16 @@
 
 mod actions;
 mod conditions;
+mod header;
 
 use std::collections::{HashMap, HashSet};
 
 use crate::{
+    HeaderEdits,
     error::{RunError, quoted},
     flags,
     limits::{Budget, MAX_INCLUDE_DEPTH, MAX_SCRIPT_BYTES, MAX_VARIABLE_BYTES, MAX_WORK},
-    outcome::{FileInto, Outcome, TrackingKey},
+    outcome::{Effects, FileInto, Outcome, TrackingKey},
     script::{Command, CommandKind, Include, Script},
     strings::{Piece, Text, Variable, truncated},
 };
@@ -88,8 +90,23 @@ fn below_inbox(name: &str) -> Option<&str> {
 /// # Errors
 /// If a script exceeds a limit, combines actions that exclude each other, or uses an invalid value.
 pub fn run<'a>(scripts: &[(&'a str, &'a Script)], input: Input<'a>) -> Result<Outcome, RunError> {
+    run_with_effects(scripts, input, None).map(|(outcome, _)| outcome)
+}
+
+/// As [`run()`]. `spam_percent` is what `spamtest` sees; `None` if nothing has judged the message.
+///
+/// # Errors
+/// As for [`run()`].
+pub fn run_with_effects<'a>(
+    scripts: &[(&'a str, &'a Script)],
+    input: Input<'a>,
+    spam_percent: Option<u8>,
+) -> Result<(Outcome, Effects), RunError> {
     let mut run = Run {
         input,
+        spam_percent,
+        edits: HeaderEdits::default(),
+        effects: Effects::default(),
         budget: Budget::new(MAX_WORK),
         frame: Frame::default(),
         globals: HashMap::new(),
@@ -113,8 +130,9 @@ pub fn run<'a>(scripts: &[(&'a str, &'a Script)], input: Input<'a>) -> Result<Ou
     }
     if run.implicit_keep {
         run.outcome.copies.push(FileInto { flags: flags::parse([&run.flags]), ..FileInto::default() });
+        run.effects.copy_edits.push(run.edits);
     }
-    Ok(run.outcome)
+    Ok((run.outcome, run.effects))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,6 +166,9 @@ struct Run<'a> {
     bodies: conditions::BodyCache,
     implicit_keep: bool,
     outcome: Outcome,
+    effects: Effects,
+    edits: HeaderEdits,
+    spam_percent: Option<u8>,
 }
 
 impl<'a> Run<'a> {
@@ -201,6 +222,9 @@ impl<'a> Run<'a> {
                 self.implicit_keep = false;
                 Ok(())
             }
+            CommandKind::Notify(command) => self.notify(command),
+            CommandKind::AddHeader { name, value, last } => self.add_header(name, value, *last),
+            CommandKind::DeleteHeader(command) => self.delete_header(command),
             CommandKind::Store(store) => self.store(store),
             CommandKind::Redirect { address, copy } => self.redirect(address, *copy),
             CommandKind::Reject { reason, as_ascii } => self.reject(reason, *as_ascii),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, CONCURRENT_CHANGE, Flags, FolderId, MailboxId, MessageEdit, MessageKey, Op,
-    Operation, Precondition, Rights, Timestamp, Uid, folders_hash,
+    Operation, Precondition, Rights, SpecialUse, Timestamp, Uid, folders_hash,
 };
 
 use super::{Copied, Folder, FolderKey, Mailbox, MailboxError, emails::Email, place::Place, unexpected};
@@ -38,6 +38,8 @@ pub enum Edit {
     },
     /// Expunges it.
     Remove,
+    /// Expunges it without keeping it as deleted mail. For [`Mailbox::append_replacing`].
+    Supersede,
 }
 
 /// Changes of emails of one account, for [`Mailbox::edit`].
@@ -156,19 +158,52 @@ impl Mailbox {
         internal_date: Timestamp,
         body: Bytes,
     ) -> Result<(), MailboxError> {
+        self.append_replacing(Vec::new(), folders, flags, internal_date, body).await
+    }
+
+    /// Like [`Mailbox::append_to_all`], and removes `old` messages in the same step. Only the net growth counts against the
+    /// quota. If one of them is gone, the error [is a conflict](MailboxError::is_conflict).
+    pub async fn append_replacing(
+        &self,
+        old: Vec<(FolderKey, Uid, Edit)>,
+        folders: BTreeSet<FolderKey>,
+        flags: Flags,
+        internal_date: Timestamp,
+        body: Bytes,
+    ) -> Result<(), MailboxError> {
         self.room_for_mail()?;
-        let places = self.places(folders, Rights::INSERT).await?;
+        let all = old.iter().map(|(folder, ..)| *folder).chain(folders.iter().copied());
+        let places = self.places(all.collect(), Rights::INSERT).await?;
         let (home, _) = places.values().next().ok_or(MailboxError::NonExistent)?;
-        let edits = places
-            .values()
+        let mut edits: Vec<_> = folders
+            .iter()
+            .map(|key| &places[key])
             .map(|(place, folder)| MessageEdit::Append {
                 folder: *folder,
                 flags: place.rights.permitted(flags.clone()),
                 internal_date,
             })
             .collect();
+        for (folder, uid, edit) in old {
+            edits.push(self.check_edit(&places, folder, vec![uid], edit)?);
+        }
         let operation = Operation::EditMessages { mailbox: home.mailbox, edits, quota: self.quota_of(home)? };
         self.execute(home.group, operation, body).await.map(drop)
+    }
+
+    /// Changes the special use of one of the user's own folders. Needs [`Mailbox::has_atomic_edits`].
+    pub async fn set_special_use(
+        &self,
+        folder: FolderKey,
+        special_use: Option<SpecialUse>,
+    ) -> Result<(), MailboxError> {
+        let (Place { group, mailbox, .. }, folder) = self.place(folder, Rights::READ).await?;
+        if mailbox != self.id {
+            return Err(MailboxError::ReadOnly);
+        }
+        self.execute(group, Operation::SetSpecialUse { mailbox, folder, special_use }, Bytes::new())
+            .await
+            .map(drop)
     }
 
     /// Expunges messages whatever their flags, and returns how many existed. Fails with [`MailboxError::NonExistent`]
@@ -226,6 +261,10 @@ impl Mailbox {
             Edit::Flag { add, remove } => {
                 let (add, remove) = (source.rights.permitted(add), source.rights.permitted(remove));
                 MessageEdit::Flag { folder, uids, add, remove }
+            }
+            Edit::Supersede => {
+                source.require(REMOVAL_RIGHTS)?;
+                MessageEdit::Supersede { folder, uids }
             }
             Edit::Remove => {
                 source.require(REMOVAL_RIGHTS)?;

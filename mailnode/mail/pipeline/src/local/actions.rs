@@ -13,7 +13,7 @@ use quorumail_access::{
     mailbox::{SHARED_NAMESPACE, USERS_NAMESPACE},
 };
 use quorumail_screening::Verdict;
-use quorumail_sieve::FileInto;
+use quorumail_sieve::{FileInto, HeaderEdits};
 use quorumail_store::{CommandId, Op, Refusal};
 
 use super::{Delivered, LocalDelivery, Placement, StoredCopy, append, keep, record};
@@ -40,14 +40,17 @@ pub(super) async fn deliver_filtered(
     };
     delivery.is_shared |= plan.copies.len() > 1;
     let Plan { copies, restricted, is_limited, reject, reply, duplicate_checks, mut report, .. } = plan;
-    let stored = store_copies(groups, &delivery, &copies, &mut report, timeout).await?;
+    let stored = store_copies(groups, &delivery, &copies, &plan.copy_edits, &mut report, timeout).await?;
     if let Some(outbox) = outbox {
         if let Some(route) = &mut route {
             route.keeps = !stored.is_empty();
-            outbox.redirect(route, is_limited, &mut report).await?;
+            outbox.redirect(route, &plan.redirect_edits, is_limited, &mut report).await?;
         }
         if let Some((to, restriction)) = restricted {
             outbox.redirect_restricted(to, restriction, is_limited, &mut report).await?;
+        }
+        for notification in &plan.notifications {
+            outbox.send_notification(notification, &mut report).await?;
         }
         if let Some(reply) = &reply {
             outbox.reply(reply, &mut report).await?;
@@ -80,6 +83,7 @@ async fn store_copies(
     groups: &Groups,
     delivery: &LocalDelivery<'_>,
     copies: &[FileInto],
+    edits: &[(Option<String>, HeaderEdits)],
     report: &mut Report,
     timeout: Duration,
 ) -> Result<Vec<StoredCopy>, CommandFailure> {
@@ -89,6 +93,16 @@ async fn store_copies(
     for (number, copy) in copies.iter().enumerate() {
         let mut command =
             if number == 0 { delivery.command } else { derive(delivery.command, &format!("copy {number}")) };
+        let edited = edits
+            .iter()
+            .find(|(folder, _)| *folder == copy.folder)
+            .and_then(|(_, edits)| edits.apply(&delivery.message));
+        let edited = edited.map(|message| LocalDelivery {
+            message: message.into(),
+            is_shared: false,
+            ..delivery.clone()
+        });
+        let delivery = edited.as_ref().unwrap_or(delivery);
         let has = |name: &str| stored.iter().any(|other| other.folder == name);
         if let Some(folder) = &copy.folder {
             let folder = if folder.eq_ignore_ascii_case(INBOX) { INBOX } else { folder.as_str() };

@@ -10,7 +10,7 @@ use quorumail_access::{
 };
 use quorumail_events::Generated;
 use quorumail_message::{Address, headers};
-use quorumail_sieve::vacation::ReplyHeader;
+use quorumail_sieve::{HeaderEdits, Notification, vacation::ReplyHeader};
 use quorumail_store::{CommandId, Forwarding, MailboxRecord, OriginKind, QueueEntry, QueueId, QueueOrigin};
 
 use super::DeliveryQueue;
@@ -65,32 +65,49 @@ impl Outbox<'_> {
     pub(crate) async fn redirect(
         &self,
         route: &Route,
+        edits: &HeaderEdits,
         is_limited: bool,
         report: &mut Report,
     ) -> Result<(), CommandFailure> {
         let Self { queue, mailbox, entry, body, command } = *self;
-        let hold = match sending_limits::limit_of(&queue.groups, mailbox, queue.recipients_per_hour)
-            .filter(|_| is_limited)
-        {
-            Some(limit) => {
-                sending_limits::count(
-                    &queue.groups,
-                    mailbox,
-                    route.to.len(),
-                    limit,
-                    derive(command, "count"),
-                    true,
-                )
-                .await?
-            }
-            None => None,
-        };
+        let hold = if is_limited { self.count(route.to.len(), command).await? } else { None };
+        let body = &edits.apply(body).map_or_else(|| body.clone(), Bytes::from);
         let to = route.to.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
         report.done("redirect", &format!("to {to}{}", if hold.is_some() { " (held)" } else { "" }));
         queue
             .send_on(mailbox, entry, route, body, derive(command, "redirect"), hold)
             .await
             .map_err(unavailable)
+    }
+
+    /// Counts recipients against the mailbox's sending limit. Returns a reason if they exceed it.
+    async fn count(&self, recipients: usize, command: CommandId) -> Result<Option<String>, CommandFailure> {
+        let Self { queue, mailbox, .. } = *self;
+        let Some(limit) = sending_limits::limit_of(&queue.groups, mailbox, queue.recipients_per_hour) else {
+            return Ok(None);
+        };
+        sending_limits::count(&queue.groups, mailbox, recipients, limit, derive(command, "count"), true).await
+    }
+
+    /// Queues a notification, unless it exceeds the sending limit.
+    pub(crate) async fn send_notification(
+        &self,
+        notification: &Notification,
+        report: &mut Report,
+    ) -> Result<(), CommandFailure> {
+        let (owner, to, now) = (&self.mailbox.address, &notification.to, groups::now());
+        let command = derive(self.command, &format!("notify {to}"));
+        if forwarding::taker_from(&self.queue.groups.directory(), owner, self.body, to, now).is_none() {
+            report.failed("notify", "a local address does not exist or receives no mail");
+        } else if let Some(reason) = self.count(1, command).await? {
+            report.skipped("notify", &reason);
+        } else {
+            let message = notification.compose(self.body, owner, &QueueId(command.0).to_string(), now.0);
+            let from = notification.from.as_ref().map_or(owner, |(_, from)| from);
+            self.send_automatic("notify", command, from, to, message.into()).await?;
+            report.done("notify", &to.to_string());
+        }
+        Ok(())
     }
 
     /// Sends the automatic reply of a mailbox that keeps no copy.
@@ -108,7 +125,7 @@ impl Outbox<'_> {
 
     /// Queues the reply, unless another delivery has recently sent it to the same sender.
     pub(crate) async fn reply(&self, reply: &Reply, report: &mut Report) -> Result<(), CommandFailure> {
-        let Self { queue, mailbox, entry: parent, body, command } = *self;
+        let Self { queue, mailbox, body, command, .. } = *self;
         let Reply { vacation, name, from, to } = reply;
         let (data, now) = (MailboxData::new(Arc::clone(&queue.groups), mailbox), groups::now());
         let directory = queue.groups.directory();
@@ -127,7 +144,21 @@ impl Outbox<'_> {
         let command = derive(command, "vacation");
         let id = QueueId(command.0);
         let header = ReplyHeader { name, from, to, id: &id.to_string(), now_millis: now.0 };
-        let message = Bytes::from(vacation.reply(body, header));
+        self.send_automatic("vacation", command, from, to, vacation.reply(body, header).into()).await?;
+        report.done("vacation", &format!("reply to {to}"));
+        Ok(())
+    }
+
+    async fn send_automatic(
+        &self,
+        cause: &'static str,
+        command: CommandId,
+        from: &Address,
+        to: &Address,
+        message: Bytes,
+    ) -> Result<(), CommandFailure> {
+        let Self { queue, mailbox, entry: parent, .. } = *self;
+        let (id, directory, now) = (QueueId(command.0), queue.groups.directory(), groups::now());
         let signatures =
             queue.signer.sign_as(&directory, from.domain(), &message, now.0.div_euclid(1000)).await;
         let message = headers::prepend(&signatures, &message);
@@ -145,9 +176,9 @@ impl Outbox<'_> {
         };
         let origin = Some(QueueOrigin::of(OriginKind::Automatic, mailbox));
         queue.enqueue(directory.home(mailbox), entry, origin, message, command).await.map_err(unavailable)?;
-        report.done("vacation", &format!("reply to {to}"));
+
         let parent = Some(parent.id.to_string());
-        Generated { id: id.to_string(), parent, cause: "vacation", to: vec![to.to_string()] }.record();
+        Generated { id: id.to_string(), parent, cause, to: vec![to.to_string()] }.record();
         Ok(())
     }
 }

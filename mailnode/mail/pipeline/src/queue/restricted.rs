@@ -109,7 +109,7 @@ impl Outbox<'_> {
             .map_err(unavailable)?;
         let withheld = self.restrict(&mut route, restriction);
         if !route.to.is_empty() {
-            self.redirect(&route, is_limited, report).await?;
+            self.redirect(&route, &Default::default(), is_limited, report).await?;
         }
         self.notify(&withheld, restriction).await
     }

@@ -11,7 +11,8 @@ use quorumail_access::{
     groups::{CommandFailure, Groups},
 };
 use quorumail_message::Address;
-use quorumail_sieve::{FileInto, Folder, Input, MAX_INCLUDED_SCRIPTS, Outcome, Script, TrackingKey};
+use quorumail_screening::Verdict;
+use quorumail_sieve::{Effects, FileInto, Folder, Input, MAX_INCLUDED_SCRIPTS, Outcome, Script, TrackingKey};
 use quorumail_store::{
     MailboxRecord, Query, Reply, SpecialUse, StoredRecord,
     mailbox_data::{ACTIVE_SCRIPT_KEY, SCRIPT_PREFIX},
@@ -62,16 +63,16 @@ pub(super) async fn evaluate(
     data: &MailboxData,
     delivery: &LocalDelivery<'_>,
     timeout: Duration,
-) -> Result<Outcome, Failure> {
+) -> Result<(Outcome, Effects), Failure> {
     let mailbox = delivery.mailbox;
     let mut program = load(groups, data, mailbox).await?;
     if program.scripts.is_empty() {
-        return Ok(Outcome::keep());
+        return Ok((Outcome::keep(), Effects::default()));
     }
     if program.all().any(Script::tests_folders) {
         program.folders = folders(groups, mailbox, timeout).await?;
     }
-    let mut outcome = run_with_duplicates(Arc::new(program), data, delivery).await?;
+    let (mut outcome, effects) = run_with_duplicates(Arc::new(program), data, delivery).await?;
     let needs_folders = |copy: &FileInto| {
         copy.special_use.is_some() || copy.folder.as_deref().is_some_and(Folder::is_ambiguous)
     };
@@ -87,7 +88,7 @@ pub(super) async fn evaluate(
             }
         }
     }
-    Ok(outcome)
+    Ok((outcome, effects))
 }
 
 /// The [targets](Script::redirect_targets) of the scripts in force, each with the name of the user's script, or `None`
@@ -116,19 +117,19 @@ async fn run_with_duplicates(
     program: Arc<Program>,
     data: &MailboxData,
     delivery: &LocalDelivery<'_>,
-) -> Result<Outcome, Failure> {
+) -> Result<(Outcome, Effects), Failure> {
     let tracking = Tracking { data, table: "duplicate", delivery: delivery.command, now: delivery.received };
     let (mut duplicates, mut looked_up) = (HashSet::new(), HashSet::new());
     // Each round finds a duplicate that the next run checks as well, and a run checks only a few.
     'rounds: loop {
-        let outcome = run(Arc::clone(&program), delivery, duplicates.clone()).await?;
+        let (outcome, effects) = run(Arc::clone(&program), delivery, duplicates.clone()).await?;
         for check in &outcome.duplicate_checks {
             if looked_up.insert(check.key) && tracking.contains(check.key).await? {
                 duplicates.insert(check.key);
                 continue 'rounds;
             }
         }
-        return Ok(outcome);
+        return Ok((outcome, effects));
     }
 }
 
@@ -136,16 +137,22 @@ async fn run(
     program: Arc<Program>,
     delivery: &LocalDelivery<'_>,
     duplicates: HashSet<TrackingKey>,
-) -> Result<Outcome, Failure> {
+) -> Result<(Outcome, Effects), Failure> {
     let (message, now_millis) = (delivery.message.clone(), delivery.received.0);
     let sender = delivery.reverse_path.map(ToString::to_string).unwrap_or_default();
     let recipient = delivery.recipient.to_string();
+    let spam_percent = match delivery.decision.verdict {
+        Verdict::Deliver => {
+            delivery.decision.score.map(|score| (score.points() * 10.0).clamp(0.0, 90.0) as u8)
+        }
+        _ => Some(100),
+    };
     compute(move || {
         let Program { scripts, included, folders } = &*program;
         let scripts: Vec<_> = scripts.iter().map(|(name, script)| (name.as_str(), script)).collect();
         let (sender, recipient, duplicates) = (sender.as_str(), recipient.as_str(), &duplicates);
         let input = Input { message: &message, sender, recipient, now_millis, folders, included, duplicates };
-        quorumail_sieve::run(&scripts, input).map_err(|error| error.to_string())
+        quorumail_sieve::run_with_effects(&scripts, input, spam_percent).map_err(|error| error.to_string())
     })
     .await
 }

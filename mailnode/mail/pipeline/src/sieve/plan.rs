@@ -10,7 +10,9 @@ use quorumail_access::{
 use quorumail_authentication::suspect;
 use quorumail_message::{Address, headers};
 use quorumail_screening::{Verdict, policy::Cause};
-use quorumail_sieve::{DuplicateCheck, FileInto, Outcome, ascii_reason, vacation::Vacation};
+use quorumail_sieve::{
+    DuplicateCheck, Effects, FileInto, HeaderEdits, Notification, Outcome, ascii_reason, vacation::Vacation,
+};
 use quorumail_store::{Directory, Forwarding, MailboxRecord};
 
 use super::{
@@ -36,6 +38,10 @@ pub(crate) struct Plan {
     pub(crate) reject: Option<String>,
     pub(crate) reply: Option<Reply>,
     pub(crate) duplicate_checks: Vec<DuplicateCheck>,
+    /// The changes of the header, by the folder of the copy.
+    pub(crate) copy_edits: Vec<(Option<String>, HeaderEdits)>,
+    pub(crate) redirect_edits: HeaderEdits,
+    pub(crate) notifications: Vec<Notification>,
     pub(crate) report: Report,
 }
 
@@ -61,12 +67,12 @@ impl Plan {
         let (outcome, setting) =
             tokio::join!(evaluate(groups, data, delivery, timeout), auto_reply::get(data, delivery.mailbox));
         let setting = setting.map_err(unavailable)?;
-        let outcome = match outcome {
+        let (outcome, effects) = match outcome {
             Ok(outcome) => outcome,
             Err(Failure::Temporary(failure)) => return Err(failure),
             Err(Failure::Script(error)) => {
                 report.script_failed(error);
-                Outcome::keep()
+                (Outcome::keep(), Effects::default())
             }
         };
         let Outcome { copies, redirects, has_denied_redirect, reject, vacation, duplicate_checks } = outcome;
@@ -74,6 +80,9 @@ impl Plan {
         let is_wanted = !copies.is_empty() || !redirects.is_empty() || has_denied_redirect;
         let is_limited = !redirects.is_empty();
         let mut plan = Self {
+            copy_edits: copies.iter().map(|copy| copy.folder.clone()).zip(effects.copy_edits).collect(),
+            redirect_edits: effects.redirect_edits,
+            notifications: effects.notifications,
             copies,
             redirects,
             is_limited,
@@ -92,6 +101,10 @@ impl Plan {
             plan.forward(forwarding, delivery);
         }
         plan.restrict(delivery, in_dialogue);
+        if effects.has_denied_notification {
+            plan.report.skipped("notify", "the administrator forbids forwarding by this user");
+        }
+        plan.restrict_notifications(&directory, delivery);
         plan.reply = match vacation {
             Some(_) if !may_send(delivery.mailbox) => {
                 plan.report.skipped("vacation", MAY_NOT_SEND);
@@ -110,6 +123,7 @@ impl Plan {
         self.copies.len() <= 1
             && self.redirects.is_empty()
             && self.reply.is_none()
+            && self.notifications.is_empty()
             && self.reject.as_deref().is_none_or(str::is_ascii)
             && self.restricted.is_none()
     }
@@ -133,6 +147,21 @@ impl Plan {
         self.redirects.extend(forwarding.to);
         if !forwarding.keep_copy {
             self.copies.retain(|copy| copy.folder.is_some());
+        }
+    }
+
+    fn restrict_notifications(&mut self, directory: &Directory, delivery: &LocalDelivery<'_>) {
+        let automatic =
+            || (!Notification::is_due_for(&delivery.message)).then_some("the message is automatic");
+        if !self.notifications.is_empty()
+            && let Some(reason) =
+                forbids_notice(delivery).or_else(|| forbids_redirect(delivery)).or_else(automatic)
+        {
+            self.report.skipped("notify", reason);
+            self.notifications.clear();
+        }
+        for notification in &mut self.notifications {
+            notification.from.take_if(|(_, from)| !may_send_as(directory, delivery.mailbox, from));
         }
     }
 

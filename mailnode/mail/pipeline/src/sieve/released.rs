@@ -57,7 +57,7 @@ impl Redirects for SieveRedirects {
         };
         let data = MailboxData::new(Arc::clone(&self.groups), mailbox);
         let outcome = match evaluate(&self.groups, &data, &delivery, QUERY_TIMEOUT).await {
-            Ok(outcome) => outcome,
+            Ok((outcome, _)) => outcome,
             Err(Failure::Script(_)) => Outcome::keep(),
             Err(Failure::Temporary(failure)) => return Err(failure),
         };

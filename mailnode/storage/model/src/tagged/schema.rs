@@ -210,6 +210,7 @@ oneofs! {
         2 => Copy { 1 => folder, 2 => uids, 3 => to, 4 => is_move, 5 => add, 6 => remove, 7 => rights },
         3 => Flag { 1 => folder, 2 => uids, 3 => add, 4 => remove },
         4 => Remove { 1 => folder, 2 => uids },
+        5 => Supersede { 1 => folder, 2 => uids },
     }
     DeclaredSetting {
         1 => SendAs(mailbox),
@@ -224,6 +225,7 @@ oneofs! {
         190 => Guarded { 1 => conditions, 2 => operation },
         191 => EditMessages { 1 => mailbox, 2 => edits, 3 => quota },
         192 => RemoveMessages { 1 => mailbox, 2 => folder, 3 => uid_validity, 4 => uids },
+        193 => SetSpecialUse { 1 => mailbox, 2 => folder, 3 => special_use },
         195 => SetStaff { 1 => desk, 2 => staff },
         196 => RestoreReferences { 1 => mailbox, 2 => previous },
         197 => LapseReference { 1 => setting, 2 => address, 3 => vacated },

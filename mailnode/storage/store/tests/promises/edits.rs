@@ -141,3 +141,15 @@ fn nothing_is_deleted_in_a_folder_that_was_filled_or_replaced_since_it_was_read(
     assert_eq!(guarded(&mut node, &[], removal(current)), Ok(Applied::Expunged(vec![Uid(1)])));
     assert_eq!(guarded(&mut node, &empty, delete), Ok(Applied::Done));
 }
+
+#[test]
+fn a_superseded_message_is_kept_only_under_a_legal_hold() {
+    for is_held in [false, true] {
+        let mut node = started();
+        guarded(&mut node, &[], Operation::SetLegalHold { mailbox: MAILBOX, is_held }).unwrap();
+        let supersede = edit(vec![MessageEdit::Supersede { folder: ARCHIVE, uids: vec![Uid(1)] }]);
+        guarded(&mut node, &[], supersede.clone()).unwrap();
+        assert_eq!(node.store.kept_deleted(GROUP).unwrap().messages, u64::from(is_held));
+        assert_eq!(guarded(&mut node, &[], supersede), conflict(CONCURRENT_CHANGE));
+    }
+}

@@ -7,10 +7,13 @@ mod rule;
 mod script;
 
 use askama::Template;
-use axum::{extract::Path, http::StatusCode};
+use axum::{
+    extract::{Path, Query},
+    http::StatusCode,
+};
 use quorumail_access::scripts::{ScriptError, Scripts};
 
-use self::rule::{Condition, MAX_RULES, Rule};
+use self::rule::{Condition, MAX_RULES, Part, Rule};
 use super::{
     forms::{Fields, own_folders},
     forwarding,
@@ -200,8 +203,12 @@ async fn without_forbidden(visit: &Visit, mut rules: Vec<Rule>) -> Result<Vec<Ru
     Ok(rules)
 }
 
-pub(super) async fn new(visit: Visit) -> PageResult {
-    let rule = Rule { id: rand::random(), stop: true, ..Rule::default() };
+/// Webmail's "Filter messages like this" gives a list or a sender to start with.
+pub(super) async fn new(visit: Visit, Query(like): Query<Fields>) -> PageResult {
+    let (part, field) = if like.has("list") { (Part::List, "list") } else { (Part::From, "from") };
+    let name = format::one_line(like.get(field), rule::MAX_TEXT_CHARS);
+    let conditions = vec![Condition { part, value: name.clone(), ..Condition::default() }];
+    let rule = Rule { id: rand::random(), name, conditions, stop: true, ..Rule::default() };
     Ok(render(&form::Page::new(&visit, rule, None).await?))
 }
 

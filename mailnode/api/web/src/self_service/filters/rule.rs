@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::self_service::forms::folder_label;
+use crate::{locale::translate, self_service::forms::folder_label};
 
 /// Rules of one mailbox.
 pub(super) const MAX_RULES: usize = 100;
@@ -161,18 +161,19 @@ impl Rule {
             (!self.forward_to.is_empty(), format!("forward a copy to {}", self.forward_to)),
             (self.stop, "skip later rules".to_owned()),
         ];
-        actions.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+        actions.into_iter().filter_map(|(applies, text)| applies.then(|| translate(&text))).collect()
     }
 
     /// The rule as a sentence.
     pub(super) fn describe(&self) -> String {
         let condition = |Condition { part, test, value }: &Condition| {
-            format!("{} {} \"{value}\"", part.label(), test.label())
+            format!("{} {} \"{value}\"", translate(part.label()), translate(test.label()))
         };
         let conditions: Vec<String> = self.conditions.iter().map(condition).collect();
         format!(
-            "If {}: {}.",
-            conditions.join(if self.any { " or " } else { " and " }),
+            "{} {}: {}.",
+            translate("If"),
+            conditions.join(&format!(" {} ", translate(if self.any { "or" } else { "and" }))),
             self.actions().join(", ")
         )
     }

@@ -25,7 +25,7 @@ use quorumail_store::{
 };
 use tokio::time::Instant;
 
-pub use self::text::{Text, search_terms};
+pub use self::text::{FILE_NAME_FIELD, Text, search_terms};
 use super::{FolderKey, Mailbox, MailboxError, READ_TIMEOUT, place, unexpected};
 
 /// How long a call waits for the index to be built, or for a text search. The work that was done is kept.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorumail_message::mime;
 use quorumail_store::{Octets, Uid};
-use quorumail_text::{Searchable, TextHits, TextKey};
+use quorumail_text::{Scope, Searchable, TextHits, TextKey};
 use roaring::RoaringBitmap;
+use serde_json::Value;
 
 use crate::{
     groups::WHOLE_READ_COPIES,
@@ -15,6 +16,10 @@ use crate::{
 
 /// The digest with the first 60 KiB of a message's header. It stays on the node when the body becomes cold.
 const HEADER_DIGEST: u8 = 4;
+/// The digest with JMAP's tree of parts, in JSON.
+const STRUCTURE_DIGEST: u8 = 20;
+/// As the name of a [`Scope::Field`], it stands for the names of attached files. No real field has a colon.
+pub const FILE_NAME_FIELD: &str = ":filename";
 /// Most headers that are asked for at a time.
 const HEADERS_AT_ONCE: usize = 256;
 
@@ -55,6 +60,60 @@ fn split_phrase(text: &str, quote: char) -> Option<(String, &str)> {
 impl Mailbox {
     /// For each text, the messages among `uids` that have it. A corrupt message has none.
     pub(super) async fn find_texts(
+        &self,
+        folder: FolderKey,
+        texts: &[Text],
+        uids: RoaringBitmap,
+    ) -> Result<Vec<RoaringBitmap>, MailboxError> {
+        // The index holds file names only among all header text, so it gives candidates, which are then checked.
+        let (mut all, mut names) = (texts.to_vec(), Vec::new());
+        for (owner, text) in all.iter_mut().enumerate() {
+            let is_name =
+                |key: &mut TextKey| matches!(key.scope(), Scope::Field(name) if name == FILE_NAME_FIELD);
+            names.extend(text.extract_if(.., is_name).map(|key| (owner, key)));
+        }
+        all.extend(names.iter().map(|(_, key)| vec![TextKey::new(Scope::Text, key.needle())]));
+        let mut found = self.find_keys(folder, &all, uids).await?;
+        for ((owner, key), candidates) in names.iter().zip(found.split_off(texts.len())) {
+            let named = self.with_file_name(folder, key.needle(), candidates - &found[*owner]).await?;
+            found[*owner] |= named;
+        }
+        Ok(found)
+    }
+
+    async fn with_file_name(
+        &self,
+        folder: FolderKey,
+        needle: &str,
+        uids: RoaringBitmap,
+    ) -> Result<RoaringBitmap, MailboxError> {
+        let marks = [["filename", "; name", ";name"].map(|mark| TextKey::new(Scope::Text, mark)).to_vec()];
+        let uids: Vec<Uid> =
+            self.find_keys(folder, &marks, uids).await?.into_iter().flatten().map(Uid).collect();
+        let (mut found, mut rest, mut at_once) = (RoaringBitmap::new(), uids.as_slice(), HEADERS_AT_ONCE);
+        while !rest.is_empty() {
+            let page = &rest[..rest.len().min(at_once)];
+            let messages = match self.messages(folder, page, Octets::Nothing, vec![STRUCTURE_DIGEST]).await {
+                Err(MailboxError::Unreadable) if page.len() > 1 => {
+                    at_once = page.len() / 2;
+                    continue;
+                }
+                Err(MailboxError::Unreadable) => Vec::new(),
+                read => read?,
+            };
+            (rest, at_once) = (&rest[messages.len().max(1)..], HEADERS_AT_ONCE);
+            for message in messages.into_iter().flatten() {
+                let structure: Option<Value> =
+                    message.digests.first().and_then(|json| serde_json::from_slice(json).ok());
+                if structure.is_some_and(|structure| has_file_name(&structure["root"], needle)) {
+                    found.insert(message.meta.uid.0);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    async fn find_keys(
         &self,
         folder: FolderKey,
         texts: &[Text],
@@ -153,6 +212,11 @@ impl Mailbox {
         }
         Ok(read)
     }
+}
+
+fn has_file_name(part: &Value, needle: &str) -> bool {
+    part["name"].as_str().is_some_and(|name| quorumail_text::fold(name).contains(needle))
+        || part["parts"].as_array().into_iter().flatten().any(|child| has_file_name(child, needle))
 }
 
 /// The positions of the keys that a message matches.

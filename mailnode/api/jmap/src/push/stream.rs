@@ -1,6 +1,6 @@
-//! Push by EventSource (RFC 8620 7.3). Push subscriptions (7.2) are refused: a mailnode calls no URL that a user names.
+//! Push by EventSource (RFC 8620 7.3).
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -14,23 +14,18 @@ use quorumail_access::{
 };
 use quorumail_session::User;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::{Reader, States};
 use crate::{
     Jmap,
-    account::{Account, account_id},
-    args::{Args, MethodResult, SetArgs, state_of},
-    call::Call,
-    error::{MethodError, Problem, SetError},
+    args::state_of,
+    error::Problem,
     http::Authenticated,
     limits::{MAX_PUSH_STREAMS, Slot},
-    mailbox::{Preferences, Tree},
-    quota::Quotas,
 };
 
-/// Shared accounts whose changes are pushed, oldest first.
-const MAX_WATCHED_ACCOUNTS: usize = 50;
 /// Between two readings of the states, so that a burst of changes becomes one event.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
 /// Before the states of a shared account that could not be read are read again.
@@ -43,9 +38,6 @@ const MAX_PING_SECONDS: u64 = 300;
 const LIFETIME: Duration = Duration::from_secs(60 * 60);
 /// Sets the client's delay before it reconnects, in milliseconds.
 const PREAMBLE: &str = "retry: 2000\n\n";
-
-/// By account id and type name.
-type States = BTreeMap<String, BTreeMap<&'static str, String>>;
 
 #[derive(Deserialize)]
 pub(crate) struct Options {
@@ -189,7 +181,7 @@ impl Stream {
     /// Reads the states, and returns those that have changed.
     async fn read(&mut self) -> Result<Option<States>, MailboxError> {
         self.read_at = Instant::now();
-        let reader = Reader { jmap: &self.jmap, user: &self.user, mailbox: &self.mailbox };
+        let reader = Reader { jmap: &self.jmap, user: &self.user.account, mailbox: &self.mailbox };
         let (mut states, is_incomplete) = read_scope::run(reader.states(&self.states)).await?;
         if let Some(types) = &self.types {
             for of_account in states.values_mut() {
@@ -211,83 +203,10 @@ fn difference(old: &States, new: &States) -> States {
     changed
 }
 
-struct Reader<'a> {
-    jmap: &'a Arc<Jmap>,
-    user: &'a User,
-    mailbox: &'a Arc<Mailbox>,
-}
-
-impl Reader<'_> {
-    /// The states of all accounts, and whether a shared one could not be read. That one keeps its `known` states.
-    async fn states(&self, known: &States) -> Result<(States, bool), MailboxError> {
-        let preferences = Preferences::read(self.mailbox).await?;
-        let own_id = account_id(&self.user.account);
-        let mut own = self.of_account(&own_id, &preferences).await.map_err(|_| MailboxError::Unavailable)?;
-        own.insert("Quota", Quotas::read(self.mailbox).await?.state());
-        let (mut states, mut is_incomplete) = (States::from([(own_id, own)]), false);
-        let owners = self.mailbox.sharing_owners()?;
-        let ids: Vec<String> =
-            owners.iter().take(MAX_WATCHED_ACCOUNTS).map(|owner| account_id(owner)).collect();
-        let mut reads = Vec::new();
-        for id in &ids {
-            reads.push(self.of_account(id, &preferences));
-        }
-        for (id, read) in ids.iter().zip(futures::future::join_all(reads).await) {
-            is_incomplete |= read.is_err();
-            if let Some(of_account) = read.ok().or_else(|| known.get(id).cloned()) {
-                states.insert(id.clone(), of_account);
-            }
-        }
-        Ok((states, is_incomplete))
-    }
-
-    async fn of_account(
-        &self,
-        id: &str,
-        preferences: &Preferences,
-    ) -> Result<BTreeMap<&'static str, String>, MethodError> {
-        let account = Account::read(self.jmap, self.user, self.mailbox, id).await?;
-        let emails = self.mailbox.emails(account.owner.id).await?.state().await?;
-        // RFC 8621 1.5: changes when a message is added, and not when one is read or deleted.
-        let added: u64 = account.folders.iter().map(|folder| u64::from(folder.folder.uid_next.0)).sum();
-        Ok(BTreeMap::from([
-            ("Mailbox", Tree::new(&account, preferences).snapshot().encode()),
-            ("Email", emails.clone()),
-            ("Thread", emails),
-            ("EmailDelivery", added.to_string()),
-        ]))
-    }
-}
-
-/// RFC 8620 7.2.1. There are none.
-pub(crate) async fn get_subscriptions(_: &mut Call<'_>, args: Args) -> MethodResult {
-    #[derive(Deserialize)]
-    struct Get {
-        ids: Option<Vec<String>>,
-    }
-    Ok(json!({"list": [], "notFound": args.parse::<Get>()?.ids.unwrap_or_default()}))
-}
-
-/// RFC 8620 7.2.2. It has neither an account nor a state.
-pub(crate) async fn set_subscriptions(_: &mut Call<'_>, mut args: Args) -> MethodResult {
-    args.0.insert("accountId".to_owned(), Value::from(""));
-    let args: SetArgs = args.parse()?;
-    let mut response = args.begin("")?;
-    for creation_id in args.create.keys() {
-        let refusal = SetError::forbidden("push subscriptions are not supported; use eventSourceUrl");
-        response.create(creation_id, Err(refusal));
-    }
-    args.update.keys().for_each(|id| response.update(id, Err(SetError::not_found())));
-    args.destroy.iter().for_each(|id| response.destroy(id, Err(SetError::not_found())));
-    let mut response = response.finish(None);
-    if let Some(members) = response.as_object_mut() {
-        members.retain(|name, _| !["accountId", "oldState", "newState"].contains(&name.as_str()));
-    }
-    Ok(response)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

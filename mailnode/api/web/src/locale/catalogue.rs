@@ -1,0 +1,148 @@
+//! The translations in `translations/`, by English sentence. They are model-translated.
+//!
+//! In both texts of an entry, `{}` stands for a value, `{#}` for a number, `{+}` for a text that is translated in turn, and
+//! brackets enclose a link or an emphasis. Each kind must keep its number and order.
+
+use std::{collections::HashMap, sync::LazyLock};
+
+use super::html::{CLOSE, OPEN, normalise};
+
+const SOURCES: [(&str, &str); 3] = [
+    ("de", include_str!("../../translations/de.json")),
+    ("es", include_str!("../../translations/es.json")),
+    ("fr", include_str!("../../translations/fr.json")),
+];
+const MAX_NESTING: usize = 24;
+
+pub(super) struct Catalogue {
+    plain: HashMap<String, String>,
+    /// Those with placeholders, the longest first.
+    patterns: Vec<(String, String)>,
+}
+
+impl Catalogue {
+    /// `None` for English.
+    pub(super) fn of(language: &str) -> Option<&'static Self> {
+        static ALL: LazyLock<[Catalogue; 3]> =
+            LazyLock::new(|| SOURCES.map(|(_, json)| Catalogue::parse(json)));
+        SOURCES.iter().position(|(name, _)| *name == language).map(|at| &ALL[at])
+    }
+
+    fn parse(json: &str) -> Self {
+        let entries: HashMap<String, String> =
+            serde_json::from_str(json).expect("a translation file is a JSON object");
+        let marked =
+            |text: String| normalise(&text.replace('"', "&#34;")).replace('[', OPEN).replace(']', CLOSE);
+        let (mut patterns, plain): (Vec<_>, Vec<_>) = entries
+            .into_iter()
+            .map(|(from, to)| (marked(from), marked(to)))
+            .partition(|(from, _)| from.contains('{'));
+        patterns.sort_by(|(a, _), (b, _)| (b.len(), b).cmp(&(a.len(), a)));
+        Self { plain: plain.into_iter().collect(), patterns }
+    }
+
+    pub(super) fn translate(&self, sentence: &str) -> Option<String> {
+        self.find(sentence, 0)
+    }
+
+    fn find(&self, text: &str, depth: usize) -> Option<String> {
+        if let Some(translated) = self.plain.get(text) {
+            return Some(translated.clone());
+        }
+        let (values, translated) =
+            self.patterns.iter().find_map(|(from, to)| Some((values_of(from, text)?, to)))?;
+        let mut literals = translated.split(['{', '}']).step_by(2);
+        let mut out = literals.next()?.to_owned();
+        for ((kind, value), literal) in values.into_iter().zip(literals) {
+            let nested = (kind == "+" && depth < MAX_NESTING).then(|| self.find(value, depth + 1)).flatten();
+            out.extend([nested.as_deref().unwrap_or(value), literal]);
+        }
+        Some(out)
+    }
+}
+
+/// The kind and the value of each placeholder, if the text matches.
+fn values_of<'a>(pattern: &'a str, text: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
+    let mut pieces = pattern.split(['{', '}']).peekable();
+    let (mut rest, mut values) = (text.strip_prefix(pieces.next()?)?, Vec::new());
+    while let (Some(kind), Some(literal)) = (pieces.next(), pieces.next()) {
+        let (value, after) = if pieces.peek().is_some() {
+            rest.split_once(literal)?
+        } else {
+            (rest.strip_suffix(literal)?, "")
+        };
+        if kind == "#" && value.parse::<u64>().is_err() {
+            return None;
+        }
+        values.push((kind, value));
+        rest = after;
+    }
+    Some(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, fs};
+
+    use super::{super::html, *};
+
+    #[test]
+    fn all_languages_have_the_same_sentences_and_keep_their_marks() {
+        let all = SOURCES.map(|(_, json)| serde_json::from_str::<BTreeMap<String, String>>(json).unwrap());
+        for entries in &all {
+            assert!(entries.keys().eq(all[0].keys()));
+            for (from, to) in entries {
+                for marks in [['{', '}'], ['[', ']'], ['<', '>']] {
+                    assert!(from.matches(marks).eq(to.matches(marks)), "{to}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn every_sentence_of_the_templates_has_a_translation() {
+        let (german, mut missing) = (Catalogue::of("de").unwrap(), Vec::new());
+        let without = |text: &str, start: &str, end: &str, by: &str| {
+            Vec::from_iter(
+                text.split(start).map(|piece| piece.split_once(end).map_or(piece, |(_, rest)| rest)),
+            )
+            .join(by)
+        };
+        for directory in ["devices", "help", "password", "portal", "security", "self_service", "sign_in", "."]
+        {
+            for file in
+                fs::read_dir(format!("templates/{directory}")).unwrap().map(|entry| entry.unwrap().path())
+            {
+                if file.extension().is_none_or(|extension| extension != "html") {
+                    continue;
+                }
+                let page = without(
+                    &fs::read_to_string(file).unwrap().replace("{% endblock %}", "<p>"),
+                    "{{",
+                    "}}",
+                    "7",
+                );
+                html::translate(
+                    &without(&without(&page, "{#", "#}", ""), "{%", "%}", " "),
+                    &mut |sentence| {
+                        if german.translate(sentence).is_none() {
+                            missing.push(sentence.to_owned());
+                        }
+                        None
+                    },
+                );
+            }
+        }
+        assert!(missing.is_empty(), "{missing:#?}");
+    }
+
+    #[test]
+    fn users_text_and_form_values_stay_as_they_are() {
+        let kept = "<bdi>Save</bdi><textarea>Save</textarea><p translate=\"no\">Save\n\n&#60;b&#62;</p><input value=\"Save\">";
+        let page = html::translate(
+            &format!("{kept}<p>Deleted 2 messages.</p><a href=\"/\">Save</a>"),
+            &mut |sentence| Catalogue::of("de")?.translate(sentence),
+        );
+        assert_eq!(page, format!("{kept}<p>2 Nachrichten gelöscht.</p><a href=\"/\">Speichern</a>"));
+    }
+}
