@@ -16,7 +16,7 @@ from console import PASSWORD
 
 # A PNG of one pixel.
 PIXEL = base64.b64decode(
-    "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mPQqr/yHwAEnAJ9dXzPOwAAAABJRU5ErkJggg=="
+    "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mPQqr/yHwAE0QJ94jqzegAAAABJRU5ErkJggg=="
 )
 
 # Fires an event that carries text or files at an element, as pasting or dropping does.

@@ -258,6 +258,7 @@ def test_templates_plain_text_and_a_logo(dev, page, alice):
     message = received(dev, BOB, "Thanks")
     assert (message.get_content_type(), text_of(message).strip()) == ("text/plain", "We have it.")
     page.open_settings()
+    page.until(lambda: page.all(".signature-box .editor"), "the signature")
     composer.transfer("paste", page.all(".signature-box .editor")[0], files=[("logo.png", "image/png", PIXEL)])
     page.until(lambda: page.all(".signature-box img"), "the logo")
     page.press("Save signature")

@@ -87,6 +87,7 @@ export function inlineStyles(body, css) {
     if (!(rule instanceof CSSStyleRule)) return [];
     // It depends on the rules that are left out, and would pass on text that the user cannot see.
     rule.style.removeProperty("display");
+    if (rule.style.length === 0) return [];
     return rule.selectorText.split(/,(?![^([]*[)\]])/).map((selector) => ({ selector, text: rule.style.cssText }));
   };
   const specificity = (/** @type {{selector: string}} */ { selector }) =>
