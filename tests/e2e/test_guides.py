@@ -27,7 +27,7 @@ def console(tmp_path_factory):
 def test_the_guides_need_no_login_name_this_installation_and_have_no_dead_link(console):
     visitor = Session(console.pages)
     guides = set(re.findall(r'href="(/help/[^"]+)"', visitor.get("/help/").text))
-    assert len(guides) == 10
+    assert len(guides) == 11
     pages = {path: visitor.get(path, follow=False) for path in guides}
     assert {page.status for page in pages.values()} == {200}
     assert len({page.visible for page in pages.values()}) == len(guides)
