@@ -243,6 +243,19 @@ def test_a_scheduled_answer_as_a_team_is_in_its_sent_folder_until_it_is_cancelle
     eventually(lambda: stored(dev, TEAM, "Sent", "Re: Question"))
 
 
+def test_deleting_a_scheduled_message_cancels_it(dev, page):
+    new_message(page).write(BOB, "Regretted", "Tomorrow")
+    page.choose("More options", "Send later")
+    page.press("Send later")
+    page.wait_for_text("1 scheduled message")
+    page.open_folder("Sent")
+    page.press("Select Regretted")
+    page.press("Delete")
+    page.wait_for_text("was not sent")
+    page.until(lambda: "scheduled message" not in page.page_text)
+    assert stored(dev, ALICE, "Drafts", "Regretted") and not stored(dev, ALICE, "Sent", "Regretted")
+
+
 def test_templates_plain_text_and_a_logo(dev, page, alice):
     composer = new_message(page)
     composer.write(BOB, "Thanks", "We have it.")

@@ -25,7 +25,13 @@ export async function showScheduled(submissions) {
           h("strong", { dir: "auto" }, list.find(({ id }) => id === each.emailId)?.subject || t("list.noSubject")),
           h("p", { class: "muted" }, fullDate(each.sendAt))),
         h("button", { type: "button", class: "button", onClick: () => close(each) }, t("scheduled.cancel"))))));
-  if (!chosen) return;
-  if (await cancel(chosen, context)) toast(`${t("compose.unsent")} ${t("compose.savedToDrafts")}`);
+  if (chosen) await unschedule([chosen]);
+}
+
+/** @param {Submission[]} submissions */
+export async function unschedule(submissions) {
+  const context = await loadContext();
+  const outcomes = await Promise.all(submissions.map((each) => cancel(each, context)));
+  if (outcomes.every(Boolean)) toast(`${t("compose.unsent")} ${t("compose.savedToDrafts")}`);
   else toast(t("compose.tooLate"), { error: true });
 }

@@ -13,6 +13,7 @@ import { t } from "../texts/index.js";
 import { confirmAction } from "../ui/dialog.js";
 import { showError } from "../ui/toast.js";
 import { pickFolder } from "../views/folder-dialogs.js";
+import { loadStatus, scheduledMail } from "../views/notices.js";
 import { getEmails, getThread } from "./cache.js";
 import { perform } from "./changes.js";
 import { folderWithRole, foldersOf, foldersOfEmail } from "./folders.js";
@@ -105,9 +106,15 @@ export function setKeyword(keyword, wanted) {
  * @param {Target} target
  * @param {Folder} destination
  */
-export function moveTo(target, destination) {
+export async function moveTo(target, destination) {
+  // Deleting a scheduled message cancels it, which returns it to Drafts.
+  const scheduled = destination.role === "trash" ? scheduledMail() : [];
+  /** @type {Set<string>} */
+  const withdrawn = new Set();
   /** @param {EmailState} email */
-  const change = ({ mailboxIds }) => {
+  const change = ({ id, mailboxIds }) => {
+    if (scheduled.some(({ emailId }) => emailId === id)) withdrawn.add(id);
+    if (withdrawn.has(id)) return null;
     const homes = target.folder ? [target.folder.id] : Object.keys(mailboxIds);
     const sources = homes.filter((id) => id !== destination.id);
     /** @type {Record<string, true | null>} */
@@ -116,7 +123,11 @@ export function moveTo(target, destination) {
     return sources.length > 0 ? patch : null;
   };
   leave(target);
-  return perform(target, { change, report: (count) => t("change.moved", { count, folder: destination.label }) });
+  await perform(target, { change, report: (count) => t("change.moved", { count, folder: destination.label }) });
+  if (withdrawn.size === 0) return;
+  await import("../compose/scheduled.js")
+    .then(({ unschedule }) => unschedule(scheduled.filter(({ emailId }) => withdrawn.has(emailId))))
+    .then(loadStatus, showError);
 }
 
 /**

@@ -226,6 +226,7 @@ export default {
   "list.selected": "{count} ausgewählt",
   "list.showUnread": "Nur ungelesene zeigen",
   "list.to": "An",
+  "list.toMe": "mich",
   "list.unread": "Ungelesen:",
   "message.attached": "Angehängte Nachricht",
   "message.attachments": "Anhänge",

@@ -223,6 +223,7 @@ export default {
   "list.selected": "Selección: {count}",
   "list.showUnread": "Solo sin leer",
   "list.to": "Para",
+  "list.toMe": "mí",
   "list.unread": "Sin leer:",
   "message.attached": "Mensaje adjunto",
   "message.attachments": "Adjuntos",

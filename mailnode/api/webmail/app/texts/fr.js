@@ -223,6 +223,7 @@ export default {
   "list.selected": "Sélection : {count}",
   "list.showUnread": "Non lus seulement",
   "list.to": "À",
+  "list.toMe": "moi",
   "list.unread": "Non lu :",
   "message.attached": "Message joint",
   "message.attachments": "Pièces jointes",

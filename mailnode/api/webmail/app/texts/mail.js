@@ -88,6 +88,7 @@ export default {
   "list.noSuchFolder": "This folder was deleted, or is no longer shared with you.",
   "list.me": "me",
   "list.to": "To",
+  "list.toMe": "me",
   "list.draft": "Draft",
   "list.unread": "Unread:",
   "list.flagged": "Flagged",

@@ -69,7 +69,8 @@ export function Message({ accountId, email, isExpanded, onToggle }) {
   };
   const recipients = () => {
     const all = [...(email.to ?? []), ...(email.cc ?? []), ...(email.bcc ?? [])];
-    const names = all.length > 0 ? nameList(all.slice(0, MAX_RECIPIENT_NAMES).map(shortName)) : t("list.noRecipient");
+    const first = all.slice(0, MAX_RECIPIENT_NAMES).map((person) => shortName(person, true));
+    const names = all.length > 0 ? nameList(first) : t("list.noRecipient");
     const toggle = { "aria-expanded": showsDetails, onClick: () => setShowsDetails(!showsDetails) };
     return h("button", { type: "button", class: "message-recipients", title: t("message.details"), ...toggle },
       h("span", { class: "truncate" }, `${t("list.to")} `, names),

@@ -30,6 +30,11 @@ export async function loadStatus() {
   });
 }
 
+/** The submissions that wait for the time that the user chose. */
+export function scheduledMail() {
+  return status.value.scheduled.filter(({ sendAt }) => Date.parse(sendAt) > Date.now());
+}
+
 function Status() {
   const { isAway, scheduled } = useStore(status);
   const update = { singleton: { isEnabled: false } };

@@ -26,9 +26,11 @@ const MAX_NAMES = 3;
 /**
  * A name, or "me" for the user.
  * @param {EmailAddress} address
+ * @param {boolean} isRecipient some languages have another form of "me" after "To"
  */
-export function shortName(address) {
-  return address.email.toLowerCase() === currentSession().username.toLowerCase() ? t("list.me") : displayName(address);
+export function shortName(address, isRecipient) {
+  const me = t(isRecipient ? "list.toMe" : "list.me");
+  return address.email.toLowerCase() === currentSession().username.toLowerCase() ? me : displayName(address);
 }
 
 /**
@@ -88,7 +90,7 @@ export function Row({ list, index, style, hasCursor }) {
   const flagged = here.some(({ keywords }) => keywords.$flagged);
   const outgoing = folder?.role === "sent" || folder?.role === "drafts";
   const people = outgoing ? (email.to ?? []) : emails.flatMap(({ from }) => from ?? []);
-  const names = [...new Set(people.map(shortName))];
+  const names = [...new Set(people.map((person) => shortName(person, outgoing)))];
   const shownNames = names.length > MAX_NAMES ? [names[0], ...names.slice(1 - MAX_NAMES)] : names;
   const snippet = list.snippets.get(email.id);
   const subject = email.subject?.trim() || t("list.noSubject");
