@@ -936,7 +936,9 @@ def test_create_change_and_delete_of_a_mailcluster(cluster):
 
     def announced_size():
         with mail.smtplib.SMTP(*mail.split(cluster.address("service/small", 25, namespace)), timeout=5) as client:
-            client.ehlo()
+            # A pod that is being replaced answers 421.
+            reply = client.ehlo()
+            assert reply[0] == 250, reply
             return int(client.esmtp_features["size"])
 
     cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}))
