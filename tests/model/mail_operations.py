@@ -3,6 +3,7 @@
 import contextlib
 import re
 import threading
+import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from random import Random
@@ -15,6 +16,7 @@ from team import Team, at_once
 
 RACING_EMAILS = 8
 RACING_CLIENTS = 4
+SNOOZED, SNOOZED_EMAILS = "Snoozed", 4
 
 
 def deliver(team: Team, random: Random, account: Account | None = None) -> str:
@@ -207,3 +209,24 @@ def race_state(team: Team, random: Random) -> None:
     checks.one_winner("changes with the same ifInState", outcomes)
     if "ok" not in outcomes:
         raise Unknown(f"no change succeeded: {outcomes}")
+
+
+def snooze(team: Team, random: Random) -> None:
+    """Snoozed mail returns to the INBOX once, also if the node that is returning it is killed."""
+    account = random.choice(team.accounts)
+    client = connect(team, account, random)
+    if SNOOZED not in client.folder_ids():
+        # An earlier request with an unknown outcome may create it first.
+        with contextlib.suppress(Denied), team.step("Mailbox/set", f"{SNOOZED} of {account.id}"):
+            client.change("Mailbox/set", create={"new": {"name": SNOOZED}})
+    tokens, ids = zip(*(import_email(team, client, account, (SNOOZED,)) for _ in range(SNOOZED_EMAILS)), strict=True)
+    until = time.strftime("%FT%TZ", time.gmtime(time.time() + 1))
+
+    def call(method: str, **arguments: object) -> protocols.Json:
+        return Jmap(team.login(account, random)).call(method, **arguments)
+
+    with team.step("Snooze/set", f"{tokens} until {until}"):
+        persist("Snooze/set", partial(call, "Snooze/set", emailIds=ids, until=until))
+        protocols.wait_while("the snoozed mail to return", lambda: call("Snooze/get")["until"].keys() & ids)
+    for token in tokens:
+        team.model.expect(token, frozenset({Copy(account.id, "INBOX")}))

@@ -44,6 +44,7 @@ class Operation:
 OPERATIONS = {
     "race-folders": Operation(mail.race_folders),
     "race-state": Operation(mail.race_state, traffic=()),
+    "snooze": Operation(mail.snooze),
     "share": Operation(accounts.share, revokes=True),
     "acl": Operation(accounts.acl),
     "revoke": Operation(accounts.revoke, revokes=True),
