@@ -124,7 +124,7 @@ pub async fn act(
             );
         }
         edit.drop_former_participants().await?;
-edit.once(&once);
+        edit.once(&once);
         apply(&mut edit, action, &submission, stored.as_ref())?;
         edit.commit().await
     })
