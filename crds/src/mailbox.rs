@@ -172,10 +172,16 @@ pub struct MailboxSpec {
     #[serde(default)]
     pub permissions: Permissions,
 
-    /// Keeps every message that a user or `retention` deletes, without a time or size limit. If this Mailbox is deleted,
-    /// its mail is not purged, whatever `deletionPolicy` says. The user is not notified.
+    /// Keeps every message that a user or `retention` deletes, and every event and contact that is changed or deleted,
+    /// without a time or size limit. If this Mailbox is deleted, its mail is not purged, whatever `deletionPolicy` says.
+    /// The user is not notified.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub legal_hold: bool,
+
+    /// Makes this a room or another resource that can be booked. It accepts the invitations of its tenant while its
+    /// calendars are free, and declines the others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub room: bool,
 
     /// Where new mail goes: into this mailbox (`Local`, the default), or to the `legacyRoute` of its domain (`Legacy`).
     /// With `Legacy`, the forwarding, Sieve scripts and automatic reply of this mailbox do not apply.

@@ -132,8 +132,9 @@ pub struct MailDomainSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_rpt: Option<TlsRpt>,
 
-    /// The SRV records by which Outlook (`_autodiscover._tcp`) and JMAP clients (`_jmap._tcp`) find the mailnodes. No
-    /// records if unset; leave it so while Exchange or Microsoft 365 serves some of the domain's users.
+    /// The SRV records by which Outlook (`_autodiscover._tcp`), JMAP clients (`_jmap._tcp`) and calendar and contact
+    /// apps (`_caldavs._tcp`, `_carddavs._tcp`) find the mailnodes. No records if unset; leave it so while Exchange or
+    /// Microsoft 365 serves some of the domain's users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autodiscover: Option<Autodiscover>,
 

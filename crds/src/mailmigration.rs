@@ -62,6 +62,12 @@ pub struct MailMigrationSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microsoft: Option<Microsoft>,
 
+    /// CalDAV and CardDAV URLs to copy calendars and contacts from: a user's principal, home or collection, with
+    /// `{user}` for the user name. The login is that of `administrator` or `google`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 4), inner(length(min = 1, max = 512)))]
+    pub dav_urls: Vec<String>,
+
     /// Label selector among the Mailboxes in the same namespace. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::label_selector")]

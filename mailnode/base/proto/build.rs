@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/accounts.proto",
             "proto/admin.proto",
             "proto/changes.proto",
+            "proto/collections.proto",
             "proto/desk.proto",
             "proto/inspect.proto",
             "proto/mailbox_data.proto",

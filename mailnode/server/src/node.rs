@@ -32,6 +32,7 @@ use quorumail_admin::{
     accounts::AccountService,
     backup::Backups,
     changes::{self, ChangeService},
+    collections::CollectionService,
     desk::DeskService,
     growth::GrowthService,
     inspect::InspectService,
@@ -382,6 +383,7 @@ impl Node {
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));
+        let service = service.add_service(CollectionService::server(Arc::clone(&groups)));
         let service = service.add_service(MigrationService::server(Arc::clone(&groups)));
         let service = service.add_service(SharingService::server(Arc::clone(&groups)));
         let service = service.add_service(SignOnService::server(Arc::clone(&groups), Arc::clone(&auth)));
@@ -657,6 +659,9 @@ impl Mail {
             metrics: self.metrics.authentication.clone(),
         };
         let pipeline = Arc::clone(self.desk_pipeline.get_or_init(|| Arc::new(pipeline)));
+        if !self.is_rehearsal {
+            tasks.spawn(quorumail_pipeline::invitations::run(Arc::clone(&pipeline), stop.clone()));
+        }
         let smtp = SmtpAdapter { auth: Arc::clone(&self.auth), pipeline: Arc::clone(&pipeline) };
         let copy_observer =
             Trainer::start(&self.groups, &self.filters, self.metrics.verdicts.clone(), stop.clone());

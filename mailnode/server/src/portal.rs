@@ -1,4 +1,4 @@
-//! The public HTTP and HTTPS listeners, and what users reach there: JMAP, webmail, the account pages and the guides.
+//! The public HTTP and HTTPS listeners, and what users reach there: JMAP, DAV, webmail, the account pages and the guides.
 
 use std::sync::Arc;
 
@@ -112,6 +112,7 @@ impl PortalParts {
         let jmap = Arc::new(jmap);
         let router = Router::new()
             .route("/", get(async || Redirect::temporary("/mail/")))
+            .merge(quorumail_dav::routes(portal.gate.clone(), Arc::clone(pipeline)))
             .merge(quorumail_jmap::routes(Arc::clone(&jmap)))
             .merge(quorumail_webmail::routes())
             .merge(portal::routes(Arc::new(portal)));

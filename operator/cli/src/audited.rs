@@ -17,6 +17,7 @@ const DESK_TIMEOUT: Duration = Duration::from_secs(10);
 #[rustfmt::skip]
 const AUDITED: &[&str] = &[
     "backup.archive.start", "backup.archive.stop", "backup.now",
+    "collection.export", "collection.import",
     "directory.confirm",
     "domain.rename",
     "list.approve", "list.refuse", "list.remove", "list.resume", "list.show",
@@ -164,7 +165,7 @@ mod tests {
         mailbox.reset mailbox.secure mailbox.shares mailbox.unused mailbox.usage partition.list partition.rebalance \
         probe quarantine.list queue.list report standby.promote standby.status \
         backup.pin.list status ticket trace volume \
-        directory.plan mailbox.from-csv migration.plan migration.run migration.status";
+        collection.list directory.plan mailbox.from-csv migration.plan migration.run migration.status";
 
     fn names(command: &Command, prefix: &str, found: &mut Vec<String>) {
         for inner in command.get_subcommands() {

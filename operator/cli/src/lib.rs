@@ -10,6 +10,7 @@ mod audit;
 mod audited;
 mod backup;
 mod check;
+mod collection;
 pub mod connect;
 mod deleted;
 mod demote;
@@ -137,6 +138,9 @@ enum Command {
     /// Inspect and manage mailboxes.
     #[command(subcommand)]
     Mailbox(mailbox::MailboxCommand),
+    /// List, import and export a mailbox's calendars and address books.
+    #[command(subcommand)]
+    Collection(collection::CollectionCommand),
     /// Inspect mailing lists, moderate held posts, reinstate members.
     #[command(subcommand)]
     List(list::ListCommand),
@@ -294,6 +298,7 @@ impl Cli {
             Command::Quarantine(command) => quarantine::run(target, format, &command).await,
             Command::Incident(command) => incident::run(target, format, command).await,
             Command::Mailbox(command) => mailbox::run(target, format, &command).await,
+            Command::Collection(command) => Box::pin(collection::run(target, format, &command)).await,
             Command::List(command) => list::run(target, format, &command).await,
             Command::Domain(command) => domain::run(target, format, &command).await,
             Command::Migration(command) => Box::pin(migrations::run(target, format, &command)).await,

@@ -87,8 +87,8 @@ pub fn records(spec: &MailDomainSpec, hostname: Option<&str>, keys: &[StoredKey]
         // Thunderbird and others ask this host for settings over HTTP.
         add(format!("{SETTINGS_HOST}{domain}"), "CNAME", host.clone());
         let Some(autodiscover) = &spec.autodiscover else { continue };
-        // The latter: RFC 8620 2.2.
-        for service in ["_autodiscover", "_jmap"] {
+        // RFC 8620 2.2, RFC 6764 3.
+        for service in ["_autodiscover", "_jmap", "_caldavs", "_carddavs"] {
             add(format!("{service}._tcp.{domain}"), "SRV", format!("0 1 443 {host}"));
         }
         if autodiscover.host {

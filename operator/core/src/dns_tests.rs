@@ -40,7 +40,9 @@ fn records_for_outlook_and_jmap_are_listed_on_request() {
         all.strip_prefix(&golden(&spec("{domain: example.org}"), &[])).unwrap().to_owned()
     };
     let services = "_autodiscover._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n\
-                    _jmap._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n";
+                    _jmap._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n\
+                    _caldavs._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n\
+                    _carddavs._tcp.example.org. 3600 IN SRV 0 1 443 mail.example.org.\n";
     assert_eq!(added("{}"), services);
     let host = "autodiscover.example.org. 3600 IN CNAME mail.example.org.\n";
     assert_eq!(added("{host: true}"), format!("{services}{host}"));

@@ -7,6 +7,7 @@ pub mod accounts;
 mod archive;
 pub mod backup;
 pub mod changes;
+pub mod collections;
 mod deleted_mail;
 pub mod desk;
 mod directory;

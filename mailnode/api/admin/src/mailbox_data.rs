@@ -13,6 +13,7 @@ use quorumail_access::{
     mailbox::MailboxError,
     scripts,
 };
+use quorumail_calendars::{Account, import};
 use quorumail_proto::admin::{
     RestoreMailboxDataRequest, RestoreMailboxDataResponse, RestoredRecord,
     mailbox_data_server::{self, MailboxDataServer},
@@ -24,7 +25,7 @@ use quorumail_store::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::{MAX_REQUEST, TIMEOUT, failed, mailbox, unreadable};
+use crate::{MAX_REQUEST, TIMEOUT, collections, failed, mailbox, unreadable};
 
 /// How long a call waits for a new cluster to reach the format level.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,7 +101,15 @@ impl MailboxDataService {
         let completion = marker.zip(request.complete_through.filter(|version| Some(*version) > covered));
         let completion =
             completion.filter(|_| missing.is_empty()).map(|(key, version)| put(key, version.to_string()));
+        let items = records.extract_if(.., |record| import::is_restored_here(&record.key));
+        let (items, mut counts): (Vec<_>, _) =
+            (items.map(|record| (record.key, record.value)).collect(), (0, 0));
+        if !items.is_empty() {
+            let account = Account::new(&self.groups, Arc::clone(&mailbox)).map_err(collections::status)?;
+            counts = Box::pin(import::restore(&account, items)).await.map_err(collections::status)?;
+        }
         let (added, kept) = add_absent(&data, records, completion).await?;
+        let (added, kept) = (added + counts.0, kept + counts.1);
         Ok(RestoreMailboxDataResponse { added, kept, missing_folders: missing.into_iter().collect() })
     }
 }

@@ -71,13 +71,16 @@ impl SharingService {
             }
         });
         let acl = directory.acl(owner.id);
+        let mut names =
+            quorumail_calendars::acl_names(&self.groups, &owner).await.map_err(crate::collections::status)?;
+        names.extend(folders.iter().map(|folder| (folder.id, folder.name.clone())));
         let entries = acl.iter().filter(|entry| only.as_ref().is_none_or(|user| user.id == entry.grantee));
         let granted = entries.filter_map(|entry| {
             let user = directory.mailbox(entry.grantee).filter(|user| directory.may_share(&owner, user))?;
             Some(ListedGrant {
                 owner: owner.address.to_string(),
                 grantee: user.address.to_string(),
-                folder: folders.iter().find(|folder| folder.id == entry.folder)?.name.clone(),
+                folder: names.iter().find(|(number, _)| *number == entry.folder)?.1.clone(),
                 rights: entry.rights.to_string(),
                 source: Source::User.into(),
                 ..ListedGrant::default()
@@ -142,8 +145,15 @@ impl Sharing for SharingService {
                 .parse()
                 .map_err(|error: UnknownRight| Status::invalid_argument(error.to_string()))?;
             let is_same = |folder: &FolderInfo| folder.uid_validity.0 == entry.uid_validity;
-            let Some(folder) = folders.iter().find(|folder| is_same(folder) && folder.name == entry.folder)
-            else {
+            let folder = folders.iter().find(|folder| is_same(folder) && folder.name == entry.folder);
+            let collection = entry
+                .folder
+                .strip_prefix('/')
+                .and_then(|number| number.parse().ok())
+                .map(quorumail_store::FolderId);
+            let collection =
+                collection.filter(|number| quorumail_store::mailbox_data::is_collection(*number));
+            let Some(folder) = collection.or(folder.map(|folder| folder.id)) else {
                 // A folder that was renamed has kept its ACL.
                 if !(is_same_cluster && folders.iter().any(is_same)) {
                     missing_folders.insert(entry.folder);
@@ -154,7 +164,7 @@ impl Sharing for SharingService {
             let is_meant =
                 |id: MailboxId| !is_same_cluster || entry.grantee_id == 0 || entry.grantee_id == id.0;
             match user.filter(|user| is_meant(user.id) && directory.may_share(&owner, user)) {
-                Some(user) => entries.push(AclEntry { folder: folder.id, grantee: user.id, rights }),
+                Some(user) => entries.push(AclEntry { folder, grantee: user.id, rights }),
                 // Deleted in this cluster, which ended its rights.
                 None if is_same_cluster => {}
                 None => drop(missing_grantees.insert(entry.grantee)),

@@ -1,4 +1,4 @@
-//! `Contact/suggest`: completes an address from past recipients and colleagues.
+//! `Contact/suggest`: completes an address from past recipients, address books and colleagues.
 //!
 //! Past recipients come from the Sent folder, so mail from any client counts. One record caches them with the UID up to
 //! which the folder has been read.
@@ -73,8 +73,10 @@ pub(crate) async fn suggest(call: &mut Call<'_>, args: Args) -> MethodResult {
     let account = call.account(&account_id).await?;
     let past = history(&account).await?.contacts;
     let limit = limit.unwrap_or(DEFAULT_LIMIT).min(MAX_LIMIT);
+    let contacts = crate::calendar::cards::addresses(call, &text).await;
     let list =
-        blocking(move || rank(past, account.jmap.pipeline.colleagues(&account.user), &text, limit)).await?;
+        blocking(move || rank(past, contacts, account.jmap.pipeline.colleagues(&account.user), &text, limit))
+            .await?;
     Ok(json!({"accountId": account_id, "list": list}))
 }
 
@@ -128,27 +130,28 @@ impl History {
     }
 }
 
-/// Past recipients, the most frequent first, and then colleagues by address.
+/// Past recipients, the most frequent first, then contacts, and then colleagues by address.
 fn rank(
     mut past: Vec<Contact>,
+    contacts: Vec<NamedAddress>,
     colleagues: Vec<(String, Address)>,
     text: &str,
     limit: usize,
 ) -> Vec<NamedAddress> {
     let text = searchable(text);
     let matches = |one: &NamedAddress| {
-        let known = searchable(&format!("{} {}", one.name.as_deref().unwrap_or_default(), one.email));
-        let starts_word = |at: usize| !known[..at].ends_with(char::is_alphanumeric);
-        // Scripts without spaces have no word starts.
-        text.split_whitespace()
-            .all(|word| known.match_indices(word).any(|(at, _)| starts_word(at) || !word.is_ascii()))
+        matches(&format!("{} {}", one.name.as_deref().unwrap_or_default(), one.email), &text)
     };
     let named = |(name, address): (String, Address)| NamedAddress {
         name: (!name.is_empty()).then_some(name),
         email: address.to_string(),
     };
-    let colleagues: Vec<NamedAddress> =
-        colleagues.into_iter().map(named).filter(matches).take(limit).collect();
+    let colleagues: Vec<NamedAddress> = contacts
+        .into_iter()
+        .chain(colleagues.into_iter().map(named))
+        .filter(matches)
+        .take(2 * limit)
+        .collect();
     past.sort_by_key(|contact| Reverse(contact.messages));
     let past = past.into_iter().map(|Contact { name, email, .. }| {
         let colleague = colleagues.iter().find(|colleague| colleague.email.eq_ignore_ascii_case(&email));
@@ -159,8 +162,17 @@ fn rank(
     all.filter(|one| listed.insert(one.email.to_lowercase())).take(limit).collect()
 }
 
+/// Whether each word of a [`searchable`] text starts a word of `known`.
+pub(crate) fn matches(known: &str, text: &str) -> bool {
+    let known = searchable(known);
+    let starts_word = |at: usize| !known[..at].ends_with(char::is_alphanumeric);
+    // Scripts without spaces have no word starts.
+    text.split_whitespace()
+        .all(|word| known.match_indices(word).any(|(at, _)| starts_word(at) || !word.is_ascii()))
+}
+
 /// Without case and accents.
-fn searchable(text: &str) -> String {
+pub(crate) fn searchable(text: &str) -> String {
     fold(text).replace(|c: char| ('\u{300}'..='\u{36f}').contains(&c), "")
 }
 
@@ -177,7 +189,7 @@ mod tests {
             }
             let colleagues =
                 ["backup@x.org", "bob@x.org"].map(|email| (String::new(), email.parse().unwrap()));
-            let list = rank(history.contacts, colleagues.into(), text, 10);
+            let list = rank(history.contacts, Vec::new(), colleagues.into(), text, 10);
             list.into_iter().map(|one| one.email.to_lowercase()).collect::<Vec<_>>()
         };
         assert_eq!(suggested("b"), ["bob@x.org", "billing@y.org", "backup@x.org"]);

@@ -8,10 +8,9 @@ use axum::{
     http::{HeaderMap, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use bytes::Bytes;
-use futures::StreamExt as _;
 use quorumail_memory::{Budget, Incoming};
 use quorumail_session::User;
+pub(crate) use quorumail_session::body::guarded;
 
 use crate::{Jmap, error::Problem};
 
@@ -39,48 +38,15 @@ pub(crate) fn json(status: StatusCode, body: impl Into<Body>) -> Response {
     (status, headers, body.into()).into_response()
 }
 
-/// `content` that keeps `guard`, such as a reservation, until its last byte has been sent.
-pub(crate) fn guarded<C, G>(content: C, guard: G) -> Bytes
-where
-    C: AsRef<[u8]> + Send + 'static,
-    G: Send + 'static,
-{
-    struct Guarded<C, G> {
-        content: C,
-        _guard: G,
-    }
-    impl<C: AsRef<[u8]>, G> AsRef<[u8]> for Guarded<C, G> {
-        fn as_ref(&self) -> &[u8] {
-            self.content.as_ref()
-        }
-    }
-    Bytes::from_owner(Guarded { content, _guard: guard })
-}
-
-/// Receives a request body of at most `maximum` bytes into memory or the spool. `None` beyond that, and without
-/// reading anything if the length is declared.
+/// See [`quorumail_session::body::receive`].
 pub(crate) async fn receive(
     memory: &Arc<Budget>,
     headers: &HeaderMap,
     body: Body,
     maximum: usize,
 ) -> Result<Option<Incoming>, Problem> {
-    let declared =
-        headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    if declared.is_some_and(|length| length > maximum as u64) {
-        return Ok(None);
-    }
-    let (mut incoming, mut pieces) = (Incoming::new(Arc::clone(memory)), body.into_data_stream());
-    while let Some(piece) = pieces.next().await {
-        let piece =
-            piece.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "the request body is incomplete"))?;
-        if incoming.len() + piece.len() > maximum {
-            return Ok(None);
-        }
-        incoming.extend(&piece);
-        incoming.spill().await;
-    }
-    Ok(Some(incoming))
+    let incoming = quorumail_session::body::receive(memory, headers, body, maximum).await;
+    incoming.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "the request body is incomplete"))
 }
 
 /// The media type of a `Content-Type` value, in lower case and without parameters.

@@ -8,6 +8,7 @@ mod api;
 mod args;
 pub mod background;
 mod blobs;
+mod calendar;
 mod call;
 mod conditional;
 mod contacts;

@@ -75,6 +75,18 @@ static METHODS: &[Method] = methods! {
     WEBMAIL "Snooze/set" => crate::snooze::set,
     WEBMAIL "Settings/get" => crate::settings::get,
     WEBMAIL "Settings/set" => crate::settings::set,
+    WEBMAIL "Collection/get" => crate::calendar::collections::get,
+    WEBMAIL "Collection/set" => crate::calendar::collections::set,
+    WEBMAIL "Collection/import" => crate::calendar::collections::import,
+    WEBMAIL "Event/query" => crate::calendar::events::query,
+    WEBMAIL "Event/get" => crate::calendar::events::get,
+    WEBMAIL "Event/set" => crate::calendar::events::set,
+    WEBMAIL "Availability/get" => crate::calendar::events::availability,
+    WEBMAIL "Invitation/get" => crate::calendar::invitations::get,
+    WEBMAIL "Invitation/set" => crate::calendar::invitations::set,
+    WEBMAIL "Card/query" => crate::calendar::cards::query,
+    WEBMAIL "Card/get" => crate::calendar::cards::get,
+    WEBMAIL "Card/set" => crate::calendar::cards::set,
 };
 
 pub(crate) fn find(name: &str) -> Option<&'static Method> {

@@ -57,6 +57,11 @@ impl Gate {
     ///
     /// With the cookie, every method except GET and HEAD needs the header `X-Requested-With: quorumail`.
     pub async fn api(&self, request: &Parts) -> Result<User, Denied> {
+        self.api_of(Service::Jmap, request).await
+    }
+
+    /// As [`Self::api`], for a service that is not JMAP.
+    pub async fn api_of(&self, service: Service, request: &Parts) -> Result<User, Denied> {
         let is_ours = is_from_script(&request.headers);
         let refused =
             Denied::Unauthenticated { offer_basic: !is_ours && !cookie::is_present(&request.headers) };
@@ -72,7 +77,8 @@ impl Gate {
         }
         self.require_level()?;
         let client = client_address(request);
-        let login = self.by_header(field, client).await.map_err(|failure| Denied::of(failure, refused))?;
+        let login = self.by_header(service, field, client).await;
+        let login = login.map_err(|failure| Denied::of(failure, refused))?;
         let (directory, identity) = (self.groups.directory(), Identity::Header { revoked: login.revoked });
         Ok(User { account: login.credential.record, client, directory, identity })
     }
@@ -211,22 +217,27 @@ impl Gate {
         }
     }
 
-    async fn by_header(&self, field: &HeaderValue, client: IpAddr) -> Result<Login, Failure> {
+    async fn by_header(
+        &self,
+        service: Service,
+        field: &HeaderValue,
+        client: IpAddr,
+    ) -> Result<Login, Failure> {
         let (scheme, value) =
             field.to_str().ok().and_then(|text| text.split_once(' ')).ok_or(Failure::Denied)?;
         if scheme.eq_ignore_ascii_case("bearer") {
-            return self.bearer(value.trim(), client).await;
+            return self.bearer(service, value.trim(), client).await;
         }
         let decoded = STANDARD.decode(value.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"));
         let pair = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or(Failure::Denied)?;
         let (user, password) = pair.split_once(':').ok_or(Failure::Denied)?;
-        self.auth.program_login(Service::Jmap, user, password, client).await
+        self.auth.program_login(service, user, password, client).await
     }
 
-    async fn bearer(&self, token: &str, client: IpAddr) -> Result<Login, Failure> {
+    async fn bearer(&self, service: Service, token: &str, client: IpAddr) -> Result<Login, Failure> {
         match self.auth.bearer_login(token, client).await {
             Some(outcome) => outcome,
-            None => self.auth.token_login(Service::Jmap, None, token, client).await,
+            None => self.auth.token_login(service, None, token, client).await,
         }
     }
 }
@@ -237,5 +248,7 @@ fn is_form(request: &Parts) -> bool {
         let value = request.headers.get(name).and_then(|value| value.as_bytes().get(..prefix.len()));
         value.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
     };
-    starts_with(header::AUTHORIZATION, "basic ") && !starts_with(header::CONTENT_TYPE, "application/json")
+    request.method == http::Method::POST
+        && starts_with(header::AUTHORIZATION, "basic ")
+        && !["application/json", "text/calendar"].iter().any(|safe| starts_with(header::CONTENT_TYPE, safe))
 }

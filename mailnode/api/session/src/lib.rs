@@ -6,6 +6,7 @@
 //! only the hash of a cookie's secret. Passwords and codes are checked by `quorumail-access`, and the pages are in
 //! `quorumail-web`.
 
+pub mod body;
 mod cookie;
 mod denied;
 mod gate;

@@ -80,6 +80,7 @@ struct Profile<'a> {
     address: &'a Address,
     profile_uuid: Uuid,
     account_uuid: Uuid,
+    dav_accounts: [(&'static str, Uuid); 2],
 }
 
 /// The same for every download, so that a device replaces its profile instead of adding a second account.
@@ -102,6 +103,7 @@ async fn profile(State(portal): State<Arc<Portal>>, Query(query): Query<ProfileQ
         address: &address,
         profile_uuid: stable_uuid("profile", &address),
         account_uuid: stable_uuid("account", &address),
+        dav_accounts: ["CalDAV", "CardDAV"].map(|protocol| (protocol, stable_uuid(protocol, &address))),
     };
     let headers = [
         (header::CONTENT_TYPE, "application/x-apple-aspen-config"),

@@ -9,7 +9,7 @@ use quorumail_metrics::Registrar;
 
 const DURATION_BOUNDS: [f64; 8] = [0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0, 30.0];
 /// The label `route` by the start of the path. The first match counts.
-const ROUTES: [(&str, &str); 10] = [
+const ROUTES: [(&str, &str); 11] = [
     ("/jmap/api", "jmap_api"),
     ("/jmap/upload/", "jmap_upload"),
     ("/jmap/download/", "jmap_download"),
@@ -20,6 +20,7 @@ const ROUTES: [(&str, &str); 10] = [
     ("/mail", "webmail"),
     ("/account", "account"),
     ("/help", "help"),
+    ("/dav", "dav"),
 ];
 
 /// Both listeners, told apart by the label `listener`. Clones share the metrics.

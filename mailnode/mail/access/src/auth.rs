@@ -465,7 +465,7 @@ impl Authenticator {
             || self.recent.note(mailbox, service.name(), remote, app_password, is_vouched, groups::now());
         log.event.result = "ok";
         // A JMAP client logs in with each request.
-        log.is_repetition = service == Service::Jmap && !is_new;
+        log.is_repetition = matches!(service, Service::Jmap | Service::Dav) && !is_new;
         self.cache.lock().add_client(mailbox, remote, Instant::now());
         self.recorder.note(&self.groups, mailbox, groups::now());
         let mut logins = self.last_logins.lock();

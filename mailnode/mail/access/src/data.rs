@@ -63,16 +63,22 @@ impl MailboxData {
     /// All records whose keys start with `prefix`, in the order of the keys. Writers bound how many there are.
     pub async fn scan(&self, prefix: &str) -> Result<Vec<StoredRecord>, MailboxError> {
         let mut records: Vec<StoredRecord> = Vec::new();
-        let mut more = self.is_available() && prefix.len() <= MAX_RECORD_KEY_BYTES;
+        let mut more = true;
         while more {
-            let after = records.last().map(|record| record.key.clone());
-            let query =
-                RecordQuery::Scan { prefix: prefix.to_owned(), after, limit: u32::MAX, reverse: false };
-            let page = self.read(query).await?;
+            let page = self.page(prefix, records.last().map(|record| record.key.clone())).await?;
             more = page.more;
             records.extend(page.records);
         }
         Ok(records)
+    }
+
+    /// The next records of [`MailboxData::scan`] after the key `after`, up to the limits of a page.
+    pub async fn page(&self, prefix: &str, after: Option<String>) -> Result<RecordPage, MailboxError> {
+        if !self.is_available() || prefix.len() > MAX_RECORD_KEY_BYTES {
+            return Ok(RecordPage::default());
+        }
+        self.read(RecordQuery::Scan { prefix: prefix.to_owned(), after, limit: u32::MAX, reverse: false })
+            .await
     }
 
     /// Applies all writes if all conditions hold, and returns whether they did.

@@ -163,7 +163,8 @@ impl Pipeline {
         self.replace_recipients(&directory, &mut envelope.recipients);
         // A desk's notices to its staff or to all users must not use up the limit that its replies need.
         let is_notice = matches!(handling, Handling::Once(_))
-            && envelope.recipients.iter().all(|to| directory.owner(to).is_some());
+            && envelope.recipients.iter().all(|to| directory.owner(to).is_some())
+            && !quorumail_calendars::incoming::may_schedule(body);
         if !is_notice && let Some(reason) = self.exceeded_sending_limit(envelope).await {
             return self.enqueue(&request, &directory, &results, Some(reason)).await;
         }

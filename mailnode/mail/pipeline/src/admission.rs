@@ -71,7 +71,7 @@ impl Pipeline {
         }
         let is_needed = for_cluster.verdict != Verdict::Deliver
             || for_cluster.score.is_some()
-            || (assessment.author_authenticated && may_allow)
+            || (assessment.author_authenticated && (may_allow || message.may_schedule()))
             || (assessment.external && verdicts.mark_impersonation);
         Ok(if is_needed { assessment.to_header() } else { String::new() })
     }

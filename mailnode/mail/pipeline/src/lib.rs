@@ -21,6 +21,7 @@ mod forgery;
 pub mod forwarding;
 mod gateways;
 mod greylisting;
+pub mod invitations;
 mod legacy;
 mod limits;
 mod list_mail;

@@ -28,6 +28,7 @@ use crate::{metrics::VerdictMetrics, probe, queue::Outbox, sieve};
 const IMPERSONATION_FIELD: &str = "X-Quorumail-Impersonation: the sender is outside your organisation but uses the name of one of its users\r\n";
 /// The IMAP keyword of such a message.
 const IMPERSONATION_KEYWORD: &str = "Impersonation";
+const JUNK_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One message for one mailbox.
 #[derive(Clone)]
@@ -116,11 +117,41 @@ pub(crate) async fn deliver(
         match keep(groups, &delivery, placement, timeout).await {
             // The local replica is behind, or there is none.
             Err(CommandFailure::Refused(refusal)) if refusal == mailbox_data::has_active_script() => {}
-            kept => return Ok(record(groups, metrics, &delivery, vec![kept?])),
+            kept => return complete(groups, metrics, &delivery, vec![kept?]).await,
         }
     }
     // Boxed, so that other deliveries do not carry the state of this future.
     Box::pin(actions::deliver_filtered(groups, metrics, delivery, outbox, timeout)).await
+}
+
+/// Applies the invitation in a stored message, unless that is spam. If this fails, the delivery is repeated.
+async fn complete(
+    groups: &Arc<Groups>,
+    metrics: &VerdictMetrics,
+    delivery: &LocalDelivery<'_>,
+    copies: Vec<StoredCopy>,
+) -> Result<Delivered, CommandFailure> {
+    if delivery.decision.verdict == Verdict::Deliver
+        && quorumail_calendars::incoming::may_schedule(&delivery.message)
+    {
+        Box::pin(schedule(groups, delivery, &copies)).await?;
+    }
+    Ok(record(groups, metrics, delivery, copies))
+}
+
+async fn schedule(
+    groups: &Arc<Groups>,
+    delivery: &LocalDelivery<'_>,
+    copies: &[StoredCopy],
+) -> Result<(), CommandFailure> {
+    // A script may have filed it as spam.
+    if copies.iter().all(|copy| copy.folder != INBOX) {
+        let junk = junk_folder(groups, delivery.mailbox, JUNK_LOOKUP_TIMEOUT).await?;
+        if copies.iter().all(|copy| copy.folder == junk) {
+            return Ok(());
+        }
+    }
+    crate::invitations::receive(groups, delivery.mailbox, &delivery.message).await
 }
 
 /// Counts and logs a message that has at least one copy.

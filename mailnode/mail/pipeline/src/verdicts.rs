@@ -54,6 +54,11 @@ impl<'a> Assessed<'a> {
         Self::new(Assessment::of_message(message), reverse_path, message)
     }
 
+    /// Whether it may change a calendar, for which delivery must know if its author is authenticated.
+    pub(crate) fn may_schedule(&self) -> bool {
+        quorumail_calendars::incoming::may_schedule(self.message)
+    }
+
     fn senders(&self) -> &Senders {
         self.senders.get_or_init(|| Senders {
             envelope: self.reverse_path.map(|address| address.to_string().to_lowercase()),

@@ -29,6 +29,14 @@ pub const SETTINGS_KEY: &str = "webmail/settings";
 pub const SCRIPT_PREFIX: &str = "sieve/script/";
 /// Prefix of the subscriptions to names.
 pub const SUBSCRIPTION_PREFIX: &str = "subscription/";
+/// Prefix of the properties of calendars and address books; `KIND/ID` follows.
+pub const COLLECTION_PREFIX: &str = "dav/collection/";
+/// Prefix of the content of events, tasks and contacts; `KIND/ID/NAME/PART` follows.
+pub const ITEM_PREFIX: &str = "dav/item/";
+/// Prefix of the invitations and answers that wait to be sent.
+pub const INVITATION_OUTBOX_PREFIX: &str = "state/dav/outbox/";
+/// Set in the number under which a calendar or an address book has its ACL entries. No folder's number gets this high.
+const COLLECTION_BIT: u64 = 1 << 62;
 const SPACE_PREFIX: &str = "mailbox/";
 const FOLDER_PREFIX: &str = "folder/";
 
@@ -36,6 +44,17 @@ const FOLDER_PREFIX: &str = "folder/";
 pub fn is_announced(key: &str) -> bool {
     [METADATA_REVISION, FOLDER_ORDER_KEY, IMPORTANT_KEY, SNOOZED_KEY, PUSH_KEY].contains(&key)
         || key.starts_with(SUBSCRIPTION_PREFIX)
+        || key.starts_with(INVITATION_OUTBOX_PREFIX)
+}
+
+/// The number under which a calendar or an address book has its ACL entries, from a hash of its name.
+pub fn collection_number(hash: u64) -> FolderId {
+    FolderId(COLLECTION_BIT | (hash % COLLECTION_BIT))
+}
+
+/// Whether an ACL entry with this number is for a calendar or an address book.
+pub fn is_collection(number: FolderId) -> bool {
+    number.0 & COLLECTION_BIT != 0
 }
 
 /// The name of a mailbox's record space. It has no `@`, so it is never the name of a support desk's space.

@@ -21,6 +21,11 @@ impl Grants {
         self.shares.is_empty() && self.acl.is_empty()
     }
 
+    /// Whether there is a grant besides those on calendars and address books.
+    pub fn include_mail(&self) -> bool {
+        !self.shares.is_empty() || self.acl.keys().any(|number| !crate::mailbox_data::is_collection(*number))
+    }
+
     /// All rights on a folder, by its id and stored name.
     pub fn on(&self, folder: FolderId, name: &str) -> Rights {
         self.declared(name) | self.acl(folder)

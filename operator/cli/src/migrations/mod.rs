@@ -1,5 +1,6 @@
 //! `quorumail migration`.
 
+mod dav;
 mod job;
 mod tokens;
 mod view;

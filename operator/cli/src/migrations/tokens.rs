@@ -22,12 +22,24 @@ pub(super) struct Tokens(pub(super) Credentials);
 #[async_trait]
 impl Renewal for Tokens {
     async fn login(&self, user: &str) -> Result<Login, String> {
+        let secret = self.secret(user, "https://mail.google.com/").await?;
+        Ok(if matches!(self.0, Credentials::Administrator { .. }) {
+            Login::Password(secret)
+        } else {
+            Login::Token(secret)
+        })
+    }
+}
+
+impl Tokens {
+    /// The administrator's password, or a new token.
+    pub(super) async fn secret(&self, user: &str, google_scope: &str) -> Result<String, String> {
         let token = match &self.0 {
-            Credentials::Administrator { password, .. } => return Ok(Login::Password(password.clone())),
+            Credentials::Administrator { password, .. } => return Ok(password.clone()),
             Credentials::Google { token_url, client_email, private_key } => {
                 let now = jiff::Timestamp::now().as_second();
                 let claims = json!({
-                    "iss": client_email, "sub": user, "aud": token_url, "scope": "https://mail.google.com/",
+                    "iss": client_email, "sub": user, "aud": token_url, "scope": google_scope,
                     "iat": now, "exp": now + 3600,
                 });
                 let assertion = sign(&claims, private_key)
@@ -55,7 +67,7 @@ impl Renewal for Tokens {
                 .await
             }
         };
-        token.map(Login::Token).map_err(|reason| format!("failed to get a token: {reason:.300}"))
+        token.map_err(|reason| format!("failed to get a token: {reason:.300}"))
     }
 }
 

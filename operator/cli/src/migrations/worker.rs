@@ -83,7 +83,10 @@ impl Worker {
         let (mut target, mut source) =
             (self.open(assignment, is_last).await?, self.source(&assignment.user)?);
         if before.folders == 0 || self.config.dry_run {
-            let problems = measure(&mut source, &target, progress).await?;
+            let mut problems = measure(&mut source, &target, progress).await?;
+            if self.config.dry_run {
+                problems.extend(self.copy_collections(assignment, &target, false).await);
+            }
             self.report(assignment, progress, problems, None).await?;
             if !is_last {
                 return Ok(());
@@ -113,7 +116,10 @@ impl Worker {
                 outcome = sync::pass(&self.admin, &mut source, &target, mode, &show).await?;
             }
         }
-        let Outcome { present, missing, is_partial, problems, folders, .. } = outcome;
+        let Outcome { present, missing, mut is_partial, mut problems, folders, .. } = outcome;
+        let uncopied = self.copy_collections(assignment, &target, mode.only_adds).await;
+        is_partial |= !uncopied.is_empty();
+        problems.extend(uncopied);
         // Later passes keep the report of the cut-over, unless they have something to add.
         if mode.compares || !mode.only_adds || !problems.is_empty() {
             let counts = folders.into_iter().map(|(name, [source, here, moved_or_deleted])| FolderCounts {
@@ -131,6 +137,17 @@ impl Worker {
         progress.complete = missing == 0 && !is_partial;
         progress.finished_cutover = assignment.cutover.clone().or(before.finished_cutover);
         Ok(())
+    }
+
+    /// Returns the problems with calendars and contacts.
+    async fn copy_collections(
+        &self,
+        assignment: &Assignment,
+        target: &MigrationTarget,
+        only_adds: bool,
+    ) -> Vec<String> {
+        Box::pin(super::dav::pass(&self.admin, &self.config, (&assignment.user, &target.mailbox), only_adds))
+            .await
     }
 
     async fn report(

@@ -1,16 +1,18 @@
-//! The calls of `migration.proto`.
+//! The calls of `migration.proto` and `collections.proto`.
 
-use quorumail_proto::admin::{self, migration_client::MigrationClient};
+use quorumail_proto::admin::{
+    self, collections_client::CollectionsClient, migration_client::MigrationClient,
+};
 
 use super::{AdminClient, AdminError, MAX_ANSWER, WRITE_DEADLINE, timed};
 
 macro_rules! calls {
-    ($($name:ident($request:ident) -> $response:ident;)*) => {
+    ($client:ident: $($name:ident($request:ident) -> $response:ident;)*) => {
         impl AdminClient {$(
-            /// The call of this name in `migration.proto`.
+            /// The call of this name in the `.proto` file.
             pub async fn $name(&self, request: admin::$request) -> Result<admin::$response, AdminError> {
                 let call = self.any_node(WRITE_DEADLINE, |node, deadline| {
-                    let mut node = MigrationClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);
+                    let mut node = $client::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);
                     let request = timed(request.clone(), deadline);
                     async move { node.$name(request).await }
                 });
@@ -21,6 +23,7 @@ macro_rules! calls {
 }
 
 calls! {
+    MigrationClient:
     open_target(OpenTargetRequest) -> MigrationTarget;
     read_ledger(ReadLedgerRequest) -> LedgerPage;
     write_ledger(WriteLedgerRequest) -> MigrationDone;
@@ -29,4 +32,11 @@ calls! {
     change_target_messages(ChangeTargetMessagesRequest) -> ChangeTargetMessagesResponse;
     delete_target_folder(TargetMessages) -> MigrationDone;
     merge_setting(MergeSettingRequest) -> MigrationDone;
+}
+
+calls! {
+    CollectionsClient:
+    list_collections(ListCollectionsRequest) -> CollectionList;
+    export_items(ExportItemsRequest) -> ExportedItems;
+    import_items(ImportItemsRequest) -> ImportedItems;
 }

@@ -48,6 +48,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         aliases,
         holder,
         legal_hold,
+        room,
         delivery,
         quota,
         retention,
@@ -74,6 +75,7 @@ pub(crate) fn from_spec(spec: &MailboxSpec, defaults: &Defaults) -> MailboxSetti
         aliases: sorted(aliases),
         holder: holder.clone().unwrap_or_default(),
         legal_hold: *legal_hold,
+        room: *room,
         legacy_delivery: *delivery == Some(Delivery::Legacy),
         quota_bytes,
         quota_messages,
@@ -110,6 +112,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         aliases,
         holder,
         legal_hold,
+        room,
         legacy_delivery,
         quota_bytes,
         quota_messages,
@@ -137,6 +140,7 @@ pub fn to_spec(settings: MailboxSettings, default_quota: Option<&Quota>) -> Mail
         aliases: sorted(&aliases),
         holder: if_set(holder),
         legal_hold,
+        room,
         delivery: legacy_delivery.then_some(Delivery::Legacy),
         quota: ((quota_bytes, quota_messages) != limits(default_quota)).then(|| Quota {
             storage: if_set(quota_bytes).and_then(|bytes| bytes.to_string().parse().ok()),
@@ -209,6 +213,7 @@ mod tests {
         displayName: A
         holder: second
         legalHold: true
+        room: true
         delivery: Legacy
         aliases: [b@x.org]
         quota: {storage: '1024', messages: 7}

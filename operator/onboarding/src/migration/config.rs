@@ -34,6 +34,9 @@ pub struct JobConfig {
     pub ca: Option<String>,
     /// How it logs in.
     pub credentials: Credentials,
+    /// Where calendars and contacts are, with `{user}` for the user name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dav_urls: Vec<String>,
     /// Only measure.
     pub dry_run: bool,
     /// Mailboxes at a time.
@@ -65,8 +68,9 @@ pub(super) async fn resolve(
         let url = Url::parse(text).ok().filter(|url| {
             url.scheme() == "https" || (url.scheme() == "http" && server.security == Security::None)
         });
-        let url =
-            url.ok_or_else(|| not_ready(reason::INVALID_SPEC, "the token endpoint must be an https URL"))?;
+        let url = url.ok_or_else(|| {
+            not_ready(reason::INVALID_SPEC, "the token endpoint and davUrls must be https URLs")
+        })?;
         site.allow_host(
             migration,
             url.host_str().unwrap_or_default(),
@@ -74,6 +78,16 @@ pub(super) async fn resolve(
         )
         .map(|()| url.to_string())
     };
+    for url in &spec.dav_urls {
+        // The user name must not select the host, which is checked here.
+        let [one, other] =
+            ["a", "b"].map(|user| Url::parse(&url.replace("{user}", user)).ok().map(|url| url.origin()));
+        if one != other || !url.contains("{user}") || spec.microsoft.is_some() {
+            let text = "each of davUrls needs {user} in its path, and Microsoft 365 has no CalDAV or CardDAV";
+            return Err(not_ready(reason::INVALID_SPEC, text));
+        }
+        allowed(url)?;
+    }
     let credentials = match (&spec.administrator, &spec.google, &spec.microsoft) {
         (Some(login), ..) => Credentials::Administrator {
             user: login.user.clone(),
@@ -112,6 +126,7 @@ pub(super) async fn resolve(
         security: server.security,
         ca: certificates(host, migration, server).await?,
         credentials,
+        dav_urls: spec.dav_urls.clone(),
         dry_run: spec.dry_run,
         concurrency: spec.concurrency.into(),
         interval: spec.interval.duration().max(TICK),

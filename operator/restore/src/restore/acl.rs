@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin::{RestoreAclRequest, RestoredAclEntry};
-use quorumail_store::{Directory, FolderInfo, MailboxId, Store};
+use quorumail_store::{Directory, FolderInfo, MailboxId, Store, mailbox_data};
 use tonic::Code;
 
 use super::{
@@ -87,10 +87,18 @@ fn entries(
     let folders: HashMap<_, _> = in_scope.map(|folder| (folder.id, folder)).collect();
     let acl = directory.acl(mailbox);
     let entries = acl.iter().filter_map(|entry| {
-        let (folder, grantee) = (folders.get(&entry.folder)?, directory.mailbox(entry.grantee)?);
+        let (folder, uid_validity) = match folders.get(&entry.folder) {
+            Some(folder) => (folder.name.clone(), folder.uid_validity.0),
+            // A calendar has the same number in every cluster. No folder's name starts with a slash.
+            None if mailbox_data::is_collection(entry.folder) && !matches!(scope, Scope::Folder { .. }) => {
+                (format!("/{}", entry.folder.0), 0)
+            }
+            None => return None,
+        };
+        let grantee = directory.mailbox(entry.grantee)?;
         Some(RestoredAclEntry {
-            folder: folder.name.clone(),
-            uid_validity: folder.uid_validity.0,
+            folder,
+            uid_validity,
             grantee: names.address(&grantee.address).to_string(),
             grantee_id: if restored.contains(&grantee.id) { 0 } else { grantee.id.0 },
             rights: entry.rights.to_string(),

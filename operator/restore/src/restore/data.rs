@@ -1,4 +1,4 @@
-//! Restores a mailbox's key-value data: Sieve scripts, annotations and subscriptions.
+//! Restores a mailbox's key-value data: Sieve scripts, annotations, subscriptions, calendars and contacts.
 //!
 //! It follows the mailbox's mail, which creates the folders. Records of a folder are sent with the folder's name in the
 //! target, where it has another id. The mailnodes add what is absent and overwrite nothing.
@@ -11,8 +11,8 @@ use std::{
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin::{RestoreMailboxDataRequest, RestoredRecord};
 use quorumail_store::{
-    FolderId, FolderInfo, INBOX_NUMBER, RecordPage, RecordQuery, StoreError, StoredRecord,
-    mailbox_data::{self as keys, ACTIVE_SCRIPT_KEY, SCRIPT_PREFIX, STATE_PREFIX},
+    FolderId, FolderInfo, INBOX_NUMBER, MAX_PAGE_RECORDS, RecordPage, RecordQuery, StoreError, StoredRecord,
+    mailbox_data::{self as keys, ACTIVE_SCRIPT_KEY, ITEM_PREFIX, SCRIPT_PREFIX, STATE_PREFIX},
 };
 use tonic::Code;
 
@@ -22,7 +22,7 @@ use super::{
 
 /// The only records of a folder that go into another mailbox; all others are some user's own (RFC 5464 3.2).
 const SHARED_ANNOTATIONS: &str = "metadata/shared/";
-const WHAT: &str = "Sieve scripts, annotations and subscriptions";
+const WHAT: &str = "Sieve scripts, annotations, subscriptions, calendars and contacts";
 
 /// Restores the data of the mailboxes of one run.
 pub(super) struct DataRestore<'a> {
@@ -73,18 +73,18 @@ impl DataRestore<'_> {
             source: if is_cluster { self.backup.manifest.cluster.uid.clone() } else { String::new() },
             ..Default::default()
         };
-        let (mut after, mut more, mut highest) = (None, true, 0);
+        let (mut after, mut more, mut highest, mut unfinished) = (None, true, 0, None);
         let (mut is_complete, mut active_script) = (self.backup.loaded.damage().is_empty(), Vec::new());
         while more {
             let query = RecordQuery::Scan { prefix: String::new(), after, limit: u32::MAX, reverse: false };
             let page = self.read(part, query).await?;
             (after, more) = (page.records.last().map(|record| record.key.clone()), page.more);
-            let mut records: Vec<_> =
-                page.records.into_iter().filter_map(|record| source.map(record)).collect();
+            let whole = join_parts(&mut unfinished, page.records, more);
+            let mut records: Vec<_> = whole.into_iter().filter_map(|record| source.map(record)).collect();
             highest = records.iter().map(|record| record.version).fold(highest, u64::max);
             // It comes last, after the scripts that it may include.
             active_script.extend(records.extract_if(.., |record| record.activate));
-            if !records.is_empty() {
+            for records in records.chunks(MAX_PAGE_RECORDS).map(<[_]>::to_vec) {
                 is_complete &=
                     self.send(&RestoreMailboxDataRequest { records, ..base.clone() }, tally).await?;
             }
@@ -119,6 +119,27 @@ impl DataRestore<'_> {
         }
         Ok(response.missing_folders.is_empty())
     }
+}
+
+/// Appends the later parts of each event and contact to its first, so that it is restored whole or not at all. If `more`
+/// follows, the last one waits in `unfinished`.
+fn join_parts(
+    unfinished: &mut Option<StoredRecord>,
+    page: Vec<StoredRecord>,
+    more: bool,
+) -> Vec<StoredRecord> {
+    let item =
+        |record: &StoredRecord| Some(record.key.strip_prefix(ITEM_PREFIX)?.rsplit_once('/')?.0.to_owned());
+    let mut records: Vec<StoredRecord> = unfinished.take().into_iter().chain(page).collect();
+    records.dedup_by(|part, first| {
+        let is_part = item(part).is_some() && item(part) == item(first);
+        if is_part {
+            first.value = [&first.value[..], &part.value[..]].concat().into();
+        }
+        is_part
+    });
+    *unfinished = records.pop_if(|last| more && item(last).is_some());
+    records
 }
 
 /// Decides which of a mailbox's records are restored, and where to. Pure.

@@ -70,6 +70,11 @@ impl Blob {
         self.stored_size as usize
     }
 
+    /// A folder that has its message; `None` for an upload.
+    pub(crate) fn folder(&self) -> Option<quorumail_access::mailbox::FolderKey> {
+        self.place.as_ref().map(|place| place.folder)
+    }
+
     /// The content; `None` if the blob has gone or has no such part. The caller has reserved the memory.
     pub(crate) async fn load(&self) -> Result<Option<Bytes>, MailboxError> {
         let Some(stored) = self.load_range(0..self.stored_size).await? else { return Ok(None) };

@@ -151,6 +151,7 @@ fn login_row(login: &RecentLogin, security: &AccountSecurity) -> LoginRow {
         "imap" => "Mail program (IMAP)",
         "pop3" => "Mail program (POP3)",
         "jmap" => "Mail program (JMAP)",
+        "dav" => "Calendar or contacts app",
         "smtp" => "Sending (SMTP)",
         "managesieve" => "Filters (ManageSieve)",
         _ => "Other",

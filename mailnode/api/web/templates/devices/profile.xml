@@ -7,7 +7,7 @@
   <key>PayloadIdentifier</key><string>io.quorumail.profile.{{ profile_uuid }}</string>
   <key>PayloadUUID</key><string>{{ profile_uuid }}</string>
   <key>PayloadDisplayName</key><string>{{ address }}</string>
-  <key>PayloadDescription</key><string>Sets up Mail for {{ address }} on {{ host }}.</string>
+  <key>PayloadDescription</key><string>Sets up Mail, Calendar and Contacts for {{ address }} on {{ host }}.</string>
   <key>PayloadOrganization</key><string>{{ address.domain() }}</string>
   <key>PayloadRemovalDisallowed</key><false/>
   <key>PayloadContent</key>
@@ -30,6 +30,20 @@
       {%- endfor %}
       <key>OutgoingPasswordSameAsIncomingPassword</key><true/>
     </dict>
+    {%- for (protocol, uuid) in dav_accounts %}
+    <dict>
+      <key>PayloadType</key><string>com.apple.{{ protocol|lower }}.account</string>
+      <key>PayloadVersion</key><integer>1</integer>
+      <key>PayloadIdentifier</key><string>io.quorumail.account.{{ uuid }}</string>
+      <key>PayloadUUID</key><string>{{ uuid }}</string>
+      <key>PayloadDisplayName</key><string>{{ address }}</string>
+      <key>{{ protocol }}AccountDescription</key><string>{{ address }}</string>
+      <key>{{ protocol }}HostName</key><string>{{ host }}</string>
+      <key>{{ protocol }}Port</key><integer>443</integer>
+      <key>{{ protocol }}UseSSL</key><true/>
+      <key>{{ protocol }}Username</key><string>{{ address }}</string>
+    </dict>
+    {%- endfor %}
   </array>
 </dict>
 </plist>

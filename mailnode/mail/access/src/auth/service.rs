@@ -40,6 +40,8 @@ pub enum Service {
     Console,
     /// The password form, and the confirmation of a sensitive change.
     Account,
+    /// A CalDAV or CardDAV request with an `Authorization` header.
+    Dav,
 }
 
 impl Service {
@@ -53,12 +55,13 @@ impl Service {
             Self::Web => "web",
             Self::Console => "console",
             Self::Account => "account",
+            Self::Dav => "dav",
         }
     }
 
     /// Whether its clients are mail programs. They cannot ask for a code, so they may use app passwords.
     pub(super) fn is_for_programs(self) -> bool {
-        matches!(self, Self::Smtp | Self::Imap | Self::Reader(_) | Self::Jmap)
+        matches!(self, Self::Smtp | Self::Imap | Self::Reader(_) | Self::Jmap | Self::Dav)
     }
 }
 

@@ -146,6 +146,7 @@ impl Mailbox {
         // Read before the folders, so that an entry of a newer folder is not among them.
         let acl = self.groups.directory().acl(place.mailbox);
         let mut deleted: BTreeSet<FolderId> = acl.iter().map(|entry| entry.folder).collect();
+        deleted.retain(|number| !quorumail_store::mailbox_data::is_collection(*number));
         if deleted.is_empty() {
             return Ok(());
         }

@@ -35,7 +35,7 @@ impl Mailbox {
     pub fn sharing_owners(&self) -> Result<Vec<Arc<MailboxRecord>>, MailboxError> {
         let (user, directory) = (self.record()?, self.groups.directory());
         let mut owners = directory.sharing_with(&user);
-        owners.retain(|owner| owner.id != user.id && !directory.grants(owner, &user).is_empty());
+        owners.retain(|owner| owner.id != user.id && directory.grants(owner, &user).include_mail());
         Ok(owners)
     }
 

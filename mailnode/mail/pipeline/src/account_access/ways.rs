@@ -90,7 +90,7 @@ async fn redirects(groups: &Arc<Groups>, mailbox: &MailboxRecord) -> Result<Vec<
     Ok(entries.collect())
 }
 
-async fn acl(groups: &Groups, owner: &MailboxRecord) -> Result<Vec<AccessEntry>, MailboxError> {
+async fn acl(groups: &Arc<Groups>, owner: &MailboxRecord) -> Result<Vec<AccessEntry>, MailboxError> {
     let directory = groups.directory();
     let acl = directory.acl(owner.id);
     if acl.is_empty() {
@@ -98,13 +98,15 @@ async fn acl(groups: &Groups, owner: &MailboxRecord) -> Result<Vec<AccessEntry>,
     }
     let reply = groups.query(Groups::group(owner.partition), &Query::Folders(owner.id), READ_TIMEOUT).await;
     let Ok(Reply::Folders(folders)) = reply else { return Err(MailboxError::Unavailable) };
+    let mut names =
+        quorumail_calendars::acl_names(groups, owner).await.map_err(|_| MailboxError::Unavailable)?;
+    names.extend(folders.iter().map(|folder| (folder.id, format!("Shared folder {:?}", folder.name))));
     let grantees: BTreeSet<_> = acl.iter().map(|entry| entry.grantee).collect();
     let mut entries = Vec::new();
     for user in grantees.into_iter().filter_map(|id| directory.mailbox(id)) {
         let grants = directory.grants(owner, &user);
-        for folder in folders.iter().filter(|folder| allows_reading(grants.acl(folder.id))) {
-            let detail = format!("Shared folder {:?}", folder.name);
-            entries.push(reader(Some(user.address.clone()), Way::Acl, &detail));
+        for (_, detail) in names.iter().filter(|(number, _)| allows_reading(grants.acl(*number))) {
+            entries.push(reader(Some(user.address.clone()), Way::Acl, detail));
         }
     }
     Ok(entries)

@@ -16,7 +16,7 @@ use quorumail_screening::Verdict;
 use quorumail_sieve::{FileInto, HeaderEdits};
 use quorumail_store::{CommandId, Op, Refusal};
 
-use super::{Delivered, LocalDelivery, Placement, StoredCopy, append, keep, record};
+use super::{Delivered, LocalDelivery, Placement, StoredCopy, append, complete, keep};
 use crate::{
     metrics::VerdictMetrics,
     queue::Outbox,
@@ -74,7 +74,7 @@ pub(super) async fn deliver_filtered(
     Ok(match reject {
         Some(reason) => Delivered::Rejected(reason),
         None if stored.is_empty() => Delivered::NotStored,
-        None => record(groups, metrics, &delivery, stored),
+        None => complete(groups, metrics, &delivery, stored).await?,
     })
 }
 

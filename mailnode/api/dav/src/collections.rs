@@ -1,0 +1,105 @@
+//! Creates collections (RFC 4791 5.3.1, RFC 5689) and sets their properties (RFC 4918 9.2).
+
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use quorumail_calendars::{Error, Kind, Properties};
+use roxmltree::Node;
+
+use crate::{
+    Call, Failure,
+    resource::{Resource, Shelf},
+    xml,
+};
+
+pub(crate) const COMPONENTS: [&str; 3] = ["VEVENT", "VTODO", "VJOURNAL"];
+/// Properties that the server computes, besides all of WebDAV's own but the name.
+const PROTECTED: [&str; 6] = [
+    "s:getctag",
+    "c:max-resource-size",
+    "r:max-resource-size",
+    "c:supported-calendar-data",
+    "r:supported-address-data",
+    "c:supported-calendar-component-set",
+];
+
+/// The name of a property, and its new text. Empty text removes it.
+type Setting = (String, String);
+
+/// In the order of the request.
+fn settings(request: Node<'_, '_>) -> Result<Vec<Setting>, Failure> {
+    let setting = |property: Node<'_, '_>| {
+        let is_removal =
+            property.ancestors().nth(2).is_some_and(|action| action.tag_name().name() == "remove");
+        let text = match xml::name(property).as_str() {
+            _ if is_removal => String::new(),
+            "c:schedule-calendar-transp" => {
+                property.first_element_child().map_or("", |child| child.tag_name().name()).to_owned()
+            }
+            "c:supported-calendar-component-set" => {
+                xml::children(property, "comp").filter_map(|one| one.attribute("name")).collect()
+            }
+            _ => xml::text(property),
+        };
+        (xml::name(property), text)
+    };
+    Ok(xml::properties(request.children())?.into_iter().map(setting).collect())
+}
+
+fn is_protected(name: &str) -> bool {
+    (name.starts_with("d:") && name != "d:displayname") || PROTECTED.contains(&name)
+}
+
+fn apply(properties: &mut Properties, settings: &[Setting]) {
+    for (name, text) in settings {
+        match name.as_str() {
+            "d:displayname" => text.trim().clone_into(&mut properties.name),
+            "a:calendar-color" => text.trim().clone_into(&mut properties.color),
+            "c:calendar-timezone" => properties.time_zone.clone_from(text),
+            "c:schedule-calendar-transp" => properties.is_transparent = text == "transparent",
+            "c:supported-calendar-component-set" => {
+                properties.components =
+                    COMPONENTS.into_iter().filter(|kind| text.contains(kind)).map(str::to_owned).collect();
+            }
+            _ if is_protected(name) => {}
+            _ if text.is_empty() => drop(properties.others.remove(name)),
+            _ => drop(properties.others.insert(name.clone(), text.clone())),
+        }
+    }
+}
+
+/// The home decides the kind, whatever type the request names.
+pub(crate) async fn create(call: &Call, kind: Kind, id: &str) -> Result<Response, Failure> {
+    let mut properties = Properties::default();
+    if let Some(request) = xml::parse(&call.body)? {
+        apply(&mut properties, &settings(request.root_element())?);
+    }
+    call.account.create(kind, id, &properties).await?;
+    Ok(StatusCode::CREATED.into_response())
+}
+
+pub(crate) async fn patch(call: &Call, path: &str, resource: &Resource) -> Result<Response, Failure> {
+    let settings = settings(
+        xml::parse(&call.body)?.ok_or_else(|| Failure::bad_request("the body is empty"))?.root_element(),
+    )?;
+    let has_protected = settings.iter().any(|(name, _)| is_protected(name));
+    let is_applied = match resource {
+        Resource::Collection(Shelf::Stored(collection)) if !has_protected => {
+            match collection.update(|properties| apply(properties, &settings)).await {
+                Err(Error::Forbidden(_)) => false,
+                updated => updated.map(|()| true)?,
+            }
+        }
+        _ => false,
+    };
+    let propstat = |(name, _): &Setting| {
+        let status = match is_applied {
+            true => StatusCode::OK,
+            false if has_protected && !is_protected(name) => StatusCode::FAILED_DEPENDENCY,
+            false => StatusCode::FORBIDDEN,
+        };
+        xml::propstat(&xml::element(name, ""), status)
+    };
+    Ok(xml::multistatus(&xml::resource(path, &settings.iter().map(propstat).collect::<String>())))
+}

@@ -1,0 +1,130 @@
+//! GET, PUT, DELETE and MOVE of one item, with their conditions. RFC 9110 13, RFC 6638 8.
+
+use axum::{
+    http::{HeaderMap, HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use quorumail_calendars::{Change, Collection, Entry, Error, Item, Kind};
+
+use crate::{
+    Call, Failure,
+    properties::{media_type, quoted},
+    resource::{self, Resource, Shelf},
+    xml,
+};
+
+/// The conditions of a request, each a list of tags.
+struct Conditions {
+    if_match: Option<String>,
+    if_none_match: Option<String>,
+    schedule_tag: Option<String>,
+}
+
+fn lists(tags: &str, tag: Option<&String>) -> bool {
+    let mut tags = tags.split(',').map(|tag| tag.trim().trim_start_matches("W/").trim_matches('"'));
+    tag.is_some_and(|tag| tags.any(|listed| listed == "*" || listed == tag))
+}
+
+impl Conditions {
+    fn of(call: &Call) -> Self {
+        let [if_match, if_none_match, schedule_tag] = ["if-match", "if-none-match", "if-schedule-tag-match"]
+            .map(|name| call.header(name).map(str::to_owned));
+        Self { if_match, if_none_match, schedule_tag }
+    }
+
+    fn check(&self, entry: Option<&Entry>) -> Result<(), Error> {
+        let etag = entry.map(|entry| &entry.etag);
+        let holds = self.if_match.as_ref().is_none_or(|tags| lists(tags, etag))
+            && !self.if_none_match.as_ref().is_some_and(|tags| lists(tags, etag))
+            && self
+                .schedule_tag
+                .as_ref()
+                .is_none_or(|tags| lists(tags, entry.and_then(|entry| entry.schedule_tag.as_ref())));
+        if holds { Ok(()) } else { Err(Error::Modified) }
+    }
+}
+
+fn tags(entry: &Entry, has_etag: bool) -> HeaderMap {
+    let all =
+        [("etag", Some(&entry.etag).filter(|_| has_etag)), ("schedule-tag", entry.schedule_tag.as_ref())];
+    let field = |(name, tag): (&'static str, Option<&String>)| {
+        Some((header::HeaderName::from_static(name), HeaderValue::try_from(quoted(tag?)).ok()?))
+    };
+    all.into_iter().filter_map(field).collect()
+}
+
+pub(crate) async fn get(call: &Call, shelf: &Shelf, name: String) -> Result<Response, Failure> {
+    let entries = shelf.entries_named(&[name]).await?;
+    let entry = entries.first().ok_or(Error::NotFound)?;
+    if call.header("if-none-match").is_some_and(|listed| lists(listed, Some(&entry.etag))) {
+        return Ok((StatusCode::NOT_MODIFIED, tags(entry, true)).into_response());
+    }
+    Conditions::of(call).check(Some(entry))?;
+    let memory = call.pipeline.groups.memory();
+    let loading = memory.load(entry.size, 2).await?;
+    let item = shelf.read(&entries).await?.pop().ok_or(Error::NotFound)?;
+    let reservation = memory.try_send(item.content.len()).unwrap_or(loading);
+    let body = quorumail_session::body::guarded(item.content, reservation);
+    Ok((tags(&item.entry, true), [(header::CONTENT_TYPE, media_type(shelf.kind()))], body).into_response())
+}
+
+pub(crate) async fn put(
+    call: &Call,
+    path: &str,
+    collection: &Collection,
+    name: &str,
+) -> Result<Response, Failure> {
+    let (conditions, content) = (Conditions::of(call), quorumail_ical::decode(&call.body).into_owned());
+    let is_unchanged = content.as_bytes() == call.body;
+    let decide = move |stored: Option<&Item>| {
+        conditions.check(stored.map(|stored| &stored.entry))?;
+        Ok(if conditions.schedule_tag.is_some() {
+            Change::Merge(content.clone())
+        } else {
+            Change::Put(content.clone())
+        })
+    };
+    let (prefix, valid) = match collection.kind {
+        Kind::Calendar => ("c", "<c:valid-calendar-data/>"),
+        Kind::Contacts => ("r", "<r:valid-address-data/>"),
+    };
+    let written = collection.change(name, decide).await.map_err(|error| match &error {
+        Error::Invalid(reason) => Failure::forbidden(valid, reason),
+        Error::UidConflict(holder) => {
+            let holder = xml::href(&format!("{path}{}", resource::encode(holder)));
+            Failure::new(
+                StatusCode::CONFLICT,
+                xml::element(&format!("{prefix}:no-uid-conflict"), &holder),
+                error.to_string(),
+            )
+        }
+        _ => error.into(),
+    })?;
+    let status = if written.is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
+    // RFC 4791 5.3.4: without an ETag, the client fetches what the server has stored.
+    let tags = written.entry.as_ref().map(|entry| tags(entry, is_unchanged && written.is_verbatim));
+    Ok((status, tags.unwrap_or_default()).into_response())
+}
+
+pub(crate) async fn delete(call: &Call, collection: &Collection, name: &str) -> Result<Response, Failure> {
+    let (conditions, replies) = (Conditions::of(call), call.header("schedule-reply") != Some("F"));
+    let decide = move |stored: Option<&Item>| {
+        conditions.check(Some(&stored.ok_or(Error::NotFound)?.entry))?;
+        Ok(if replies { Change::Delete } else { Change::DeleteWithoutReply })
+    };
+    collection.change(name, decide).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Never overwrites.
+pub(crate) async fn move_to(call: &Call, collection: &Collection, name: &str) -> Result<Response, Failure> {
+    let destination =
+        call.header("destination").ok_or_else(|| Failure::bad_request("MOVE needs a Destination"))?;
+    let (_, Resource::Item(shelf, new_name)) = resource::resolve(call, destination).await? else {
+        return Err(Error::Forbidden("the destination must be in a calendar or address book").into());
+    };
+    let entry = collection.entries_named(&[name.to_owned()]).await?.pop().ok_or(Error::NotFound)?;
+    Conditions::of(call).check(Some(&entry))?;
+    collection.move_item(name, Some(&entry.etag), shelf.writable()?, &new_name).await?;
+    Ok(StatusCode::CREATED.into_response())
+}

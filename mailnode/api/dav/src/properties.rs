@@ -1,0 +1,253 @@
+//! PROPFIND, and the properties of each kind of resource. RFC 4918 9.1.
+
+use axum::{http::StatusCode, response::Response};
+use quorumail_calendars::{Collection, Entry, Error, Kind, MAX_ITEM_BYTES};
+use quorumail_ical::time;
+use quorumail_store::Rights;
+use roxmltree::Node;
+
+use crate::{
+    Call, Failure,
+    listing::Listing,
+    principals,
+    resource::{self, PRINCIPALS, Resource, Shelf},
+    xml::{self, element, escape, href},
+};
+
+/// Makes a URI of a sync token. RFC 6578 3.2.
+pub(crate) const TOKEN_PREFIX: &str = "https://quorumail.io/sync/";
+/// What `allprop` returns.
+const ALL: [&str; 9] = [
+    "d:resourcetype",
+    "d:displayname",
+    "d:getetag",
+    "d:getcontenttype",
+    "d:getcontentlength",
+    "d:getlastmodified",
+    "d:current-user-principal",
+    "s:getctag",
+    "a:calendar-color",
+];
+
+/// The properties that a request asks for.
+#[derive(Clone)]
+pub(crate) struct Wanted {
+    names: Vec<String>,
+    /// With `allprop`, those that a resource lacks are not listed.
+    is_all: bool,
+}
+
+impl Wanted {
+    pub(crate) fn of(request: Option<Node<'_, '_>>) -> Result<Self, Failure> {
+        let is_all = request.and_then(|request| xml::child(request, "prop")).is_none();
+        let named = xml::properties(request)?.into_iter().map(xml::name);
+        let mut names: Vec<String> = if is_all { ALL.map(str::to_owned).into() } else { named.collect() };
+        names.sort();
+        names.dedup();
+        Ok(Self { names, is_all })
+    }
+
+    pub(crate) fn needs_content(&self) -> bool {
+        self.names.iter().any(|name| matches!(name.as_str(), "c:calendar-data" | "r:address-data"))
+    }
+
+    /// One resource of a multistatus. `value` returns XML.
+    pub(crate) fn render(&self, path: &str, value: impl Fn(&str) -> Option<String>) -> String {
+        let (mut found, mut missing) = (String::new(), String::new());
+        for name in &self.names {
+            match value(name) {
+                Some(value) => found += &element(name, &value),
+                None if self.is_all => {}
+                None => missing += &element(name, ""),
+            }
+        }
+        xml::resource(
+            path,
+            &(xml::propstat(&found, StatusCode::OK) + &xml::propstat(&missing, StatusCode::NOT_FOUND)),
+        )
+    }
+}
+
+pub(crate) async fn find(call: Call, path: String, resource: Resource) -> Result<Response, Failure> {
+    let wanted = Wanted::of(xml::parse(&call.body)?.as_ref().map(|request| request.root_element()))?;
+    let is_deep = call.header("depth") != Some("0");
+    let mut own = wanted.render(&path, |name| of(&call, &resource, name));
+    match resource {
+        Resource::Item(shelf, name) => {
+            shelf.entries_named(std::slice::from_ref(&name)).await?.pop().ok_or(Error::NotFound)?;
+            return Listing::new(call, path, shelf, wanted).named(vec![name]).respond(String::new()).await;
+        }
+        Resource::Collection(shelf) if is_deep => {
+            return Listing::new(call, path, shelf, wanted).respond(own).await;
+        }
+        _ if is_deep => {
+            for (path, member) in resource::members(&call, &path, &resource).await? {
+                own += &wanted.render(&path, |name| of(&call, &member, name));
+            }
+        }
+        _ => {}
+    }
+    Ok(xml::multistatus(&own))
+}
+
+/// A property of anything but an item, as XML.
+pub(crate) fn of(call: &Call, resource: &Resource, name: &str) -> Option<String> {
+    let user = &call.account.user;
+    Some(match (name, resource) {
+        ("d:current-user-principal", _) => href(&resource::principal(user)),
+        ("d:principal-collection-set", _) => href(PRINCIPALS),
+        (_, Resource::Principal(principal)) => return principals::property(call, principal, name),
+        (_, Resource::Collection(shelf)) => return of_shelf(call, shelf, name),
+        ("d:resourcetype", Resource::Outbox) => "<d:collection/><c:schedule-outbox/>".to_owned(),
+        ("d:resourcetype", _) => "<d:collection/>".to_owned(),
+        // Some clients look for the homes without asking for the principal.
+        ("c:calendar-home-set" | "r:addressbook-home-set", Resource::Root) => {
+            return principals::property(call, user, name);
+        }
+        ("d:owner", Resource::Home(_, owner)) => href(&resource::principal(owner)),
+        ("d:current-user-privilege-set", Resource::Home(_, owner)) if owner.id == user.id => {
+            privileges(Rights::ALL)
+        }
+        ("d:current-user-privilege-set", Resource::Outbox) => {
+            privileges(Rights::READ)
+                + &wrapped("d:privilege", ["c:schedule-send", "c:schedule-send-freebusy"])
+        }
+        ("d:current-user-privilege-set", _) => privileges(Rights::READ),
+        ("d:supported-report-set", _) => reports(&principals::REPORTS),
+        _ => return None,
+    })
+}
+
+fn wrapped<'a>(outer: &str, names: impl IntoIterator<Item = &'a str>) -> String {
+    names.into_iter().map(|name| element(outer, &element(name, ""))).collect()
+}
+
+fn reports(names: &[&str]) -> String {
+    names.iter().map(|name| element("d:supported-report", &wrapped("d:report", [*name]))).collect()
+}
+
+/// RFC 3744 5.4.
+pub(crate) fn privileges(rights: Rights) -> String {
+    let all = [
+        (Rights::READ, "d:read"),
+        (Rights::READ, "d:read-current-user-privilege-set"),
+        (Rights::READ, "c:read-free-busy"),
+        (Rights::INSERT, "d:bind"),
+        (Rights::DELETE_MESSAGES, "d:write"),
+        (Rights::DELETE_MESSAGES, "d:write-content"),
+        (Rights::DELETE_MESSAGES, "d:unbind"),
+        (Rights::CREATE, "d:write-properties"),
+        (Rights::ALL, "d:all"),
+    ];
+    wrapped(
+        "d:privilege",
+        all.into_iter().filter(|(needed, _)| rights.contains(*needed)).map(|(_, name)| name),
+    )
+}
+
+fn rights(shelf: &Shelf) -> Rights {
+    shelf.writable().map_or(Rights::READ, |collection| collection.rights)
+}
+
+fn of_shelf(call: &Call, shelf: &Shelf, name: &str) -> Option<String> {
+    let stored = shelf.writable().ok();
+    let is_inbox = stored.is_some_and(Collection::is_inbox);
+    Some(match (name, shelf.kind()) {
+        ("d:resourcetype", _) if is_inbox => "<d:collection/><c:schedule-inbox/>".to_owned(),
+        ("d:resourcetype", Kind::Calendar) => "<d:collection/><c:calendar/>".to_owned(),
+        ("d:resourcetype", Kind::Contacts) => "<d:collection/><r:addressbook/>".to_owned(),
+        ("d:displayname", _) => escape(&shelf.name()),
+        ("s:getctag" | "d:sync-token", _) => format!("{TOKEN_PREFIX}{}", shelf.token()),
+        ("d:owner", _) => {
+            href(&resource::principal(stored.map_or(&call.account.user, |stored| &stored.owner)))
+        }
+        ("d:current-user-privilege-set", _) => privileges(rights(shelf)),
+        ("d:supported-report-set", Kind::Calendar) => {
+            reports(&["d:sync-collection", "c:calendar-query", "c:calendar-multiget", "c:free-busy-query"])
+        }
+        ("d:supported-report-set", Kind::Contacts) => {
+            reports(&["d:sync-collection", "r:addressbook-query", "r:addressbook-multiget"])
+        }
+        ("c:max-resource-size", Kind::Calendar) | ("r:max-resource-size", Kind::Contacts) => {
+            MAX_ITEM_BYTES.to_string()
+        }
+        ("c:supported-calendar-data", Kind::Calendar) => {
+            r#"<c:calendar-data content-type="text/calendar" version="2.0"/>"#.to_owned()
+        }
+        // Cards are returned as they were stored, so clients are asked to write the version that all of them read.
+        ("r:supported-address-data", Kind::Contacts) => {
+            r#"<r:address-data-type content-type="text/vcard" version="3.0"/>"#.to_owned()
+        }
+        ("c:schedule-default-calendar-URL", _) if is_inbox => href(&format!(
+            "{}{}/",
+            resource::home(Kind::Calendar, &call.account.user),
+            Kind::Calendar.default_id()
+        )),
+        _ => return of_stored(stored?, name),
+    })
+}
+
+fn of_stored(collection: &Collection, name: &str) -> Option<String> {
+    let properties = &collection.properties;
+    let text = |text: &String| (!text.is_empty()).then(|| escape(text));
+    match (name, collection.kind) {
+        ("d:quota-used-bytes", _) => Some(collection.usage().1.to_string()),
+        ("a:calendar-color", _) => text(&properties.color),
+        ("c:calendar-timezone", _) => text(&properties.time_zone),
+        ("c:schedule-calendar-transp", Kind::Calendar) => Some(element(
+            if properties.is_transparent || !collection.is_own() { "c:transparent" } else { "c:opaque" },
+            "",
+        )),
+        ("c:supported-calendar-component-set", Kind::Calendar) => {
+            let is_taken = |kind: &&str| {
+                properties.components.is_empty() || properties.components.iter().any(|one| one == kind)
+            };
+            Some(
+                crate::collections::COMPONENTS
+                    .into_iter()
+                    .filter(is_taken)
+                    .map(|kind| format!("<c:comp name=\"{kind}\"/>"))
+                    .collect(),
+            )
+        }
+        _ => properties.others.get(name).map(|text| escape(text)),
+    }
+}
+
+pub(crate) fn media_type(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Calendar => "text/calendar; charset=utf-8",
+        Kind::Contacts => "text/vcard; charset=utf-8",
+    }
+}
+
+pub(crate) fn quoted(tag: &str) -> String {
+    format!("\"{tag}\"")
+}
+
+/// A property of an item, as XML.
+pub(crate) fn of_item(
+    call: &Call,
+    shelf: &Shelf,
+    entry: &Entry,
+    content: Option<&str>,
+    name: &str,
+) -> Option<String> {
+    let stored = shelf.writable().ok();
+    Some(match (name, shelf.kind()) {
+        ("d:getetag", _) => quoted(&entry.etag),
+        ("d:resourcetype", _) => String::new(),
+        ("d:getcontenttype", kind) => media_type(kind).to_owned(),
+        ("c:calendar-data", Kind::Calendar) | ("r:address-data", Kind::Contacts) => escape(content?),
+        ("c:schedule-tag", _) => quoted(entry.schedule_tag.as_ref()?),
+        ("d:getcontentlength", _) if !stored.is_some_and(|stored| stored.conceals(entry)) => {
+            entry.size.to_string()
+        }
+        ("d:getlastmodified", _) if stored.is_some() => {
+            time::strftime(entry.modified, "%a, %d %b %Y %H:%M:%S GMT")
+        }
+        ("d:current-user-privilege-set", _) => privileges(rights(shelf)),
+        ("d:current-user-principal", _) => href(&resource::principal(&call.account.user)),
+        _ => return None,
+    })
+}

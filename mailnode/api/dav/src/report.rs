@@ -1,0 +1,140 @@
+//! REPORT: queries, multigets and synchronization. RFC 4791 7, RFC 6352 8, RFC 6578 3.
+
+use std::ops::Range;
+
+use axum::{http::StatusCode, response::Response};
+use quorumail_calendars::{Error, Kind, blocking};
+use quorumail_ical::Zone;
+use roxmltree::Node;
+
+use crate::{
+    Call, Failure,
+    filter::{self, Filter},
+    free_busy,
+    listing::Listing,
+    principals,
+    properties::{TOKEN_PREFIX, Wanted},
+    resource::{self, Resource, Shelf},
+    xml,
+};
+
+enum Report {
+    /// Complete but for the XML of the resources that come first.
+    Items(Listing, String),
+    Sync(Listing, Shelf, String),
+    FreeBusy(Shelf, Range<i64>),
+    Done(Response),
+}
+
+pub(crate) async fn run(call: Call, path: String, resource: Resource) -> Result<Response, Failure> {
+    let own_path = path.clone();
+    match blocking(move || Ok(read(&call, own_path, resource))).await?? {
+        Report::Items(listing, head) => listing.respond(head).await,
+        Report::Sync(listing, shelf, token) => sync(listing, &path, &shelf, &token).await,
+        Report::FreeBusy(shelf, range) => free_busy::query(shelf.writable()?, &range).await,
+        Report::Done(response) => Ok(response),
+    }
+}
+
+fn read(call: &Call, path: String, resource: Resource) -> Result<Report, Failure> {
+    let document = xml::parse(&call.body)?.ok_or_else(|| Failure::bad_request("the body is empty"))?;
+    let request = document.root_element();
+    let (name, wanted) = (xml::name(request), Wanted::of(Some(request))?);
+    let (shelf, item) = match (name.as_str(), resource) {
+        ("d:principal-property-search", _) => {
+            return Ok(Report::Done(xml::multistatus(&principals::search(
+                call,
+                &principals::terms(request),
+                &wanted,
+            ))));
+        }
+        ("d:principal-search-property-set", _) => {
+            return Ok(Report::Done(xml::response(StatusCode::OK, principals::searchable())));
+        }
+        // Clients ask this for groups and delegates, of which there are none.
+        ("d:expand-property", _) => return Ok(Report::Done(xml::multistatus(&xml::resource(&path, "")))),
+        (_, Resource::Collection(shelf)) => (shelf, None),
+        (_, Resource::Item(shelf, name)) => (shelf, Some(name)),
+        _ => return Err(unsupported()),
+    };
+    let (kind, mut listing) = (shelf.kind(), Listing::new(call.clone(), path.clone(), shelf.clone(), wanted));
+    let below = |local: &str| request.descendants().find(|node| node.tag_name().name() == local);
+    listing.expand = below("expand").filter(|_| kind == Kind::Calendar).map(filter::range).transpose()?;
+    listing.limit =
+        below("nresults").and_then(|limit| xml::text(limit).trim().parse().ok()).unwrap_or(usize::MAX);
+    Ok(match (name.as_str(), kind) {
+        ("c:calendar-query", Kind::Calendar) | ("r:addressbook-query", Kind::Contacts) => {
+            listing.filter =
+                xml::child(request, "filter").map(|filter| Filter::parse(filter, kind)).transpose()?;
+            listing.zone = zone(request).unwrap_or(listing.zone);
+            Report::Items(
+                if let Some(name) = item { listing.named(vec![name]) } else { listing },
+                String::new(),
+            )
+        }
+        ("c:calendar-multiget", Kind::Calendar) | ("r:addressbook-multiget", Kind::Contacts) => {
+            let (parent, mut names, mut unknown) = (resource::segments(&path), Vec::new(), String::new());
+            for href in xml::children(request, "href").map(|href| xml::text(href).trim().to_owned()) {
+                let mut segments = resource::segments(&href);
+                match segments.as_mut().and_then(Vec::pop) {
+                    Some(name) if segments == parent => names.push(name),
+                    _ => unknown += &xml::resource_status(&href, StatusCode::NOT_FOUND),
+                }
+            }
+            names.sort();
+            names.dedup();
+            Report::Items(listing.named(names), unknown)
+        }
+        ("d:sync-collection", _) => {
+            Report::Sync(listing, shelf, xml::child(request, "sync-token").map(xml::text).unwrap_or_default())
+        }
+        ("c:free-busy-query", Kind::Calendar) => {
+            Report::FreeBusy(shelf, filter::range(xml::child(request, "time-range").unwrap_or(request))?)
+        }
+        _ => return Err(unsupported()),
+    })
+}
+
+fn unsupported() -> Failure {
+    Failure::forbidden("<d:supported-report/>", "this resource does not have this report")
+}
+
+/// The zone that a query gives for floating times. RFC 4791 9.8.
+fn zone(request: Node<'_, '_>) -> Option<Zone> {
+    Zone::of(
+        quorumail_ical::parse(xml::text(xml::child(request, "timezone")?).trim()).ok()?.children.first()?,
+    )
+}
+
+async fn sync(mut listing: Listing, path: &str, shelf: &Shelf, token: &str) -> Result<Response, Failure> {
+    let limit = std::mem::replace(&mut listing.limit, usize::MAX).max(1);
+    let tail = |token: &str| xml::element("d:sync-token", &format!("{TOKEN_PREFIX}{token}"));
+    // It is from before the items are read, so a concurrent change is reported again next time.
+    listing.tail = tail(&shelf.token());
+    if token.trim().is_empty() {
+        // RFC 6578 3.7.
+        if shelf.writable().is_ok_and(|collection| collection.usage().0 > limit as u64) {
+            let condition = "<d:number-of-matches-within-limits/>";
+            return Err(Failure::new(
+                StatusCode::INSUFFICIENT_STORAGE,
+                condition,
+                "a first synchronization cannot be limited",
+            ));
+        }
+        return listing.respond(String::new()).await;
+    }
+    let token = token.trim().strip_prefix(TOKEN_PREFIX).ok_or(Error::StaleToken)?;
+    let names = match shelf {
+        _ if token == shelf.token() => Vec::new(),
+        Shelf::Directory(_) => return Err(Error::StaleToken.into()),
+        Shelf::Stored(collection) => {
+            let changes = collection.changes(token, limit).await?;
+            // RFC 6578 3.6.
+            let truncated =
+                changes.is_truncated.then(|| xml::resource_status(path, StatusCode::INSUFFICIENT_STORAGE));
+            listing.tail = truncated.unwrap_or_default() + &tail(&xml::escape(&changes.token));
+            changes.names
+        }
+    };
+    listing.named(names).respond(String::new()).await
+}

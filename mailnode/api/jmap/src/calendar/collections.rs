@@ -1,0 +1,137 @@
+//! `Collection/get`, `Collection/set` and `Collection/import`.
+
+use quorumail_calendars::{
+    Collection, Error, Kind, Properties, Role, blocking,
+    import::{Outcome, Source},
+};
+use quorumail_ical::{Component, card, files};
+use quorumail_message::percent;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::{Value, json};
+
+use super::{begin, id_of, open, random_id, require_space};
+use crate::{
+    args::{Args, MethodResult},
+    blobs,
+    call::Call,
+};
+
+/// Memory for an import, as a multiple of the file.
+const IMPORT_COPIES: usize = 8;
+const MAX_PROBLEMS: usize = 20;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Set {
+    /// Without it, a collection of this `kind` is created.
+    id: Option<String>,
+    kind: Option<Kind>,
+    name: Option<String>,
+    color: Option<String>,
+    share: Option<Share>,
+    #[serde(default)]
+    destroy: bool,
+}
+
+#[derive(Deserialize)]
+struct Share {
+    email: String,
+    role: Option<Role>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Import {
+    id: String,
+    blob_id: String,
+}
+
+fn describe(collection: &Collection) -> Value {
+    let owner = &collection.owner;
+    let shares: Vec<_> = collection
+        .shares()
+        .iter()
+        .map(|(user, role)| json!({"email": user.address.to_string(), "role": role}))
+        .collect();
+    let [address, id] = [&owner.address.to_string(), &collection.id].map(|segment| percent::encode(segment));
+    let components = &collection.properties.components;
+    json!({
+        "id": id_of(collection),
+        "kind": collection.kind,
+        "name": collection.name(),
+        "color": collection.properties.color,
+        "owner": {"name": owner.display_name, "email": owner.address.to_string()},
+        "isOwn": collection.is_own(),
+        "isDefault": collection.is_default(),
+        "takesEvents": components.is_empty() || components.iter().any(|kind| kind == "VEVENT"),
+        "role": Role::of(collection.rights).unwrap_or(Role::Reader),
+        "shares": shares,
+        "state": collection.token(),
+        "url": format!("/dav/{}/{address}/{id}/", collection.kind.segment()),
+    })
+}
+
+pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let (account, IgnoredAny) = begin(call, args).await?;
+    Ok(json!({"list": account.collections().await?.iter().map(describe).collect::<Vec<_>>()}))
+}
+
+pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let (account, set): (_, Set) = begin(call, args).await?;
+    let change = |properties: &mut Properties| {
+        set.name.iter().for_each(|name| name.trim().clone_into(&mut properties.name));
+        set.color.iter().for_each(|color| properties.color.clone_from(color));
+    };
+    let Some(id) = &set.id else {
+        let mut properties = Properties::default();
+        change(&mut properties);
+        let created = account.create(set.kind.unwrap_or(Kind::Calendar), &random_id(), &properties).await?;
+        return Ok(json!({"id": id_of(&created)}));
+    };
+    let collection = open(call, &account, id, None).await?;
+    if set.name.is_some() || set.color.is_some() {
+        collection.update(change).await?;
+    }
+    if let Some(Share { email, role }) = &set.share {
+        collection.share(email, *role).await?;
+    }
+    if set.destroy {
+        collection.delete().await?;
+    }
+    Ok(json!({"id": id}))
+}
+
+pub(crate) async fn import(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let mail = call.account(&crate::account::account_id(&call.user.account)).await?;
+    let (account, Import { id, blob_id }) = begin(call, args).await?;
+    require_space(call)?;
+    let collection = open(call, &account, &id, None).await?;
+    let (file, _reservation) = blobs::read(&mail, &blob_id, IMPORT_COPIES).await?.ok_or(Error::NotFound)?;
+    let kind = collection.kind;
+    let (titles, sources): (Vec<String>, Vec<Source>) = blocking(move || {
+        let items = files::split(&file)?;
+        let (items, other) = match kind {
+            Kind::Calendar => (items.calendars, "the file has contacts; import it into an address book"),
+            Kind::Contacts => (items.cards, "the file has events; import it into a calendar"),
+        };
+        if items.is_empty() {
+            return Err(Error::Invalid(other.to_owned()));
+        }
+        let title = |item: &Component| {
+            item.entries().next().map_or_else(|| card::display_name(item), |entry| entry.text("SUMMARY"))
+        };
+        Ok(items.into_iter().map(|item| (title(&item), Source::New(item.to_string()))).unzip())
+    })
+    .await?;
+    let (mut added, mut existing, mut problems) = (0, 0, Vec::new());
+    for (outcome, title) in collection.import(sources).await?.into_iter().zip(titles) {
+        match outcome {
+            Outcome::Changed(_) => added += 1,
+            Outcome::Same(_) | Outcome::Kept => existing += 1,
+            Outcome::Refused(reason) => problems.push(format!("{title:.100}: {reason}")),
+        }
+    }
+    Ok(
+        json!({"added": added, "existing": existing, "refused": problems.len(), "problems": problems[..problems.len().min(MAX_PROBLEMS)]}),
+    )
+}

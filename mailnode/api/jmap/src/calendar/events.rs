@@ -1,0 +1,199 @@
+//! `Event/query`, `Event/get`, `Event/set` and `Availability/get`.
+
+use std::ops::Range;
+
+use quorumail_calendars::{Account, Change, Collection, Error, Item, Kind, blocking, free_busy::Listed, now};
+use quorumail_ical::{
+    Series,
+    event::{self, Editor, Fields, Participant, When},
+    itip::{self, People},
+    time::{DAY, FIRST, LAST},
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{begin, current, id_of, invitations::Answer, open, random_id, require_space, zone};
+use crate::{
+    args::{Args, MethodResult},
+    call::Call,
+    error::MethodError,
+};
+
+const MAX_DAYS: i64 = 400;
+/// Calendars of one query, and people of one request for busy times.
+const MAX_ASKED: usize = 100;
+const MAX_REMINDERS: usize = 20;
+/// About what one occurrence takes in a response.
+const OCCURRENCE_BYTES: usize = 400;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Query {
+    /// Calendars for `Event/query`, addresses for `Availability/get`.
+    ids: Vec<String>,
+    start: i64,
+    end: i64,
+    #[serde(default)]
+    time_zone: String,
+}
+
+impl Query {
+    fn range(&self) -> Result<Range<i64>, MethodError> {
+        let is_valid = self.start >= FIRST
+            && self.end <= LAST
+            && (0..=MAX_DAYS * DAY).contains(&self.end.saturating_sub(self.start));
+        if !is_valid || self.ids.len() > MAX_ASKED {
+            return Err(MethodError::invalid_arguments(format!(
+                "ask for at most {MAX_DAYS} days and {MAX_ASKED} ids"
+            )));
+        }
+        Ok(self.start..self.end)
+    }
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Set {
+    calendar_id: String,
+    /// Without it, an event is created.
+    name: Option<String>,
+    etag: Option<String>,
+    /// One occurrence; without it, the whole series.
+    key: Option<i64>,
+    #[serde(default)]
+    time_zone: String,
+    fields: Option<Fields>,
+    answer: Option<Answer>,
+    destroy: Option<Destroy>,
+    move_to: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Destroy {
+    /// The occurrence, or the series.
+    This,
+    /// The occurrence and all later ones.
+    Following,
+}
+
+pub(crate) async fn query(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let (account, query): (_, Query) = begin(call, args).await?;
+    let (range, viewer, mut list) = (query.range()?, zone(&query.time_zone), Vec::new());
+    for id in &query.ids {
+        let calendar = match open(call, &account, id, Some(Kind::Calendar)).await {
+            Err(Error::NotFound) => continue,
+            opened => opened?,
+        };
+        let (id, zone) = (id.clone(), viewer.clone());
+        let describe = move |Listed { item, occurrence, answer, .. }: &Listed<'_>| {
+            let entry = occurrence.entry;
+            Some(json!({
+                "calendarId": id,
+                "name": item.entry.name,
+                "key": occurrence.key,
+                "when": When::of(occurrence, &zone),
+                "title": format!("{:.200}", entry.text("SUMMARY")),
+                "location": format!("{:.200}", entry.text("LOCATION")),
+                "answer": answer,
+                "isCancelled": entry.has("STATUS", "CANCELLED"),
+                "reminders": event::reminders(entry).take(MAX_REMINDERS).collect::<Vec<_>>(),
+            }))
+        };
+        list.extend(calendar.occurrences(&range, &viewer, describe).await?);
+        call.check_response_size(list.len() * OCCURRENCE_BYTES)?;
+    }
+    Ok(json!({"list": list}))
+}
+
+pub(crate) async fn availability(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let (account, query): (_, Query) = begin(call, args).await?;
+    let (range, mut busy) = (query.range()?, serde_json::Map::new());
+    for address in query.ids {
+        if let Some(colleague) = account.colleague(&address) {
+            busy.insert(address, json!(account.busy_times(colleague, &range).await?));
+        }
+    }
+    Ok(json!({"busy": busy}))
+}
+
+pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let (account, wanted): (_, Set) = begin(call, args).await?;
+    let calendar = open(call, &account, &wanted.calendar_id, Some(Kind::Calendar)).await?;
+    let item = calendar.get(wanted.name.as_deref().unwrap_or_default()).await?;
+    Ok(blocking(move || describe(&account, &calendar, &item, &wanted)).await?)
+}
+
+fn describe(account: &Account, calendar: &Collection, item: &Item, wanted: &Set) -> Result<Value, Error> {
+    let (event, viewer) = (item.parse()?, zone(&wanted.time_zone));
+    let series = Series::new(&event);
+    let entry = wanted
+        .key
+        .map_or_else(|| series.master.cloned(), |key| series.instance(key))
+        .ok_or(Error::NotFound)?;
+    let occurrence = series.first_of(&entry, &viewer).ok_or(Error::NotFound)?;
+    let canonical = |address: &str| account.canonical(address);
+    let (people, owner) = (People(&canonical), canonical(&calendar.owner.address.to_string()));
+    let organizer = people.organizer(&event).filter(|organizer| *organizer != owner);
+    let answer = organizer.as_ref().and(people.status(&entry, &owner));
+    Ok(json!({
+        "etag": item.entry.etag,
+        "fields": Fields::of(&series, &occurrence, &viewer),
+        "organizer": entry.get("ORGANIZER").and_then(Participant::of),
+        "isInvitation": answer.is_some() || (organizer.is_some() && itip::is_received(&event)),
+        "answer": answer,
+        "hasSeries": series.recurs(),
+        "isCancelled": entry.has("STATUS", "CANCELLED"),
+        "isConcealed": calendar.conceals(&item.entry),
+    }))
+}
+
+pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
+    let (account, set): (_, Set) = begin(call, args).await?;
+    if let Some(fields) = &set.fields {
+        require_space(call)?;
+        if fields.reminders.as_ref().is_some_and(|all| all.len() > MAX_REMINDERS)
+            || fields.attendees.as_ref().is_some_and(|all| all.len() > 1000)
+        {
+            return Err(MethodError::invalid_arguments(format!(
+                "an event has at most {MAX_REMINDERS} reminders and 1,000 attendees"
+            )));
+        }
+    }
+    let mut calendar = open(call, &account, &set.calendar_id, Some(Kind::Calendar)).await?;
+    let name = set.name.clone().unwrap_or_else(|| format!("{}.ics", random_id()));
+    let (change, owner, user) = (set.clone(), calendar.owner.address.to_string(), account.clone());
+    calendar.change(&name, move |stored| decide(&user, &owner, &change, stored)).await?;
+    if let Some(id) = set.move_to.filter(|id| *id != set.calendar_id) {
+        let target = open(call, &account, &id, Some(Kind::Calendar)).await?;
+        calendar.move_item(&name, None, &target, &name).await?;
+        calendar = target;
+    }
+    Ok(json!({"calendarId": id_of(&calendar), "name": name}))
+}
+
+fn decide(account: &Account, owner: &str, set: &Set, stored: Option<&Item>) -> Result<Change, Error> {
+    let address = account.user.address.to_string();
+    let editor =
+        Editor { organizer: (&account.user.display_name, &address), zone: &set.time_zone, now: now() };
+    if set.name.is_none() {
+        return Ok(Change::Put(
+            set.fields.clone().unwrap_or_default().create(&random_id(), &editor)?.to_string(),
+        ));
+    }
+    let mut event = current(stored, set.etag.as_ref())?.parse()?;
+    if let Some(fields) = &set.fields {
+        fields.apply(&mut event, set.key, &editor)?;
+    }
+    if let Some(answer) = set.answer {
+        let canonical = |address: &str| account.canonical(address);
+        itip::answer(&mut event, set.key, (&canonical(owner), answer.status()), People(&canonical))?;
+    }
+    let remains = match (set.destroy, set.key) {
+        (None, _) => true,
+        (Some(_), None) => false,
+        (Some(Destroy::This), Some(key)) => event::exclude(&mut event, key),
+        (Some(Destroy::Following), Some(key)) => event::end_before(&mut event, key),
+    };
+    Ok(if remains { Change::Put(event.to_string()) } else { Change::Delete })
+}

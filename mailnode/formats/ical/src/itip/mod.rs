@@ -1,0 +1,143 @@
+//! Scheduling (RFC 5546, RFC 6638 3.2): the messages that a change of an event causes, and what a message does to the
+//! recipient's copy. Who sent a message, and whether it is delivered, is left to the caller.
+
+mod attendee;
+mod organizer;
+mod receive;
+
+pub use self::{
+    attendee::{answer, replies},
+    organizer::{copy_attendees, invitations, keep_answers},
+    receive::{apply_from_organizer, apply_reply},
+};
+use crate::{Component, Property, Series, Zone, time};
+
+/// On an attendee's entry: the SEQUENCE and DTSTAMP that the organizer sent, which clients overwrite. On the
+/// organizer's `ATTENDEE`: the DTSTAMP of the last reply.
+const REVISION: &str = "X-QUORUMAIL-REVISION";
+/// An attendee who has not answered.
+pub const NEEDS_ACTION: &str = "NEEDS-ACTION";
+/// An attendee who does not come.
+pub const DECLINED: &str = "DECLINED";
+
+/// Gives all addresses of one person the same form, so that aliases compare equal.
+#[derive(Clone, Copy)]
+pub struct People<'a>(pub &'a dyn Fn(&str) -> String);
+
+impl People<'_> {
+    /// The person that an `ORGANIZER` or `ATTENDEE` names.
+    pub fn of(self, property: &Property) -> Option<String> {
+        property.address().map(|address| self.0(&address))
+    }
+
+    /// The organizer of a calendar object.
+    pub fn organizer(self, calendar: &Component) -> Option<String> {
+        self.of(calendar.entries().find_map(|entry| entry.get("ORGANIZER"))?)
+    }
+
+    /// The `ATTENDEE` of an entry that names a person.
+    pub fn attendee<'e>(self, entry: &'e Component, person: &str) -> Option<&'e Property> {
+        entry.all("ATTENDEE").find(|attendee| self.of(attendee).as_deref() == Some(person))
+    }
+
+    fn attendee_mut<'e>(self, entry: &'e mut Component, person: &str) -> Option<&'e mut Property> {
+        entry.all_mut("ATTENDEE").find(|attendee| self.of(attendee).as_deref() == Some(person))
+    }
+
+    /// The answer of a person; `None` if the person is not invited.
+    pub fn status(self, entry: &Component, person: &str) -> Option<String> {
+        self.attendee(entry, person).map(status)
+    }
+}
+
+/// The `PARTSTAT` of an attendee, in upper case.
+pub fn status(attendee: &Property) -> String {
+    attendee.parameter("PARTSTAT").unwrap_or(NEEDS_ACTION).to_ascii_uppercase()
+}
+
+/// Whether an event is an attendee's copy that came by mail.
+pub fn is_received(calendar: &Component) -> bool {
+    calendar.entries().any(|entry| entry.get(REVISION).is_some())
+}
+
+/// The keys that the entries of a message have in a stored event. `None` stands for the whole series.
+pub fn keys_in(stored: &Component, message: &Component) -> Vec<Option<i64>> {
+    let (series, incoming) = (Series::new(stored), Series::new(message));
+    if incoming.master.is_some() {
+        return vec![None];
+    }
+    message
+        .entries()
+        .map(|entry| incoming.time(entry, "RECURRENCE-ID").map(|time| series.key(&time)))
+        .collect()
+}
+
+/// A message to be sent.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Message {
+    /// With its `METHOD`.
+    pub calendar: Component,
+    /// Mail addresses.
+    pub recipients: Vec<String>,
+    /// Whether the recipients were invited before.
+    pub is_update: bool,
+}
+
+/// RFC 6638 7.1: whether the server, and not the client, sends the messages for this person.
+fn is_served(person: &Property) -> bool {
+    person.parameter("SCHEDULE-AGENT").is_none_or(|agent| agent.eq_ignore_ascii_case("SERVER"))
+}
+
+/// What decides when an entry takes place. A change of it asks for new answers (RFC 6638 3.2.8).
+fn timing(series: &Series<'_>, entry: &Component) -> (Option<(i64, i64)>, Vec<String>) {
+    let period = series.first_of(entry, &Zone::UTC).map(|first| (first.start, first.end));
+    let rules = entry.all("RRULE").chain(entry.all("RDATE")).flat_map(|rule| rule.value.split(';'));
+    // Clients reorder a rule's parts and add the defaults. A new end leaves the answers to the other occurrences valid.
+    let is_relevant = |part: &&str| {
+        *part != "INTERVAL=1" && !["WKST=", "UNTIL=", "COUNT="].iter().any(|p| part.starts_with(p))
+    };
+    let mut rules: Vec<String> = rules.filter(is_relevant).map(str::to_owned).collect();
+    rules.sort();
+    (period, rules)
+}
+
+/// The entry of `series` that describes the same occurrence as `entry` of `other`.
+fn counterpart(series: &Series<'_>, other: &Series<'_>, entry: &Component) -> Option<Component> {
+    match other.time(entry, "RECURRENCE-ID") {
+        Some(time) => series.instance(series.key(&time)),
+        None => series.master.cloned(),
+    }
+}
+
+/// A message with these entries and the time zones of `source`, without what is private to one copy.
+fn message(method: &str, source: &Component, mut entries: Vec<Component>, now: i64) -> Component {
+    for entry in &mut entries {
+        entry.children.retain(|child| child.name != "VALARM");
+        entry.remove(&[REVISION, "X-MOZ-LASTACK", "X-MOZ-SNOOZE-TIME"]);
+        entry.set(time::stamp("DTSTAMP", now));
+        for property in &mut entry.properties {
+            property.parameters.retain(|(name, _)| !name.starts_with("SCHEDULE-") && name != REVISION);
+            if matches!(property.name.as_str(), "ORGANIZER" | "ATTENDEE")
+                && let Some(address) = property.address()
+            {
+                property.value = format!("mailto:{address}");
+            }
+        }
+    }
+    let mut calendar = Component::calendar().with(Property::new("METHOD", method));
+    calendar.children = source.children.iter().filter(|child| child.name == "VTIMEZONE").cloned().collect();
+    calendar.children.append(&mut entries);
+    crate::files::add_missing_zones(&mut calendar);
+    calendar
+}
+
+/// Puts an entry into a calendar, in place of the one with its key.
+pub(crate) fn upsert(calendar: &mut Component, entry: Component) {
+    let series = Series::new(calendar);
+    let key = series.key_of(&entry);
+    match calendar.children.iter().position(|known| known.is_entry() && series.key_of(known) == key) {
+        Some(at) => calendar.children[at] = entry,
+        None => calendar.children.push(entry),
+    }
+}

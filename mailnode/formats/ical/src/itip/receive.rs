@@ -1,0 +1,178 @@
+//! Applies a message to the recipient's copy. A message that arrives late or twice changes nothing. RFC 5546 2.1.5.
+
+use super::{NEEDS_ACTION, People, REVISION, counterpart, status, timing, upsert};
+use crate::{Component, PRODUCT, Property, Series, time};
+
+/// The SEQUENCE and DTSTAMP that the organizer gave an entry.
+pub(super) fn revision(entry: &Component) -> (u32, i64) {
+    let recorded = entry.get(REVISION).and_then(|revision| revision.value.split_once('/'));
+    let recorded = recorded.and_then(|(sequence, stamp)| Some((sequence.parse().ok()?, stamp.parse().ok()?)));
+    recorded.unwrap_or((entry.sequence(), 0))
+}
+
+fn sent(entry: &Component) -> (u32, i64) {
+    (entry.sequence(), time::parse(&entry.text("DTSTAMP")).map_or(0, |(stamp, _)| stamp))
+}
+
+fn record(entry: &mut Component, (sequence, stamp): (u32, i64)) {
+    entry.set(Property::new("SEQUENCE", sequence));
+    entry.set(Property::new(REVISION, format!("{sequence}/{stamp}")));
+}
+
+fn add_zones(calendar: &mut Component, source: &Component) {
+    for zone in source.children.iter().filter(|child| child.name == "VTIMEZONE") {
+        if !calendar
+            .children
+            .iter()
+            .any(|known| known.name == zone.name && known.get("TZID") == zone.get("TZID"))
+        {
+            calendar.children.insert(0, zone.clone());
+        }
+    }
+}
+
+/// The copy of the attendee `person` after a REQUEST or a CANCEL; `None` if it stays as it is. The attendee's reminders
+/// are kept, and so is the answer unless the time has changed.
+pub fn apply_from_organizer(
+    stored: Option<&Component>,
+    message: &Component,
+    person: &str,
+    people: People<'_>,
+) -> Option<Component> {
+    let empty = Component::calendar();
+    let old = stored.unwrap_or(&empty);
+    let (before, incoming) = (Series::new(old), Series::new(message));
+    let mut calendar = old.clone();
+    add_zones(&mut calendar, message);
+    // The master comes first, because it may replace the overrides.
+    for (key, entry) in incoming.by_key() {
+        let previous = counterpart(&before, &incoming, entry);
+        // An override can have an older SEQUENCE than its master, or be older than the last change of the master.
+        let is_outdated = previous.as_ref().is_some_and(|previous| sent(entry) < revision(previous));
+        if is_outdated && key.is_none() {
+            return None;
+        } else if is_outdated && incoming.master.is_none() {
+            continue;
+        }
+        if message.has("METHOD", "CANCEL") {
+            let cancel = |cancelled: &mut Component| {
+                cancelled.set(Property::new("STATUS", "CANCELLED"));
+                record(cancelled, sent(entry));
+            };
+            match (key, previous) {
+                (None, _) => calendar.entries_mut().for_each(cancel),
+                (Some(_), Some(mut previous)) => {
+                    cancel(&mut previous);
+                    upsert(&mut calendar, previous);
+                }
+                (Some(_), None) => {}
+            }
+            continue;
+        }
+        let has_moved =
+            previous.as_ref().is_none_or(|previous| timing(&before, previous) != timing(&incoming, entry));
+        // Outlook and Google send a master without its overrides, which stay. Our own messages are complete.
+        if key.is_none() && (has_moved || message.has("PRODID", PRODUCT)) {
+            let is_newer =
+                |known: &Component| known.get("RECURRENCE-ID").is_some() && revision(known).1 > sent(entry).1;
+            calendar.children.retain(|known| !known.is_entry() || is_newer(known));
+        }
+        upsert(&mut calendar, personal(entry, previous.as_ref(), has_moved, person, people));
+    }
+    restore_answers(&mut calendar, &before, person, people);
+    let is_changed = calendar.entries().next().is_some() && !calendar.entries().eq(old.entries());
+    is_changed.then_some(calendar)
+}
+
+/// The organizer's entry with what belongs to the attendee.
+fn personal(
+    entry: &Component,
+    previous: Option<&Component>,
+    has_moved: bool,
+    person: &str,
+    people: People<'_>,
+) -> Component {
+    let mut own = entry.clone();
+    record(&mut own, sent(entry));
+    own.children.retain(|child| child.name != "VALARM");
+    own.children.extend(
+        previous
+            .iter()
+            .flat_map(|previous| &previous.children)
+            .filter(|child| child.name == "VALARM")
+            .cloned(),
+    );
+    let answered = previous.and_then(|previous| people.attendee(previous, person));
+    if people.attendee(&own, person).is_none() {
+        own.properties.extend(answered.cloned());
+    }
+    let is_valid = !has_moved && !previous.is_some_and(|previous| previous.has("STATUS", "CANCELLED"));
+    // The sender cannot answer for the recipient.
+    let answer = answered.filter(|_| is_valid).map_or(NEEDS_ACTION.to_owned(), status);
+    if let Some(attendee) = people.attendee_mut(&mut own, person) {
+        attendee.set_parameter("PARTSTAT", Some(&answer));
+    }
+    own
+}
+
+/// Keeps the attendee's answers to single occurrences, of which the organizer may have no override.
+fn restore_answers(calendar: &mut Component, before: &Series<'_>, person: &str, people: People<'_>) {
+    let copy = calendar.clone();
+    let after = Series::new(&copy);
+    let (known, excluded) = (after.by_key(), after.excluded());
+    for (key, previous) in before.by_key() {
+        let Some(key) = key.filter(|key| !known.contains_key(&Some(*key)) && !excluded.contains(key)) else {
+            continue;
+        };
+        if let Some(entry) = after.unchanged_instance(key).filter(|_| after.generates(key))
+            && timing(before, previous) == timing(&after, &entry)
+            && !previous.has("STATUS", "CANCELLED")
+            && people.status(previous, person) != people.status(&entry, person)
+        {
+            calendar.children.push(personal(&entry, Some(previous), false, person, people));
+        }
+    }
+}
+
+/// The organizer's copy after a REPLY of `person`; `None` if it stays as it is. With `may_join`, a person who is not
+/// invited becomes an attendee.
+pub fn apply_reply(
+    stored: &Component,
+    message: &Component,
+    (person, may_join): (&str, bool),
+    people: People<'_>,
+) -> Option<Component> {
+    let (series, incoming, mut calendar) = (Series::new(stored), Series::new(message), stored.clone());
+    for (key, reply) in incoming.by_key() {
+        let Some(answer) = people.attendee(reply, person) else { continue };
+        let Some(mut entry) = counterpart(&series, &incoming, reply) else { continue };
+        let is_known = |key: i64| series.by_key().contains_key(&Some(key)) || series.generates(key);
+        let (sequence, stamp) = sent(reply);
+        // Clients raise the SEQUENCE for changes that we do not send, so a reply to the current time always counts.
+        let period = |series, entry| timing(series, entry).0;
+        let is_current = sequence >= entry.sequence()
+            || (reply.get("DTSTART").is_some() && period(&incoming, reply) == period(&series, &entry));
+        if !is_current || (key.is_some() && !series.key_of(&entry).is_some_and(is_known)) {
+            continue;
+        }
+        if may_join && people.attendee(&entry, person).is_none() {
+            entry
+                .properties
+                .push(Property::new("ATTENDEE", format!("mailto:{person}")).with("ROLE", "OPT-PARTICIPANT"));
+        }
+        let Some(attendee) = people.attendee_mut(&mut entry, person) else { continue };
+        if attendee
+            .parameter(REVISION)
+            .and_then(|last| last.parse().ok())
+            .is_some_and(|last: i64| stamp < last)
+        {
+            continue;
+        }
+        attendee.set_parameter("PARTSTAT", Some(&status(answer)));
+        attendee.set_parameter("RSVP", None);
+        attendee.set_parameter("SCHEDULE-STATUS", Some("2.0"));
+        attendee.set_parameter(REVISION, Some(&stamp.to_string()));
+        upsert(&mut calendar, entry);
+    }
+    (calendar != *stored).then_some(calendar)
+}

@@ -1,0 +1,109 @@
+//! Recurrence rules in local time, with bounds on the work. RFC 5545 3.3.10.
+
+use std::ops::RangeInclusive;
+
+use calcard::{common::timezone::Tz, icalendar::ICalendar};
+
+use crate::{
+    Invalid, Property, invalid,
+    time::{self, DAY, Form},
+};
+
+/// Occurrences that one expansion returns. A higher `COUNT` means that there is no end.
+pub(crate) const MAX_OCCURRENCES: usize = 10_000;
+/// Combinations of `BYHOUR`, `BYMINUTE` and `BYSECOND`, and values of any other part.
+const MAX_VALUES: usize = 62;
+const MAX_RULE_BYTES: usize = 1024;
+const PARTS: [&str; 14] = [
+    "FREQ",
+    "UNTIL",
+    "COUNT",
+    "INTERVAL",
+    "BYSECOND",
+    "BYMINUTE",
+    "BYHOUR",
+    "BYDAY",
+    "BYMONTHDAY",
+    "BYYEARDAY",
+    "BYWEEKNO",
+    "BYMONTH",
+    "BYSETPOS",
+    "WKST",
+];
+
+/// The parts of an `RRULE`, in upper case.
+pub(crate) struct Rule(Vec<(&'static str, String)>);
+
+impl Rule {
+    pub(crate) fn new(property: &Property) -> Self {
+        let value = property.value.to_ascii_uppercase().replace([' ', '\\'], "");
+        let part = |name| value.split(';').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
+        Self(PARTS.into_iter().filter_map(|name| Some((name, part(name)?.to_owned()))).collect())
+    }
+
+    fn part(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn is_yearly(&self) -> bool {
+        self.part("FREQ") == Some("YEARLY")
+    }
+
+    pub(crate) fn until(&self) -> Option<(i64, Form)> {
+        time::parse(self.part("UNTIL")?)
+    }
+
+    pub(crate) fn count(&self) -> Option<usize> {
+        self.part("COUNT")?.parse().ok().filter(|count| (1..=MAX_OCCURRENCES).contains(count))
+    }
+
+    /// Refuses a rule that would take too long to expand.
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        let values = |name| self.part(name).map_or(1, |values| values.split(',').count());
+        match self.part("FREQ") {
+            Some("HOURLY" | "DAILY" | "WEEKLY" | "MONTHLY" | "YEARLY") => {}
+            Some("SECONDLY" | "MINUTELY") => return invalid("an event may repeat at most hourly"),
+            _ => return invalid("its recurrence rule has no valid FREQ"),
+        }
+        if self.0.iter().any(|(name, value)| value.len() > MAX_RULE_BYTES || values(name) > MAX_VALUES)
+            || ["BYHOUR", "BYMINUTE", "BYSECOND"].map(values).iter().product::<usize>() > MAX_VALUES
+        {
+            return invalid("its recurrence rule has too many values");
+        }
+        Ok(())
+    }
+
+    /// Up to `limit` local times within `range`, of a series that begins at `start`. The caller applies `UNTIL`.
+    pub(crate) fn expand(&self, mut start: i64, range: RangeInclusive<i64>, limit: usize) -> Vec<i64> {
+        if self.check().is_err() || *range.end() < start {
+            return Vec::new();
+        }
+        let interval =
+            self.part("INTERVAL").and_then(|number| number.parse::<u16>().ok()).unwrap_or(1).max(1);
+        let unit = match self.part("FREQ") {
+            Some("HOURLY") => 3600,
+            Some("DAILY") => DAY,
+            Some("WEEKLY") => 7 * DAY,
+            _ => 0,
+        };
+        // Skips whole periods, so that the cost does not grow with the age of a series.
+        if unit > 0 && self.count().is_none() {
+            let period = unit * i64::from(interval);
+            start += ((range.start() - start) / period - 1).max(0) * period;
+        }
+        let mut rule = String::new();
+        for (name, value) in self.0.iter().filter(|(name, _)| !["UNTIL", "COUNT", "INTERVAL"].contains(name))
+        {
+            rule += &format!("{name}={value};");
+        }
+        let [start, until] = [start, *range.end()].map(|local| time::format(local, Form::Local));
+        let text = format!(
+            "BEGIN:VCALENDAR\r\nBEGIN:VEVENT\r\nDTSTART:{start}\r\nRRULE:{rule}INTERVAL={interval};UNTIL={until}\r\n\
+             END:VEVENT\r\nEND:VCALENDAR\r\n"
+        );
+        let Ok(calendar) = ICalendar::parse(text) else { return Vec::new() };
+        let expanded = calendar.expand_dates(Tz::Floating, self.count().unwrap_or(limit));
+        let times = expanded.events.iter().map(|event| event.start.naive_local().and_utc().timestamp());
+        times.filter(|local| range.contains(local)).collect()
+    }
+}

@@ -1,0 +1,187 @@
+//! The calendars and address books that one user can reach.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use quorumail_access::{data::MailboxData, groups::Groups};
+use quorumail_message::Address;
+use quorumail_store::{ACCOUNTS_LEVEL, MailboxRecord, Rights, mailbox_data::COLLECTION_PREFIX};
+
+use crate::{Collection, Error, Item, Kind, Properties, check_name, collection::INBOX, keys};
+
+/// Calendars and address books of one mailbox.
+const MAX_COLLECTIONS: usize = 100;
+/// Bytes of a collection's id.
+const MAX_ID_BYTES: usize = 128;
+/// Other mailboxes whose collections are listed, and how many are read at a time.
+const MAX_OWNERS: usize = 500;
+const OWNERS_AT_ONCE: usize = 16;
+
+/// A user whom the caller has authenticated. An administrator acts as the mailbox's own user.
+#[derive(Clone)]
+pub struct Account {
+    pub(crate) groups: Arc<Groups>,
+    /// The user.
+    pub user: Arc<MailboxRecord>,
+}
+
+impl Account {
+    /// Unavailable until all nodes support calendars.
+    pub fn new(groups: &Arc<Groups>, user: Arc<MailboxRecord>) -> Result<Self, Error> {
+        let is_supported = groups.consensus.level() >= ACCOUNTS_LEVEL;
+        is_supported.then(|| Self { groups: Arc::clone(groups), user }).ok_or(Error::Unavailable)
+    }
+
+    pub(crate) fn data_of(&self, owner: &MailboxRecord) -> MailboxData {
+        MailboxData::new(Arc::clone(&self.groups), owner)
+    }
+
+    /// The user or a colleague, by any of their addresses.
+    pub fn colleague(&self, address: &str) -> Option<Arc<MailboxRecord>> {
+        let directory = self.groups.directory();
+        let found = directory.owner(&address.parse().ok()?)?;
+        (found.id == self.user.id || directory.may_share(&found, &self.user)).then_some(found)
+    }
+
+    /// The one address that stands for all those of a mailbox, for [`People`](quorumail_ical::itip::People).
+    pub fn canonical(&self, address: &str) -> String {
+        let directory = self.groups.directory();
+        let Ok(parsed) = Address::parse_foreign(address) else { return address.to_lowercase() };
+        let owner =
+            directory.owner(&parsed).filter(|_| !directory.is_hidden_from(&parsed, &self.user.address));
+        owner.map_or(parsed, |owner| owner.address.clone()).to_string().to_lowercase()
+    }
+
+    /// The collections of a mailbox that the user may read, without its inbox. The default ones come first.
+    pub async fn collections_of(&self, owner: &Arc<MailboxRecord>) -> Result<Vec<Collection>, Error> {
+        self.refresh_grants(owner).await?;
+        self.list(Arc::clone(owner)).await
+    }
+
+    async fn list(&self, owner: Arc<MailboxRecord>) -> Result<Vec<Collection>, Error> {
+        let data = self.data_of(&owner);
+        let mut records = data.scan(COLLECTION_PREFIX).await?;
+        let mut paths: Vec<String> = Kind::ALL.map(|kind| kind.path(kind.default_id())).into();
+        for record in &records {
+            let path = record.key[COLLECTION_PREFIX.len()..].to_owned();
+            paths.extend((!paths.contains(&path)).then_some(path));
+        }
+        records.extend(data.scan(keys::STATE_PREFIX).await?);
+        let found = paths
+            .iter()
+            .filter_map(|path| Kind::split(path))
+            .map(|(kind, id)| Collection::new(self, &owner, kind, id, &records));
+        found.filter(|found| found.as_ref().err() != Some(&Error::NotFound)).collect()
+    }
+
+    /// The user's own collections, and then those that others share.
+    pub async fn collections(&self) -> Result<Vec<Collection>, Error> {
+        self.groups.directory_is_current().await.map_err(|_| Error::Unavailable)?;
+        let directory = self.groups.directory();
+        let mut owners = directory.sharing_with(&self.user);
+        owners.retain(|owner| directory.may_share(owner, &self.user));
+        owners.truncate(MAX_OWNERS);
+        owners.insert(0, Arc::clone(&self.user));
+        // A client deletes its copy of a collection that is not listed, so one failure fails the list.
+        let lists: Vec<_> = owners.into_iter().map(|owner| self.list(owner)).collect();
+        stream::iter(lists).buffered(OWNERS_AT_ONCE).try_concat().await
+    }
+
+    /// A right that was revoked on any node must not be used on this one.
+    async fn refresh_grants(&self, owner: &MailboxRecord) -> Result<(), Error> {
+        if owner.id != self.user.id {
+            self.groups.directory_is_current().await.map_err(|_| Error::Unavailable)?;
+        }
+        Ok(())
+    }
+
+    /// One collection.
+    pub async fn open(&self, owner: &Arc<MailboxRecord>, kind: Kind, id: &str) -> Result<Collection, Error> {
+        check_id(id).map_err(|_| Error::NotFound)?;
+        self.refresh_grants(owner).await?;
+        let path = kind.path(id);
+        let records = self.data_of(owner).get(&[&keys::properties(&path), &keys::state(&path)]).await?;
+        Collection::new(self, owner, kind, id, &records)
+    }
+
+    /// The user's default calendar or address book, which always exists.
+    pub async fn default_collection(&self, kind: Kind) -> Result<Collection, Error> {
+        self.open(&self.user, kind, kind.default_id()).await
+    }
+
+    /// The scheduling messages that the user has received. RFC 6638 2.2.
+    pub async fn inbox(&self) -> Result<Collection, Error> {
+        self.open(&self.user, Kind::Calendar, INBOX).await
+    }
+
+    /// Creates a collection of the user's own.
+    pub async fn create(&self, kind: Kind, id: &str, properties: &Properties) -> Result<Collection, Error> {
+        check_id(id)?;
+        properties.check()?;
+        if kind.reserved_ids().contains(&id) {
+            return Err(Error::Exists);
+        }
+        let (data, key) = (self.data_of(&self.user), keys::properties(&kind.path(id)));
+        let existing = data.scan(COLLECTION_PREFIX).await?;
+        if existing.iter().any(|record| record.key == key) {
+            return Err(Error::Exists);
+        } else if existing.len() >= MAX_COLLECTIONS {
+            return Err(Error::Full("a mailbox can have at most 100 calendars and address books"));
+        }
+        // An interrupted deletion may have left the shares of an earlier collection with this id.
+        self.forget_shares(&self.user, &kind.path(id)).await?;
+        if !data.commit(vec![keys::unchanged(key.clone(), 0)], vec![keys::put_json(key, properties)]).await? {
+            return Err(Error::Exists);
+        }
+        self.open(&self.user, kind, id).await
+    }
+
+    /// Opens a collection of the user's own, and creates it if necessary.
+    pub async fn open_or_create(
+        &self,
+        kind: Kind,
+        id: &str,
+        properties: &Properties,
+    ) -> Result<Collection, Error> {
+        match self.open(&self.user, kind, id).await {
+            Err(Error::NotFound) => match self.create(kind, id, properties).await {
+                Err(Error::Exists) => self.open(&self.user, kind, id).await,
+                created => created,
+            },
+            opened => opened,
+        }
+    }
+
+    /// The first item with this UID in one of these calendars that the user may change.
+    pub(crate) async fn find_in(
+        calendars: Vec<Collection>,
+        uid: &str,
+    ) -> Result<Option<(Collection, Item)>, Error> {
+        for calendar in calendars {
+            if calendar.kind == Kind::Calendar
+                && calendar.rights.contains(Rights::DELETE_MESSAGES)
+                && let Some(name) = calendar.name_of_uid(uid).await?
+                && let Some(item) = calendar.stored(&name).await?
+            {
+                return Ok(Some((calendar, item)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The event with this UID in the user's own calendars.
+    pub async fn find_event(&self, uid: &str) -> Result<Option<(Collection, Item)>, Error> {
+        Self::find_in(self.collections_of(&self.user).await?, uid).await
+    }
+}
+
+/// In a URL, `~` separates the owner of a shared collection from its id.
+fn check_id(id: &str) -> Result<(), Error> {
+    check_name(id)?;
+    if id.len() > MAX_ID_BYTES || (id.contains('~') && id.contains('@')) {
+        return Err(Error::Invalid(format!(
+            "the id of a collection has at most {MAX_ID_BYTES} bytes, and not both @ and ~"
+        )));
+    }
+    Ok(())
+}

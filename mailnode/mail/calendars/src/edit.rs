@@ -1,0 +1,239 @@
+//! What a user changes: one item, with the messages that this causes, or a whole collection.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use quorumail_ical::Component;
+use quorumail_store::Rights;
+
+use crate::{
+    Account, Collection, Entry, Error, Item, Kind,
+    batch::{Attempts, Batch},
+    blocking, keys, scheduling,
+};
+
+/// Items that one command deletes. Each takes at most 20 of its 2,000 writes.
+const DELETED_AT_ONCE: usize = 95;
+
+/// What to do with an item.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Change {
+    /// Stores this content.
+    Put(String),
+    /// The same, from a client that may not have seen the latest answers. RFC 6638 3.2.10.
+    Merge(String),
+    /// Deletes it, which cancels or declines a meeting.
+    Delete,
+    /// Deletes it without declining. RFC 6638 8.1.
+    DeleteWithoutReply,
+}
+
+/// The result of a change.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Written {
+    /// `None` after a deletion.
+    pub entry: Option<Entry>,
+    /// Whether the name was free.
+    pub is_new: bool,
+    /// Whether exactly the given content was stored. Scheduling adds to it.
+    pub is_verbatim: bool,
+}
+
+type Decide = Arc<dyn Fn(Option<&Item>) -> Result<Change, Error> + Send + Sync>;
+
+impl Collection {
+    /// Changes the item with this name atomically. `decide` gets the stored item, and may run several times.
+    pub fn change<'a>(
+        &'a self,
+        name: &'a str,
+        decide: impl Fn(Option<&Item>) -> Result<Change, Error> + Send + Sync + 'static,
+    ) -> BoxFuture<'a, Result<Written, Error>> {
+        self.change_with(name, Arc::new(decide))
+    }
+
+    fn change_with<'a>(&'a self, name: &'a str, decide: Decide) -> BoxFuture<'a, Result<Written, Error>> {
+        Box::pin(async move {
+            crate::check_name(name)?;
+            let mut attempts = Attempts::default();
+            loop {
+                let mut batch = Batch::begin(self).await?;
+                let written = stage(&mut batch, name, Arc::clone(&decide)).await?;
+                if batch.commit().await? {
+                    return Ok(written);
+                }
+                attempts.pause().await?;
+            }
+        })
+    }
+
+    fn require_change(&self, old: Option<&Entry>) -> Result<(), Error> {
+        if old.is_some_and(|old| self.conceals(old)) {
+            return Err(Error::Forbidden("this event is private"));
+        }
+        self.require(if old.is_some() { Rights::DELETE_MESSAGES } else { Rights::INSERT })
+    }
+
+    /// Checks that the collection takes this item, in place of `old`.
+    pub(crate) async fn admit(&self, entry: &Entry, old: Option<&Entry>) -> Result<(), Error> {
+        let types = &self.properties.components;
+        if self.is_inbox() {
+            return Err(Error::Forbidden("only the server writes to the inbox"));
+        } else if !types.is_empty() && !types.contains(&entry.component) {
+            return Err(Error::Invalid(format!("this calendar takes only {}", types.join(" and "))));
+        }
+        let holder = self.data().get(&[&keys::uid(&self.path(), &entry.uid)]).await?.pop();
+        match holder.map(|record| String::from_utf8_lossy(&record.value).into_owned()) {
+            Some(holder) if holder != entry.name => Err(Error::UidConflict(holder)),
+            // RFC 4791 5.3.2.1. A contact may get its UID later.
+            None if old.is_some() && self.kind == Kind::Calendar => {
+                Err(Error::UidConflict(entry.name.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Moves an item to a free name in a collection of the same kind, without any message. It is added before it is
+    /// deleted, so an interruption leaves both copies, and a repetition completes the move.
+    pub async fn move_item(
+        &self,
+        name: &str,
+        etag: Option<&str>,
+        to: &Self,
+        new_name: &str,
+    ) -> Result<(), Error> {
+        if to.kind != self.kind || (to.owner.id, &to.id) == (self.owner.id, &self.id) {
+            return Err(Error::Forbidden("an item can move only to another collection of its kind"));
+        }
+        let item = self.stored(name).await?.ok_or(Error::NotFound)?;
+        self.require_change(Some(&item.entry))?;
+        crate::check_name(new_name)?;
+        if etag.is_some_and(|etag| etag != item.entry.etag) {
+            return Err(Error::Modified);
+        }
+        let copy =
+            Item { entry: Entry { name: new_name.to_owned(), ..item.entry.clone() }, content: item.content };
+        let mut attempts = Attempts::default();
+        loop {
+            let mut batch = Batch::begin(to).await?;
+            batch.collection.require_change(None)?;
+            match to.entries_named(&[new_name.to_owned()]).await?.pop() {
+                Some(existing) if existing.etag == copy.entry.etag => break,
+                Some(_) => return Err(Error::Modified),
+                None => batch.collection.admit(&copy.entry, None).await?,
+            }
+            batch.put(None, &copy);
+            if batch.commit().await? {
+                break;
+            }
+            attempts.pause().await?;
+        }
+        loop {
+            let mut batch = Batch::begin(self).await?;
+            match self.entries_named(&[name.to_owned()]).await?.pop() {
+                Some(current) if current.etag != item.entry.etag => return Err(Error::Modified),
+                current => current.iter().for_each(|current| batch.delete(current)),
+            }
+            if batch.commit().await? {
+                return Ok(());
+            }
+            attempts.pause().await?;
+        }
+    }
+
+    /// Deletes the collection with its items, in steps. No meeting is cancelled or declined.
+    pub async fn delete(&self) -> Result<(), Error> {
+        if !self.is_own() {
+            // Clients delete a shared collection to remove it from their list.
+            return self.leave().await;
+        } else if self.is_default() || self.is_inbox() {
+            return Err(Error::Forbidden("the default calendar and address book cannot be deleted"));
+        }
+        let (path, mut attempts) = (self.path(), Attempts::default());
+        loop {
+            let mut batch = Batch::begin(self).await?;
+            let (entries, _) = self.entries(None).await?;
+            entries.iter().take(DELETED_AT_ONCE).for_each(|entry| batch.delete(entry));
+            let mut is_last = false;
+            if entries.is_empty() {
+                let log = self.data().page(&keys::log_prefix(&path), None).await?;
+                is_last = !log.more;
+                let own = [keys::properties(&path), keys::state(&path)].into_iter().filter(|_| is_last);
+                batch
+                    .writes
+                    .extend(log.records.into_iter().map(|record| record.key).chain(own).map(keys::delete));
+            }
+            if !batch.commit().await? {
+                attempts.pause().await?;
+            } else if is_last {
+                return self.account.forget_shares(&self.owner, &path).await;
+            }
+        }
+    }
+}
+
+async fn stage(batch: &mut Batch, name: &str, decide: Decide) -> Result<Written, Error> {
+    let collection = batch.collection.clone();
+    let old = collection.stored(name).await?;
+    let old_entry = old.as_ref().map(|old| old.entry.clone());
+    collection.require_change(old_entry.as_ref())?;
+    let (kind, name) = (collection.kind, name.to_owned());
+    let (change, old, new) = blocking(move || {
+        let mut change = decide(old.as_ref())?;
+        let new = match &mut change {
+            Change::Put(content) | Change::Merge(content) => {
+                Some(Item::new(kind, &name, std::mem::take(content))?)
+            }
+            _ if old.is_none() => return Err(Error::NotFound),
+            Change::Delete | Change::DeleteWithoutReply => None,
+        };
+        let scheduled = old.filter(|old| old.entry.schedule_tag.is_some());
+        Ok((change, scheduled.as_ref().map(Item::parse).transpose()?, new))
+    })
+    .await?;
+    if let Some((new, _)) = &new {
+        collection.admit(&new.entry, old_entry.as_ref()).await?;
+    }
+    let given = new.as_ref().map(|(new, _)| new.entry.etag.clone());
+    let is_meeting = old.is_some() || new.as_ref().is_some_and(|(new, _)| new.entry.schedule_tag.is_some());
+    let new = match new {
+        new if is_meeting && !collection.is_inbox() => {
+            let (new, records) = schedule(collection, change, old, new).await?;
+            batch.writes.extend(records);
+            new
+        }
+        new => new.map(|(item, _)| item),
+    };
+    match (&old_entry, &new) {
+        (Some(old), Some(new)) if old.etag == new.entry.etag => {}
+        (old, Some(new)) => batch.put(old.as_ref(), new),
+        (old, None) => old.iter().for_each(|old| batch.delete(old)),
+    }
+    let entry =
+        new.map(|new| old_entry.clone().filter(|old| old.etag == new.entry.etag).unwrap_or(new.entry));
+    Ok(Written {
+        is_new: old_entry.is_none(),
+        is_verbatim: entry.as_ref().map(|entry| &entry.etag) == given.as_ref(),
+        entry,
+    })
+}
+
+async fn schedule(
+    collection: Collection,
+    change: Change,
+    mut old: Option<Component>,
+    new: Option<(Item, Component)>,
+) -> Result<(Option<Item>, Vec<quorumail_store::RecordWrite>), Error> {
+    // A client moves an event by storing it in another calendar and then deleting it here, which is no news for others.
+    if let (None, Some((_, event))) | (Some(event), None) = (&old, &new) {
+        let mut others = collection.account.collections_of(&collection.owner).await?;
+        others.retain(|other| other.id != collection.id);
+        match Account::find_in(others, &event.uid()).await? {
+            Some(_) if new.is_none() => return Ok((None, Vec::new())),
+            Some((_, twin)) => old = Some(twin.parse()?),
+            None => {}
+        }
+    }
+    blocking(move || scheduling::plan(&collection, &change, old.as_ref(), new)).await
+}

@@ -1,0 +1,71 @@
+//! The keys in a mailbox's data; `docs/reference/formats.md` describes them. `collection` is `KIND/ID`.
+//!
+//! Those under `state/` follow from the content, so a restore leaves them out and writes them anew.
+
+use quorumail_store::{
+    RecordCondition, RecordWrite, StoredRecord,
+    mailbox_data::{COLLECTION_PREFIX, ITEM_PREFIX},
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::Error;
+
+pub(crate) const STATE_PREFIX: &str = "state/dav/collection/";
+
+pub(crate) fn properties(collection: &str) -> String {
+    format!("{COLLECTION_PREFIX}{collection}")
+}
+
+pub(crate) fn state(collection: &str) -> String {
+    format!("{STATE_PREFIX}{collection}")
+}
+
+pub(crate) fn part(collection: &str, name: &str, number: usize) -> String {
+    format!("{ITEM_PREFIX}{collection}/{name}/{number:02}")
+}
+
+pub(crate) fn entry(collection: &str, name: &str) -> String {
+    format!("state/dav/entry/{collection}/{name}")
+}
+
+pub(crate) fn uid(collection: &str, uid_hash: &str) -> String {
+    format!("state/dav/uid/{collection}/{uid_hash}")
+}
+
+pub(crate) fn log_prefix(collection: &str) -> String {
+    format!("state/dav/log/{collection}/")
+}
+
+pub(crate) fn log(collection: &str, sequence: u64) -> String {
+    format!("{}{sequence:012}", log_prefix(collection))
+}
+
+pub(crate) fn put(key: String, value: impl Into<bytes::Bytes>) -> RecordWrite {
+    RecordWrite { key, value: Some(value.into()), version: 0 }
+}
+
+pub(crate) fn put_json(key: String, value: &impl Serialize) -> RecordWrite {
+    put(key, serde_json::to_vec(value).expect("records are serializable"))
+}
+
+pub(crate) fn delete(key: String) -> RecordWrite {
+    RecordWrite { key, value: None, version: 0 }
+}
+
+/// Version 0 means that the record is absent.
+pub(crate) fn unchanged(key: String, version: u64) -> RecordCondition {
+    RecordCondition { key, version }
+}
+
+pub(crate) fn json<T: DeserializeOwned>(record: &StoredRecord) -> Result<T, Error> {
+    serde_json::from_slice(&record.value).map_err(|error| {
+        tracing::error!(key = ?record.key, %error, "a record of a calendar or address book cannot be read");
+        Error::Unavailable
+    })
+}
+
+/// 128 bits that depend only on the text.
+pub(crate) fn hash(text: &str) -> u128 {
+    u128::from_str_radix(&quorumail_ical::fingerprint(text), 16)
+        .expect("a fingerprint has 32 hexadecimal digits")
+}

@@ -1,0 +1,232 @@
+//! The work that a change of a meeting leaves to do: mail to send, and colleagues' copies to refresh.
+//!
+//! It is stored in the commit of the change, so neither exists without the other. The leader of the mailbox's partition
+//! takes it from there.
+
+use std::sync::Arc;
+
+use quorumail_access::groups;
+use quorumail_compose::Part;
+use quorumail_ical::{
+    Component, Property, Series, event,
+    itip::{self, Message, People},
+};
+use quorumail_message::Address;
+use quorumail_store::{
+    MailboxId, MailboxRecord, QueueId, RecordWrite, mailbox_data::INVITATION_OUTBOX_PREFIX,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{Account, Collection, Entry, Error, Kind, incoming, keys};
+
+/// Recipients of one mail. RFC 5321 4.5.3.1.8.
+const MAX_RECIPIENTS: usize = 100;
+/// In a larger meeting, only the organizer sees the answers: each would rewrite every copy.
+const MAX_REFRESHED_ATTENDEES: usize = 50;
+/// Bytes of a file within an event that its invitations include.
+const MAX_INLINE_BYTES: usize = 64 << 10;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+enum Work {
+    Send {
+        sender: MailboxId,
+        from: String,
+        recipients: Vec<String>,
+        is_update: bool,
+        calendar: String,
+        at: i64,
+    },
+    Refresh {
+        calendar_id: String,
+        name: String,
+    },
+}
+
+/// The records for the messages of `sender`.
+pub(crate) fn records(
+    account: &Account,
+    sender: &MailboxRecord,
+    messages: &mut [Message],
+) -> Vec<RecordWrite> {
+    let (mut records, at) = (Vec::new(), groups::now().0);
+    for Message { calendar, recipients, is_update, .. } in messages {
+        for entry in calendar.entries_mut() {
+            entry
+                .properties
+                .retain(|property| property.name != "ATTACH" || property.value.len() <= MAX_INLINE_BYTES);
+        }
+        // Recipients compare From with the address in the event, which may be an alias.
+        let role = if calendar.has("METHOD", "REPLY") { "ATTENDEE" } else { "ORGANIZER" };
+        let named = calendar.entries().find_map(|entry| entry.get(role)?.address());
+        let from =
+            named.filter(|address| account.colleague(address).is_some_and(|owner| owner.id == sender.id));
+        for recipients in recipients.chunks(MAX_RECIPIENTS) {
+            let work = Work::Send {
+                sender: sender.id,
+                from: from.clone().unwrap_or_else(|| sender.address.to_string()),
+                recipients: recipients.to_vec(),
+                is_update: *is_update,
+                calendar: calendar.to_string(),
+                at,
+            };
+            let key = format!(
+                "{INVITATION_OUTBOX_PREFIX}{at:014}-{:04}-{:016x}",
+                records.len(),
+                rand::random::<u64>()
+            );
+            records.push(keys::put_json(key, &work));
+        }
+    }
+    records
+}
+
+/// Asks to show the attendees of this event and their answers in colleagues' copies. Requests for one event coalesce.
+pub(crate) fn refresh_record(calendar: &Collection, entry: &Entry) -> RecordWrite {
+    let work = Work::Refresh { calendar_id: calendar.id.clone(), name: entry.name.clone() };
+    keys::put_json(format!("{INVITATION_OUTBOX_PREFIX}refresh-{}", entry.uid), &work)
+}
+
+/// One record of an outbox.
+pub struct Pending {
+    account: Account,
+    key: String,
+    version: u64,
+    work: Work,
+}
+
+/// A message to submit.
+#[non_exhaustive]
+pub struct Mail {
+    /// The same in every attempt.
+    pub id: QueueId,
+    /// The account that sends it.
+    pub sender: Arc<MailboxRecord>,
+    /// At least one.
+    pub recipients: Vec<Address>,
+    /// Its subject.
+    pub subject: String,
+    /// The whole message.
+    pub content: Vec<u8>,
+}
+
+/// The oldest records of the user's outbox.
+pub async fn pending(account: &Account) -> Result<Vec<Pending>, Error> {
+    let page = account.data_of(&account.user).page(INVITATION_OUTBOX_PREFIX, None).await?;
+    let records = page.records.into_iter();
+    records
+        .map(|record| {
+            Ok(Pending {
+                account: account.clone(),
+                work: keys::json(&record)?,
+                key: record.key,
+                version: record.version,
+            })
+        })
+        .collect()
+}
+
+impl Pending {
+    /// The mail to submit (RFC 6047); `None` if there is none, or if its sender no longer exists.
+    pub fn mail(&self, host: &str) -> Option<Mail> {
+        let Work::Send { sender, from, recipients, is_update, calendar: text, at } = &self.work else {
+            return None;
+        };
+        let (sender, calendar) =
+            (self.account.groups.directory().mailbox(*sender)?, quorumail_ical::parse(text).ok()?);
+        let recipients: Vec<Address> =
+            recipients.iter().filter_map(|address| Address::parse_foreign(address).ok()).collect();
+        let id = QueueId(keys::hash(&format!("{} {}", self.account.user.id.0, self.key)));
+        let (subject, body) = describe(&calendar, *is_update, &sender)?;
+        let media_type = match calendar.text("METHOD").as_str() {
+            "CANCEL" => "text/calendar; method=CANCEL",
+            "REPLY" => "text/calendar; method=REPLY",
+            _ => "text/calendar; method=REQUEST",
+        };
+        let is_own = self.account.colleague(from).is_some_and(|owner| owner.id == sender.id);
+        let mut header = quorumail_compose::Message::default()
+            .from(&sender.display_name, if is_own { from.clone() } else { sender.address.to_string() })
+            .to(&recipients)
+            .subject(&subject)
+            .message_id(format!("{id}@{host}"));
+        if calendar.has("METHOD", "REPLY") {
+            // RFC 3834 5: an answer needs no out-of-office reply.
+            header = header.field("Auto-Submitted", "auto-replied");
+        }
+        let content = header.finish(
+            *at,
+            Part::multipart("alternative", [Part::text(&body), Part::encoded_text(media_type, text)]),
+        );
+        (!recipients.is_empty()).then_some(Mail { id, sender, recipients, subject, content })
+    }
+
+    /// Does the work that needs no mail, and removes the record. Call it once its mail has been accepted or refused.
+    pub async fn finish(self) -> Result<(), Error> {
+        if let Work::Refresh { calendar_id, name } = &self.work {
+            match refresh(&self.account, calendar_id, name).await {
+                Err(Error::Unavailable) => return Err(Error::Unavailable),
+                // The event is gone.
+                Ok(()) | Err(_) => {}
+            }
+        }
+        let (condition, data) =
+            (keys::unchanged(self.key.clone(), self.version), self.account.data_of(&self.account.user));
+        data.commit(vec![condition], vec![keys::delete(self.key)]).await?;
+        Ok(())
+    }
+}
+
+/// The subject and the text of a message.
+fn describe(calendar: &Component, is_update: bool, sender: &MailboxRecord) -> Option<(String, String)> {
+    let series = Series::new(calendar);
+    let entry = series.master.or(calendar.entries().next())?;
+    let name =
+        if sender.display_name.is_empty() { sender.address.to_string() } else { sender.display_name.clone() };
+    let answer = entry.get("ATTENDEE").map(itip::status).unwrap_or_default();
+    let (prefix, verb) = match (calendar.text("METHOD").as_str(), answer.as_str()) {
+        ("CANCEL", _) => ("Cancelled", "has cancelled"),
+        ("REPLY", "ACCEPTED") => ("Accepted", "has accepted"),
+        ("REPLY", itip::DECLINED) => ("Declined", "has declined"),
+        ("REPLY", "TENTATIVE") => ("Tentative", "may attend"),
+        ("REPLY", _) => ("Answer", "has changed the answer to"),
+        _ if is_update => ("Updated invitation", "has changed"),
+        _ => ("Invitation", "has invited you to"),
+    };
+    let title = Some(entry.text("SUMMARY"))
+        .filter(|title| !title.is_empty())
+        .unwrap_or_else(|| "(no title)".to_owned());
+    let mut body = format!("{name} {verb}: {title}\n");
+    let repeats = if series.recurs() { ", repeating" } else { "" };
+    body.extend(event::describe(&series, entry).map(|when| format!("\nWhen: {when}{repeats}")));
+    body.extend(entry.get("LOCATION").map(|place| format!("\nWhere: {}", place.text())));
+    body.extend(entry.get("DESCRIPTION").map(|text| format!("\n\n{}", text.text())));
+    Some((format!("{prefix}: {title:.200}"), body))
+}
+
+async fn refresh(owner: &Account, calendar_id: &str, name: &str) -> Result<(), Error> {
+    let event =
+        Arc::new(owner.open(&owner.user, Kind::Calendar, calendar_id).await?.get(name).await?.parse()?);
+    let addresses = event.entries().flat_map(|entry| entry.all("ATTENDEE")).filter_map(Property::address);
+    let mut attendees: Vec<_> = addresses.filter_map(|address| owner.colleague(&address)).collect();
+    attendees.sort_by_key(|attendee| attendee.id);
+    attendees.dedup_by_key(|attendee| attendee.id);
+    if attendees.len() > MAX_REFRESHED_ATTENDEES {
+        return Ok(());
+    }
+    for user in attendees {
+        let (account, source) = (Account { user, ..owner.clone() }, Arc::clone(&event));
+        let Some((calendar, item)) = account.find_event(&event.uid()).await? else { continue };
+        let copy = move |copy: Option<&Component>, person: &str, people: People<'_>| {
+            let organizer = people.organizer(&source).filter(|organizer| organizer != person)?;
+            let mut copy = copy.filter(|copy| people.organizer(copy) == Some(organizer))?.clone();
+            itip::copy_attendees(&source, &mut copy, person, people);
+            Some(copy)
+        };
+        if incoming::update(&calendar, &item.entry.name, incoming::Cause::Refresh, Arc::new(copy)).await
+            == Err(Error::Unavailable)
+        {
+            return Err(Error::Unavailable);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! Rights on other users' collections: the shares of a whole mailbox, and ACL entries under a number of their own.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
+use quorumail_store::{AclChange, FolderId, MailboxRecord, Op, Rights, mailbox_data};
+use serde::{Deserialize, Serialize};
+
+use crate::{Account, Collection, Error, Kind, keys};
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The roles of `Mailbox.spec.shares`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// Reads.
+    Reader,
+    /// Also adds items.
+    Contributor,
+    /// Also changes and deletes items, and renames the collection.
+    Editor,
+    /// Also shares it, and sees private events.
+    Manager,
+}
+
+impl Role {
+    fn rights(self) -> Rights {
+        let reader = Rights::LOOKUP | Rights::READ;
+        match self {
+            Self::Reader => reader,
+            Self::Contributor => reader | Rights::SEEN | Rights::WRITE | Rights::INSERT | Rights::POST,
+            Self::Editor => Rights::ALL - Rights::ADMINISTER,
+            Self::Manager => Rights::ALL,
+        }
+    }
+
+    /// The highest role within these rights.
+    pub fn of(rights: Rights) -> Option<Self> {
+        [Self::Manager, Self::Editor, Self::Contributor, Self::Reader]
+            .into_iter()
+            .find(|role| rights.contains(role.rights()))
+    }
+}
+
+fn number(path: &str) -> FolderId {
+    mailbox_data::collection_number(keys::hash(path) as u64)
+}
+
+pub(crate) fn rights(account: &Account, owner: &MailboxRecord, path: &str) -> Rights {
+    if owner.id == account.user.id {
+        return Rights::ALL;
+    }
+    let directory = account.groups.directory();
+    let Some(owner) = directory.mailbox(owner.id) else { return Rights::NONE };
+    let grants = directory.grants(&owner, &account.user);
+    grants.declared("") | grants.acl(number(path))
+}
+
+/// Names such as `Calendar "Work"` for the numbers in a mailbox's ACL that are not folders.
+pub async fn acl_names(
+    groups: &Arc<Groups>,
+    owner: &MailboxRecord,
+) -> Result<Vec<(FolderId, String)>, Error> {
+    if !groups.directory().acl(owner.id).iter().any(|entry| mailbox_data::is_collection(entry.folder)) {
+        return Ok(Vec::new());
+    }
+    let account = Account::new(groups, Arc::new(owner.clone()))?;
+    let name = |collection: &Collection| {
+        let kind = if collection.kind == Kind::Calendar { "Calendar" } else { "Address book" };
+        (number(&collection.path()), format!("{kind} {:?}", collection.name()))
+    };
+    Ok(account.collections_of(&account.user).await?.iter().map(name).collect())
+}
+
+impl Account {
+    async fn change_acl(&self, owner: &MailboxRecord, change: AclChange) -> Result<(), Error> {
+        let op = Op::ChangeAcl { mailbox: owner.id, change };
+        match self.groups.propose(DIRECTORY, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
+            Ok(_) => Ok(()),
+            Err(CommandFailure::Refused(refusal)) => Err(Error::Invalid(refusal.to_string())),
+            Err(CommandFailure::Unavailable(_)) => Err(Error::Unavailable),
+        }
+    }
+
+    pub(crate) async fn forget_shares(&self, owner: &MailboxRecord, path: &str) -> Result<(), Error> {
+        self.groups.directory_is_current().await.map_err(|_| Error::Unavailable)?;
+        if self.groups.directory().acl(owner.id).iter().any(|entry| entry.folder == number(path)) {
+            self.change_acl(owner, AclChange::Forget(vec![number(path)])).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Collection {
+    /// Who has a role that a user gave them. Empty unless the user may share the collection.
+    pub fn shares(&self) -> Vec<(Arc<MailboxRecord>, Role)> {
+        let (directory, number) = (self.account.groups.directory(), number(&self.path()));
+        let acl = directory.acl(self.owner.id);
+        let entries =
+            acl.iter().filter(|entry| entry.folder == number && self.rights.contains(Rights::ADMINISTER));
+        entries.filter_map(|entry| directory.mailbox(entry.grantee).zip(Role::of(entry.rights))).collect()
+    }
+
+    /// Gives a colleague a role; `None` revokes it.
+    pub async fn share(&self, address: &str, role: Option<Role>) -> Result<(), Error> {
+        self.require(Rights::ADMINISTER)?;
+        let user = self.account.colleague(address.trim()).filter(|user| user.id != self.owner.id);
+        let user =
+            user.ok_or_else(|| Error::Invalid("there is no such colleague in your organization".to_owned()))?;
+        self.set_rights(&user, role.map_or(Rights::NONE, Role::rights)).await
+    }
+
+    /// Gives up the user's role.
+    pub(crate) async fn leave(&self) -> Result<(), Error> {
+        if self
+            .account
+            .groups
+            .directory()
+            .grants(&self.owner, &self.account.user)
+            .declared("")
+            .contains(Rights::READ)
+        {
+            return Err(Error::Forbidden("an administrator has shared this with you, and can remove it"));
+        }
+        self.set_rights(&self.account.user, Rights::NONE).await
+    }
+
+    async fn set_rights(&self, user: &MailboxRecord, rights: Rights) -> Result<(), Error> {
+        let change = AclChange::Set {
+            folder: number(&self.path()),
+            grantee: user.id,
+            remove: Rights::ALL,
+            add: rights,
+        };
+        self.account.change_acl(&self.owner, change).await?;
+        tracing::info!(owner = %self.owner.address, collection = ?self.path(), grantee = %user.address, %rights, by = %self.account.user.address, "ACL changed");
+        Ok(())
+    }
+}

@@ -1,0 +1,183 @@
+//! Connects calendars to mail: applies the invitations that are delivered, and sends those that wait in an outbox.
+//!
+//! The leader of a mailbox's partition sends them. Each has a fixed queue id, so the next leader repeats none.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream};
+use quorumail_access::groups::{self, CommandFailure, Groups, INBOX};
+use quorumail_authentication::from;
+use quorumail_calendars::{
+    Account, Error, incoming,
+    outbox::{self, Mail},
+};
+use quorumail_compose::{Message, Part};
+use quorumail_screening::Assessment;
+use quorumail_store::{
+    Change, CommandId, Flags, MailboxId, MailboxRecord, Op, Quota, RecordQuery,
+    mailbox_data::{self, INVITATION_OUTBOX_PREFIX},
+};
+use tokio::{
+    sync::broadcast::error::TryRecvError,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{Pipeline, Rejection};
+
+/// How often changes are collected. Polling spares each delivery the wake-up of a task.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Shortest time between two searches of all mailboxes that make up for missed notifications.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(15);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const MAILBOXES_AT_ONCE: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Applies a delivered message to the mailbox's calendars, if it is a scheduling message from an authenticated author.
+pub(crate) async fn receive(
+    groups: &Arc<Groups>,
+    mailbox: &MailboxRecord,
+    message: &bytes::Bytes,
+) -> Result<(), CommandFailure> {
+    let authors = from::authors(message).unwrap_or_default();
+    let (Ok(account), [author]) = (Account::new(groups, Arc::new(mailbox.clone())), &authors[..]) else {
+        return Ok(());
+    };
+    if !Assessment::of_message(message).author_authenticated {
+        return Ok(());
+    }
+    match incoming::receive(&account, author, message.clone()).await {
+        Err(Error::Unavailable) => return Err(CommandFailure::Unavailable(Error::Unavailable.to_string())),
+        Err(error) => {
+            tracing::info!(mailbox = %mailbox.address, %error, "an invitation was not applied to the calendar")
+        }
+        Ok(()) => {}
+    }
+    Ok(())
+}
+
+/// Sends the invitations of the mailboxes that this node leads, until it is cancelled.
+pub async fn run(pipeline: Arc<Pipeline>, stop: CancellationToken) {
+    let groups = &pipeline.groups;
+    let rounds = async {
+        let (mut changes, mut led, mut is_behind, mut next_rescan) =
+            (groups.store.subscribe(), Vec::new(), false, Instant::now());
+        let mut due: HashMap<MailboxId, Instant> = HashMap::new();
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let (now, mut changed) = (Instant::now(), HashSet::new());
+            for _ in 0..changes.len() {
+                match changes.try_recv() {
+                    Ok(Change::FolderList { mailbox, .. }) => drop(changed.insert(mailbox)),
+                    // A change of the directory may have moved or revived a mailbox.
+                    Ok(Change::Group { .. } | Change::Directory) | Err(TryRecvError::Lagged(_)) => {
+                        is_behind = true
+                    }
+                    Ok(_) => {}
+                    Err(_) => break,
+                }
+            }
+            let leads: Vec<_> = groups.partitions().filter(|group| groups.consensus.leads(*group)).collect();
+            let is_new_leader = leads.iter().any(|group| !led.contains(group));
+            led = leads;
+            if is_new_leader || (is_behind && now >= next_rescan) {
+                (is_behind, next_rescan) = (false, now + RESCAN_INTERVAL);
+                changed.extend(groups.directory().mailboxes().iter().map(|mailbox| mailbox.id));
+            }
+            changed.extend(due.extract_if(|_, at| *at <= now).map(|(id, _)| id));
+            let sends: Vec<_> = with_work(groups, changed)
+                .await
+                .into_iter()
+                .map(|mailbox| send_page(&pipeline, mailbox))
+                .collect();
+            due.extend(stream::iter(sends).buffer_unordered(MAILBOXES_AT_ONCE).collect::<Vec<_>>().await);
+        }
+    };
+    stop.run_until_cancelled(rounds).await;
+}
+
+/// Those of the mailboxes that this node leads, and whose outbox is not empty in its replica.
+async fn with_work(groups: &Arc<Groups>, mailboxes: HashSet<MailboxId>) -> Vec<Arc<MailboxRecord>> {
+    if mailboxes.is_empty() {
+        return Vec::new();
+    }
+    let (groups, directory) = (Arc::clone(groups), groups.directory());
+    let query = RecordQuery::Scan {
+        prefix: INVITATION_OUTBOX_PREFIX.to_owned(),
+        after: None,
+        limit: 1,
+        reverse: false,
+    };
+    let has_work = move |mailbox: &Arc<MailboxRecord>| {
+        groups.consensus.leads(Groups::group(mailbox.partition))
+            && groups
+                .store
+                .read_records(mailbox.partition.0, &mailbox_data::space(mailbox.id), &query)
+                .is_ok_and(|page| !page.records.is_empty())
+    };
+    let find =
+        move || mailboxes.into_iter().filter_map(|id| directory.mailbox(id)).filter(has_work).collect();
+    tokio::task::spawn_blocking(find).await.unwrap_or_default()
+}
+
+/// Returns when to look at the mailbox again.
+async fn send_page(pipeline: &Pipeline, mailbox: Arc<MailboxRecord>) -> (MailboxId, Instant) {
+    let id = mailbox.id;
+    match Box::pin(try_send_page(pipeline, mailbox)).await {
+        Ok(()) => (id, Instant::now()),
+        Err(error) => {
+            tracing::warn!(mailbox = id.0, error, "failed to send an invitation; will retry");
+            (id, Instant::now() + RETRY_INTERVAL)
+        }
+    }
+}
+
+async fn try_send_page(pipeline: &Pipeline, mailbox: Arc<MailboxRecord>) -> Result<(), String> {
+    let account = Account::new(&pipeline.groups, mailbox).map_err(|error| error.to_string())?;
+    let home = pipeline.groups.home_of(&account.user);
+    for pending in outbox::pending(&account).await.map_err(|error| error.to_string())? {
+        if let Some(mut mail) = pending.mail(pipeline.hostname.as_str()) {
+            let (sender, content) = (mail.sender.address.clone(), std::mem::take(&mut mail.content));
+            match pipeline.submit_once((home, mail.id), sender, mail.recipients.clone(), content.into()).await
+            {
+                Ok(_) => {}
+                Err(rejection) if rejection.code < 500 => return Err(rejection.to_string()),
+                Err(rejection) => {
+                    report(pipeline, &mail, &rejection).await.map_err(|error| error.to_string())?
+                }
+            }
+        }
+        pending.finish().await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Tells the sender that a message was refused, for example by a filter.
+async fn report(pipeline: &Pipeline, mail: &Mail, rejection: &Rejection) -> Result<(), CommandFailure> {
+    let (Mail { id, sender, subject, recipients, .. }, now) = (mail, groups::now());
+    let recipients = recipients.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let text = format!(
+        "Your calendar has the change, but the message to {recipients} was not sent:\n\n{rejection}\n"
+    );
+    let header = Message::notice("Mail Delivery System", &pipeline.hostname, &sender.address, id);
+    let message = header.subject(format!("Not sent: {subject}")).finish(now.0, Part::text(&text));
+    let append = Op::Append {
+        mailbox: sender.id,
+        folder: INBOX.to_owned(),
+        flags: Flags::new(),
+        internal_date: now,
+        quota: Quota::default(),
+    };
+    match pipeline
+        .groups
+        .propose(Groups::group(sender.partition), CommandId(id.0), append, message.into(), TIMEOUT)
+        .await
+    {
+        Err(CommandFailure::Refused(_)) | Ok(_) => Ok(()),
+        Err(failure) => Err(failure),
+    }
+}

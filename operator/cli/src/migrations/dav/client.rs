@@ -1,0 +1,230 @@
+//! Reads a CalDAV or CardDAV server. Requests go only to the origin of the configured URL.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorumail_http::{read_body, root_cause};
+use quorumail_message::percent;
+use reqwest::{Certificate, Client, Method, RequestBuilder, StatusCode};
+use roxmltree::{Document, Node};
+use url::Url;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_RESPONSE: usize = 64 << 20;
+const MAX_REDIRECTS: usize = 3;
+/// The URL itself, its principal, a home, a collection.
+const MAX_STEPS: usize = 4;
+const MAX_VISITS: usize = 20;
+const NAMESPACES: &str = r#"xmlns:d="DAV:" xmlns:c="urn:ietf:params:xml:ns:caldav" xmlns:r="urn:ietf:params:xml:ns:carddav" xmlns:a="http://apple.com/ns/ical/""#;
+
+/// Adds the login to a request.
+pub(super) type Login<'a> = &'a (dyn Fn(RequestBuilder) -> RequestBuilder + Send + Sync);
+
+pub(super) struct Server<'a> {
+    client: Client,
+    start: Url,
+    login: Login<'a>,
+}
+
+pub(super) struct Source {
+    pub(super) url: Url,
+    pub(super) is_address_book: bool,
+    pub(super) name: String,
+    pub(super) color: String,
+}
+
+/// One resource of a multistatus, with its properties by their local names: their texts, the texts of the `href`s in
+/// them, or the names of their children.
+struct Resource {
+    url: Url,
+    properties: BTreeMap<String, Vec<String>>,
+}
+
+impl Resource {
+    fn all(&self, name: &str) -> &[String] {
+        self.properties.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    fn text(&self, name: &str) -> String {
+        self.all(name).concat()
+    }
+
+    fn is(&self, kind: &str) -> bool {
+        self.all("resourcetype").iter().any(|known| known == kind)
+    }
+}
+
+/// The same for all spellings of a path.
+pub(super) fn path_of(url: &Url) -> String {
+    let path = url.path().trim_end_matches('/');
+    percent::decode(path).unwrap_or_else(|| path.to_owned())
+}
+
+fn named<'a, 'i>(node: Node<'a, 'i>, name: &'static str) -> impl Iterator<Item = Node<'a, 'i>> {
+    node.children().filter(move |child| child.tag_name().name() == name)
+}
+
+fn resources(base: &Url, text: &str) -> Result<Vec<Resource>, String> {
+    let document = Document::parse(text).map_err(|error| format!("its answer is not XML: {error}"))?;
+    if document.root_element().tag_name().name() != "multistatus" {
+        return Err("its answer is not that of a WebDAV server".to_owned());
+    }
+    let value = |property: Node<'_, '_>| {
+        let children = property.children().filter_map(|child| match child.tag_name().name() {
+            "" | "href" => child.text(),
+            name => Some(name),
+        });
+        (
+            property.tag_name().name().to_owned(),
+            children.filter(|text| !text.trim().is_empty()).map(str::to_owned).collect::<Vec<_>>(),
+        )
+    };
+    let resource = |response: Node<'_, '_>| {
+        let url = base.join(named(response, "href").next()?.text()?.trim()).ok()?;
+        let properties = named(response, "propstat")
+            .flat_map(|propstat| named(propstat, "prop"))
+            .flat_map(|prop| prop.children());
+        Some(Resource {
+            url,
+            properties: properties.map(value).filter(|(_, values)| !values.is_empty()).collect(),
+        })
+    };
+    Ok(named(document.root_element(), "response").filter_map(resource).collect())
+}
+
+impl<'a> Server<'a> {
+    /// `ca` has PEM certificates to trust instead of the system's.
+    pub(super) fn new(url: &str, ca: Option<&str>, login: Login<'a>) -> Result<Self, String> {
+        let mut builder = quorumail_http::builder().timeout(REQUEST_TIMEOUT);
+        if let Some(pem) = ca {
+            builder =
+                builder.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes()).map_err(root_cause)?);
+        }
+        Ok(Self {
+            client: builder.build().map_err(root_cause)?,
+            start: Url::parse(url).map_err(root_cause)?,
+            login,
+        })
+    }
+
+    async fn request(
+        &self,
+        method: &str,
+        url: &Url,
+        depth: &str,
+        body: String,
+    ) -> Result<Vec<Resource>, String> {
+        let (method, mut url) = (Method::from_bytes(method.as_bytes()).map_err(root_cause)?, url.clone());
+        for _ in 0..=MAX_REDIRECTS {
+            if url.origin() != self.start.origin() {
+                return Err(format!(
+                    "it refers to {}; add that address to davUrls",
+                    url.origin().ascii_serialization()
+                ));
+            }
+            let request = self
+                .client
+                .request(method.clone(), url.clone())
+                .header("depth", depth)
+                .header("content-type", "application/xml; charset=utf-8");
+            let mut response = (self.login)(request).body(body.clone()).send().await.map_err(root_cause)?;
+            let location = response
+                .headers()
+                .get("location")
+                .and_then(|location| url.join(location.to_str().ok()?).ok());
+            match (response.status(), location) {
+                (StatusCode::MULTI_STATUS, _) => {
+                    let body = read_body(&mut response, MAX_RESPONSE)
+                        .await
+                        .map_err(root_cause)?
+                        .ok_or("its answer is too large")?;
+                    return resources(&url, &quorumail_ical::decode(&body));
+                }
+                (status, Some(location)) if status.is_redirection() => url = location,
+                (status, _) => return Err(format!("{method} {} returned {status}", url.path())),
+            }
+        }
+        Err("it redirects too often".to_owned())
+    }
+
+    async fn find(&self, url: &Url, depth: &str, properties: &str) -> Result<Vec<Resource>, String> {
+        self.request(
+            "PROPFIND",
+            url,
+            depth,
+            format!("<d:propfind {NAMESPACES}><d:prop>{properties}</d:prop></d:propfind>"),
+        )
+        .await
+    }
+
+    /// The calendars and address books at the URL, in it, or in the homes that it names. RFC 6764 6.
+    pub(super) async fn discover(&self) -> Result<Vec<Source>, String> {
+        let properties = "<d:resourcetype/><d:displayname/><a:calendar-color/><c:calendar-home-set/><r:addressbook-home-set/>";
+        let (mut found, mut visited, mut next) = (BTreeMap::new(), Vec::new(), vec![(self.start.clone(), 1)]);
+        while let Some((url, step)) = next.pop() {
+            if visited.contains(&path_of(&url)) || step > MAX_STEPS || visited.len() == MAX_VISITS {
+                continue;
+            }
+            visited.push(path_of(&url));
+            for resource in self.find(&url, "1", properties).await? {
+                // Not `current-user-principal`, which is the administrator.
+                let homes = ["calendar-home-set", "addressbook-home-set"]
+                    .into_iter()
+                    .flat_map(|name| resource.all(name));
+                let homes = homes.filter(|_| path_of(&resource.url) == path_of(&url));
+                next.extend(homes.filter_map(|home| Some((url.join(home.trim()).ok()?, step + 1))));
+                // Somebody else's collection is copied with its owner.
+                if (resource.is("calendar") || resource.is("addressbook")) && !resource.is("shared") {
+                    let [name, color] = ["displayname", "calendar-color"]
+                        .map(|name| resource.text(name).trim().replace(char::is_control, " "));
+                    let (name, color) = (format!("{name:.120}"), format!("{color:.9}"));
+                    found.insert(
+                        path_of(&resource.url),
+                        Source {
+                            is_address_book: resource.is("addressbook"),
+                            url: resource.url,
+                            name,
+                            color,
+                        },
+                    );
+                }
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+
+    /// The URLs and ETags of a collection's items.
+    pub(super) async fn list(&self, source: &Source) -> Result<Vec<(Url, String)>, String> {
+        let mut all = self.find(&source.url, "1", "<d:resourcetype/><d:getetag/>").await?;
+        all.retain(|resource| !resource.is("collection") && path_of(&resource.url) != path_of(&source.url));
+        Ok(all.into_iter().map(|item| (item.url.clone(), item.text("getetag"))).collect())
+    }
+
+    /// The contents of items, by [`path_of`].
+    pub(super) async fn fetch(
+        &self,
+        source: &Source,
+        items: &[(Url, String)],
+    ) -> Result<BTreeMap<String, String>, String> {
+        let (report, prefix, data) = match source.is_address_book {
+            true => ("r:addressbook-multiget", "r", "address-data"),
+            false => ("c:calendar-multiget", "c", "calendar-data"),
+        };
+        let hrefs: String = items
+            .iter()
+            .map(|(url, _)| format!("<d:href>{}</d:href>", url.path().replace('&', "&amp;")))
+            .collect();
+        let body = format!(
+            "<{report} {NAMESPACES}><d:prop><d:getetag/><{prefix}:{data}/></d:prop>{hrefs}</{report}>"
+        );
+        let found = self.request("REPORT", &source.url, "1", body).await?;
+        // XML has dropped the CR of each line end.
+        let content = |item: &Resource| {
+            item.text(data).trim().lines().flat_map(|line| [line, "\r\n"]).collect::<String>()
+        };
+        Ok(found
+            .iter()
+            .map(|item| (path_of(&item.url), content(item)))
+            .filter(|(_, content)| !content.is_empty())
+            .collect())
+    }
+}
