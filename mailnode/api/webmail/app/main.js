@@ -15,6 +15,9 @@ import { listenForShortcuts } from "./shortcuts.js";
 import { locale, setLocale } from "./texts/index.js";
 import { App, Starting, loginUrl } from "./views/app.js";
 
+/** Reminders start once the mail has been loaded. */
+const REMINDER_DELAY_MS = 10_000;
+
 const root = /** @type {HTMLElement} */ (document.getElementById("app"));
 
 /** @param {string} theme */
@@ -54,6 +57,8 @@ function stayUpToDate() {
     import("./jmap/subscription.js").then(({ subscribe }) => subscribe()).catch(console.warn);
   }
   loadQuota().catch(console.error);
+  const remind = () => import("./calendar/reminders.js").then(({ startReminders }) => startReminders());
+  setTimeout(() => remind().catch(console.warn), REMINDER_DELAY_MS);
   listenForChanges((changes) => {
     for (const [accountId, states] of Object.entries(changes)) {
       refresh(accountId, states);

@@ -11,6 +11,10 @@ import { Store } from "./store.js";
  * @property {string} [thread]
  * @property {string} [message] set if the list shows single messages
  * @property {string} [mailto] a mailto: URL to write to
+ * @property {string} [app] "calendar" or "contacts"; missing for mail
+ * @property {string} [view] of the calendar
+ * @property {string} [date] that the calendar shows; missing for today
+ * @property {string} [book] the address book; missing for all
  */
 
 /** @returns {Route} */
@@ -42,4 +46,10 @@ export function navigate(target, { replace = false } = {}) {
 export function listRoute() {
   const { account, folder, search, sort } = route.value;
   return { account, folder, search, sort };
+}
+
+/** The calendar or the contacts, if one of them is shown instead of mail. */
+export function currentApp() {
+  const { app } = route.value;
+  return app === "calendar" || app === "contacts" ? app : null;
 }

@@ -12,7 +12,7 @@ import { folderWithRole } from "./mail/folders.js";
 import {
   NO_SELECTION, cursor, folderRoute, openEmails, openRow, selectAll, selectedCount, selection, toggleRow, view,
 } from "./mail/view.js";
-import { listRoute, navigate, route } from "./route.js";
+import { currentApp, listRoute, navigate, route } from "./route.js";
 import { settings } from "./settings.js";
 import { t } from "./texts/index.js";
 import { openDialog } from "./ui/dialog.js";
@@ -104,7 +104,8 @@ export function listenForShortcuts() {
     const modified = event.metaKey || event.ctrlKey !== event.altKey;
     const typing = element.closest("input:not([type=checkbox]), textarea, select, [contenteditable], .composer");
     const isTaken = event.defaultPrevented || document.querySelector("dialog[open]");
-    if (isTaken || modified || typing || key === "Shift") return;
+    // The keys act on mail, which the calendar and the contacts hide.
+    if (isTaken || modified || typing || key === "Shift" || currentApp()) return;
 
     if ((key === "ArrowDown" || key === "ArrowUp") && element.closest(".rows")) {
       event.preventDefault();

@@ -1,4 +1,4 @@
-// A field of recipients: chips, and a combobox that completes from past recipients and colleagues.
+// A field of recipients: chips, and a combobox that completes from past recipients, contacts and colleagues.
 
 /** @import { ComponentChildren } from "../../vendor/preact.js" */
 /** @import { Address } from "./addresses.js" */

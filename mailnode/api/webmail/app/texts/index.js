@@ -1,10 +1,11 @@
 // The text catalogue. English is built in; the model-translated languages load on demand.
 
+import calendar from "./calendar.js";
 import compose from "./compose.js";
 import mail from "./mail.js";
 
 export const LANGUAGES = { en: "English", de: "Deutsch", es: "Español", fr: "Français" };
-const CATALOGUE = { ...mail, ...compose };
+const CATALOGUE = { ...mail, ...compose, ...calendar };
 
 /** `tag` has the browser's region, if that is for the language. Without a `timeZone`, the browser's applies. */
 export const locale = { language: "en", tag: "en", timeZone: /** @type {string | undefined} */ (undefined) };

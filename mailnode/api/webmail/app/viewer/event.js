@@ -18,8 +18,11 @@ const WEEKDAYS = ["MO", "TU", "WE", "TH", "FR", "SA", "SU"];
 const ZONE_RULE = /^FREQ=YEARLY(;(INTERVAL=1|WKST=\w+|UNTIL=\w+|BYMONTH=\d+|BYDAY=-?[1-4][A-Z]+))*$/;
 const MAX_ZONE_RULES = 40;
 
-/** @param {string} text */
-export function describeEvents(text) {
+/**
+ * @param {string} text
+ * @param {import("../../vendor/preact.js").ComponentChildren} actions shown below the first event
+ */
+export function describeEvents(text, actions) {
   const calendar = ICAL.Component.fromString(text.trim());
   const rules = calendar.getAllSubcomponents("vtimezone").flatMap((zone) => zone.getAllSubcomponents())
     .flatMap((period) => period.getFirstPropertyValue("rrule")?.toString() ?? []);
@@ -29,7 +32,7 @@ export function describeEvents(text) {
   const events = calendar.getAllSubcomponents("vevent");
   if (events.length === 0 || events.length > MAX_EVENTS) return null;
   const method = METHODS.find((known) => known === String(calendar.getFirstPropertyValue("method")).toUpperCase());
-  return h("div", { class: "events" }, events.map((event) => {
+  return h("div", { class: "events" }, events.map((event, index) => {
     const value = (/** @type {string} */ name) => event.getFirstPropertyValue(name)?.toString().trim();
     const rows = /** @type {const} */ ([
       ["event.when", period(event)],
@@ -44,7 +47,8 @@ export function describeEvents(text) {
       h("dl", { class: "message-details" },
         rows.map(([label, content]) => content && [h("dt", null, t(label)), h("dd", { dir: "auto" }, content)])),
       value("description") &&
-        h("details", null, h("summary", null, t("message.details")), h("p", { dir: "auto" }, value("description"))));
+        h("details", null, h("summary", null, t("message.details")), h("p", { dir: "auto" }, value("description"))),
+      index === 0 && method === "REQUEST" && actions);
   }));
 }
 

@@ -4,7 +4,7 @@
 /** @import { BodyPart, Id } from "../jmap/types.js" */
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
-import { call, downloadUrl } from "../jmap/client.js";
+import { call, downloadUrl, ownAccountId } from "../jmap/client.js";
 import { Notice } from "../safety/message-body.js";
 import { t } from "../texts/index.js";
 import { Dialog, mountDialog } from "../ui/dialog.js";
@@ -82,7 +82,11 @@ async function load(accountId, part) {
   const bytes = new Uint8Array(await response.arrayBuffer());
   if (kind === "pdf") return (await import("./pdf.js")).loadPdf(bytes);
   const text = decode(bytes.subarray(0, MAX_TEXT_BYTES), part.charset);
-  if (kind === "event") return (await import("./event.js")).describeEvents(text);
+  if (kind === "event") {
+    const modules = await Promise.all([import("./event.js"), import("../calendar/invitation.js")]);
+    const isOwn = accountId === ownAccountId();
+    return modules[0].describeEvents(text, isOwn && h(modules[1].Invitation, { blobId: part.blobId }));
+  }
   const isCut = bytes.length > MAX_TEXT_BYTES;
   return h("div", null, isCut && h(Notice, { icon: "info", text: t("safety.truncated") }), h("pre", null, text));
 }

@@ -5,10 +5,11 @@ import { Fragment, h } from "../../vendor/preact.js";
 import { ComposerHost } from "../compose/open.js";
 import { connection, currentSession, retryNow } from "../jmap/client.js";
 import { view } from "../mail/view.js";
-import { route } from "../route.js";
+import { currentApp, route } from "../route.js";
 import { useStore } from "../store.js";
 import { t } from "../texts/index.js";
 import { Icon } from "../ui/icon.js";
+import { useLoaded } from "../ui/loaded.js";
 import { Loading, Placeholder } from "../ui/placeholder.js";
 import { ToastHost } from "../ui/toast.js";
 import { Conversation } from "./conversation.js";
@@ -45,26 +46,37 @@ export function Starting({ problem }) {
     problem ? h(Placeholder, { icon: "warning", title: t("app.failed"), text: problem, onRetry }) : h(Loading, null));
 }
 
+/** @param {{app: "calendar" | "contacts", isDrawer: boolean, onClose: () => void}} props */
+function OtherApp(props) {
+  const loaded = useLoaded(() => import("../calendar/page.js"));
+  if (loaded) return h(loaded.Page, props);
+  const onRetry = () => location.reload();
+  return h("main", { class: "panes single" },
+    loaded === null ? h(Placeholder, { icon: "warning", title: t("error.network"), onRetry }) : h(Loading, null));
+}
+
 export function App() {
   const shown = useStore(view);
   const { thread, message } = useStore(route);
   const [drawerOpen, setDrawerOpen] = useState(false);
+  const app = currentApp();
   const unread = shown.folder?.unreadEmails ?? 0;
   useEffect(() => {
     const title = unread > 0 ? t("app.unreadTitle", { title: shown.title, count: unread }) : shown.title;
-    document.title = `${title} · ${currentSession().username}`;
-  }, [shown.title, unread]);
+    document.title = `${app ? t(`${app}.title`) : title} · ${currentSession().username}`;
+  }, [shown.title, unread, app]);
   useLayoutEffect(() => route.subscribe(() => setDrawerOpen(false)), []);
 
   const isReading = Boolean(thread && shown.list);
   const closeDrawer = () => setDrawerOpen(false);
+  const drawer = { isDrawer: drawerOpen, onClose: closeDrawer };
   return h(Fragment, null,
     h("div", { class: `shell${isReading ? " reading" : ""}${drawerOpen ? " drawer-open" : ""}` },
       h(ConnectionBanner, { withNotices: true }),
       h(Header, { drawerOpen, onToggleDrawer: () => setDrawerOpen(!drawerOpen) }),
-      h(Sidebar, { isDrawer: drawerOpen, onClose: closeDrawer }),
+      app ? h(OtherApp, { app, ...drawer }) : h(Sidebar, drawer),
       h("div", { class: "scrim", onClick: closeDrawer }),
-      h("main", { class: "panes" },
+      !app && h("main", { class: "panes" },
         h(ListPane, null),
         h("section", { class: "reader", "aria-label": t("conversation.label") },
           thread && isReading

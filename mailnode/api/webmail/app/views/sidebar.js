@@ -1,8 +1,10 @@
 // The folder trees of all accounts, and the quota.
 
+/** @import { ComponentChildren } from "../../vendor/preact.js" */
 /** @import { Id } from "../jmap/types.js" */
 /** @import { Target } from "../mail/changes.js" */
 /** @import { Folder } from "../mail/folders.js" */
+/** @import { IconName } from "../ui/icon.js" */
 /** @import { MenuItems } from "../ui/menu.js" */
 
 import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
@@ -13,7 +15,7 @@ import { ownAccountId, session } from "../jmap/client.js";
 import { deletePermanently, folderTarget, markRead, moveTo } from "../mail/commands.js";
 import { changeFolders, folders, foldersOf, mayContain, quota } from "../mail/folders.js";
 import { FLAGGED_SEARCH, folderRoute, view } from "../mail/view.js";
-import { href, route } from "../route.js";
+import { currentApp, href, route } from "../route.js";
 import { recall, remember } from "../settings.js";
 import { Store, useStore } from "../store.js";
 import { t } from "../texts/index.js";
@@ -185,9 +187,22 @@ function QuotaMeter() {
     t("quota.used", { used: formatSize(current.used), limit: formatSize(current.hardLimit) }));
 }
 
-/** @param {{isDrawer: boolean, onClose: () => void}} props */
-export function Sidebar({ isDrawer, onClose }) {
-  useStore(folders);
+function Apps() {
+  /** @type {(app: "calendar" | "contacts" | undefined, icon: IconName, label: string) => ComponentChildren} */
+  const link = (app, icon, label) =>
+    h("a", { href: href({ app }), "aria-current": (app ?? null) === currentApp() ? "true" : undefined },
+      h(Icon, { name: icon }), label);
+  return h("div", { class: "apps" },
+    link(undefined, "unread", t("app.mail")),
+    link("calendar", "calendar", t("calendar.title")),
+    link("contacts", "user", t("contacts.title")));
+}
+
+/**
+ * The sidebar's frame, which is a drawer on narrow screens.
+ * @param {{label: string, isDrawer: boolean, onClose: () => void, children?: ComponentChildren}} props
+ */
+export function Drawer({ label, isDrawer, onClose, children }) {
   const ref = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => {
     if (!isDrawer) return undefined;
@@ -195,8 +210,6 @@ export function Sidebar({ isDrawer, onClose }) {
     ref.current?.querySelector("a")?.focus();
     return () => void (opener instanceof HTMLElement && opener.focus());
   }, [isDrawer]);
-  const accounts = Object.entries(useStore(session)?.accounts ?? {})
-    .sort(([, a], [, b]) => Number(b.isPersonal) - Number(a.isPersonal) || a.name.localeCompare(b.name));
   /** @param {KeyboardEvent} event */
   const onKeyDown = (event) => {
     if (!isDrawer || event.key !== "Escape") return;
@@ -207,7 +220,15 @@ export function Sidebar({ isDrawer, onClose }) {
   const onClick = ({ target }) => {
     if (target instanceof Element && target.closest(".folder-link, .new-message")) onClose();
   };
-  return h("nav", { ref, class: "sidebar", "aria-label": t("folder.all"), onKeyDown, onClick },
+  return h("nav", { ref, class: "sidebar", "aria-label": label, onKeyDown, onClick }, children, h(Apps, null));
+}
+
+/** @param {{isDrawer: boolean, onClose: () => void}} props */
+export function Sidebar({ isDrawer, onClose }) {
+  useStore(folders);
+  const accounts = Object.entries(useStore(session)?.accounts ?? {})
+    .sort(([, a], [, b]) => Number(b.isPersonal) - Number(a.isPersonal) || a.name.localeCompare(b.name));
+  return h(Drawer, { label: t("folder.all"), isDrawer, onClose },
     h(NewMessageButton, { floating: false }),
     h("div", { class: "accounts" },
       accounts.map(([id, { name }]) => h(AccountFolders, { key: id, accountId: id, name }))),

@@ -1,0 +1,83 @@
+// The calendar page: its sidebar, and the pane with one of the views.
+
+/** @import { Collection, Occurrence } from "./types.js" */
+
+import { h } from "../../vendor/preact.js";
+import { href, navigate, route } from "../route.js";
+import { recall, remember } from "../settings.js";
+import { Store, useStore } from "../store.js";
+import { t } from "../texts/index.js";
+import { IconButton } from "../ui/icon.js";
+import { firstDayOfWeek, formatter, periodOf, toSeconds, wallNow, whenOf } from "./clock.js";
+import { CollectionList } from "./collections.js";
+import { collections, colorOf, labelOf, read, useQuery, zone } from "./data.js";
+import { DAY, HOUR, addMonths, startOfDay, startOfWeek, toText } from "./days.js";
+import { createEvent } from "./editor.js";
+import { button, checkbox, problem } from "./fields.js";
+import { Agenda, Month, Week } from "./views.js";
+
+const VIEWS = { week: Week, month: Month, agenda: Agenda };
+const NAMES = /** @type {(keyof typeof VIEWS)[]} */ (Object.keys(VIEWS));
+const AGENDA_DAYS = 30;
+/** The server's limit for one query. */
+const MAX_SHOWN = 100;
+
+/** The ids of the calendars that are switched off. */
+const hidden = new Store(/** @type {string[]} */ (recall("hiddenCalendars") ?? []));
+
+function shownDate() {
+  const date = Date.parse(/^[12]\d{3}-\d\d-\d\d$/.exec(route.value.date ?? "")?.[0] ?? "");
+  return Number.isNaN(date) ? startOfDay(wallNow()) : date;
+}
+
+function create() {
+  const start = shownDate() + (Math.floor((wallNow() % DAY) / HOUR) + 1) * HOUR;
+  void createEvent(whenOf({ start, end: start + HOUR }, false));
+}
+
+function List() {
+  const off = useStore(hidden);
+  const row = (/** @type {Collection} */ calendar) => h("span", { style: { "--accent": colorOf(calendar) } },
+    checkbox(h("bdi", { class: "truncate" }, labelOf(calendar)), !off.includes(calendar.id), (checked) => {
+      hidden.set(checked ? off.filter((id) => id !== calendar.id) : [...off, calendar.id]);
+      remember("hiddenCalendars", hidden.value);
+    }));
+  return h(CollectionList, { kind: "calendar", row });
+}
+
+function Pane() {
+  const [current, all, off, date] = [useStore(route), useStore(collections), useStore(hidden), shownDate()];
+  const fallback = matchMedia("(max-width: 767px)").matches ? "agenda" : "week";
+  const view = NAMES.find((name) => name === current.view) ?? fallback;
+  const first = view === "agenda" ? date : startOfWeek(view === "month" ? addMonths(date, 0) : date, firstDayOfWeek());
+  const length = { week: 7, agenda: AGENDA_DAYS, month: Math.ceil((addMonths(date, 1) - first) / DAY / 7) * 7 }[view];
+  const days = Array.from({ length }, (_, index) => first + index * DAY);
+  const ids = (all ?? []).filter(({ id, kind }) => kind === "calendar" && !off.includes(id)).map(({ id }) => id);
+  const range = { start: toSeconds(first), end: toSeconds(first + length * DAY) };
+  /** @type {{value?: {list: Occurrence[]}, error?: string}} */
+  const { value, error } = useQuery(() => read("Event/query", { ids: ids.slice(0, MAX_SHOWN), ...range, ...zone() }),
+    [all, off, first, length]);
+  const events = (value?.list ?? []).map((each) => ({ ...each, ...periodOf(each.when) }))
+    .sort((a, b) => a.start - b.start || b.end - a.end);
+
+  const step = (/** @type {number} */ by) => () => {
+    const target = view === "month" ? addMonths(date, by) : date + by * length * DAY;
+    navigate({ ...current, date: toText(target).slice(0, 10) });
+  };
+  const title = view === "month" ? formatter({ month: "long", year: "numeric" }).format(date)
+    : formatter({ dateStyle: "medium" }).formatRange(first, first + (length - 1) * DAY);
+  const tab = (/** @type {keyof typeof VIEWS} */ name) =>
+    h("a", { href: href({ ...current, view: name }), "aria-current": name === view ? "page" : undefined },
+      t(`calendar.${name}`));
+  return h("main", { class: "panes single" },
+    h("div", { class: "calendar-bar" },
+      button(t("calendar.today"), () => navigate({ ...current, date: undefined })),
+      h(IconButton, { icon: "right", class: "previous", label: t("calendar.previous"), onClick: step(-1) }),
+      h(IconButton, { icon: "right", label: t("calendar.next"), onClick: step(1) }),
+      h("h1", { "aria-live": "polite" }, title),
+      h("nav", { class: "tabs", "aria-label": t("calendar.view") }, NAMES.map(tab)),
+      problem(error)),
+    value && h(VIEWS[view], { days, events, date }));
+}
+
+export default { List, Pane, create };

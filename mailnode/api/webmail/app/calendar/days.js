@@ -1,0 +1,123 @@
+// Calculates with wall times: milliseconds whose UTC fields are what the user's clock shows. There is no DOM here.
+
+export const MINUTE = 60_000;
+export const HOUR = 60 * MINUTE;
+export const DAY = 24 * HOUR;
+export const WEEKDAYS = ["SU", "MO", "TU", "WE", "TH", "FR", "SA"];
+
+/** @typedef {{start: number, end: number}} Period */
+
+/** @param {number} wall */
+export function startOfDay(wall) {
+  return Math.floor(wall / DAY) * DAY;
+}
+
+/**
+ * @param {number} wall
+ * @param {number} firstDay 0 or 7 for Sunday
+ */
+export function startOfWeek(wall, firstDay) {
+  return startOfDay(wall) - ((new Date(wall).getUTCDay() - firstDay + 7) % 7) * DAY;
+}
+
+/**
+ * The first day of a later or an earlier month.
+ * @param {number} wall
+ * @param {number} months
+ */
+export function addMonths(wall, months) {
+  const date = new Date(wall);
+  return Date.UTC(date.getUTCFullYear(), date.getUTCMonth() + months, 1);
+}
+
+/**
+ * As `2026-01-31T09:30`.
+ * @param {number} wall
+ */
+export function toText(wall) {
+  return new Date(wall).toISOString().slice(0, 16);
+}
+
+/**
+ * @param {Period} period
+ * @param {number} day
+ */
+export function touches({ start, end }, day) {
+  return start < day + DAY && (end > day || start >= day);
+}
+
+/**
+ * Puts overlapping periods side by side.
+ * @template {Period} T
+ * @param {T[]} periods
+ * @param {number} shortest the length that a shorter period is drawn with
+ * @returns {{period: T, column: number, columns: number}[]}
+ */
+export function arrange(periods, shortest) {
+  /** @type {{period: T, column: number, columns: number}[]} */
+  const placed = [];
+  /** @type {number[]} the end of each column in the current group */
+  let ends = [];
+  let first = 0;
+  for (const period of periods.toSorted((a, b) => a.start - b.start || b.end - a.end)) {
+    if (ends.every((end) => end <= period.start)) [ends, first] = [[], placed.length];
+    const free = ends.findIndex((end) => end <= period.start);
+    const column = free < 0 ? ends.length : free;
+    ends[column] = Math.max(period.end, period.start + shortest);
+    placed.push({ period, column, columns: 0 });
+    for (const each of placed.slice(first)) each.columns = ends.length;
+  }
+  return placed;
+}
+
+/**
+ * The repetitions that the editor offers.
+ * @typedef {object} Repetition
+ * @property {string} frequency empty for none, and "OTHER" for a rule that the editor cannot show
+ * @property {number} interval
+ * @property {string[]} days of a weekly rule; empty for the day of the start
+ * @property {boolean} byWeekday whether a monthly rule follows the weekday of the start, such as its second Tuesday
+ * @property {string} until as written in the rule; may be empty
+ * @property {number} count 0 without one
+ */
+
+/**
+ * RFC 5545 3.3.10.
+ * @param {string} rule
+ * @param {number} start
+ * @returns {Repetition}
+ */
+export function parseRule(rule, start) {
+  const parts = rule.split(";").filter(Boolean).map((part) => part.split("="));
+  const { FREQ = "", INTERVAL = "1", BYDAY = "", UNTIL = "", COUNT = "0", ...others } = Object.fromEntries(parts);
+  delete others.WKST;
+  const days = FREQ === "WEEKLY" && BYDAY ? BYDAY.split(",") : [];
+  const byWeekday = FREQ === "MONTHLY" && BYDAY === weekdayInMonth(start);
+  const isKnown = ["", "DAILY", "WEEKLY", "MONTHLY", "YEARLY"].includes(FREQ) && Object.keys(others).length === 0 &&
+    (!BYDAY || byWeekday || days.length > 0);
+  return { frequency: isKnown ? FREQ : "OTHER", interval: +INTERVAL, days, byWeekday, until: UNTIL, count: +COUNT };
+}
+
+/**
+ * @param {Repetition} repetition
+ * @param {number} start
+ */
+export function formatRule({ frequency, interval, days, byWeekday, until, count }, start) {
+  return [
+    frequency && `FREQ=${frequency}`,
+    frequency && interval > 1 && `INTERVAL=${interval}`,
+    frequency === "WEEKLY" && days.length > 0 && `BYDAY=${days.join(",")}`,
+    frequency === "MONTHLY" && byWeekday && `BYDAY=${weekdayInMonth(start)}`,
+    frequency && (until ? `UNTIL=${until}` : count > 0 && `COUNT=${count}`),
+  ].filter(Boolean).join(";");
+}
+
+/**
+ * Such as `2TU`. The fifth is the last, which every month has.
+ * @param {number} wall
+ */
+function weekdayInMonth(wall) {
+  const date = new Date(wall);
+  const week = Math.ceil(date.getUTCDate() / 7);
+  return `${week === 5 ? -1 : week}${WEEKDAYS[date.getUTCDay()]}`;
+}

@@ -1,0 +1,89 @@
+// What the methods for calendars and contacts return; see docs/reference/jmap.md. Times are Unix seconds.
+
+export type Role = "Reader" | "Contributor" | "Editor" | "Manager";
+export type Answer = "ACCEPTED" | "TENTATIVE" | "DECLINED";
+export type Kind = "calendar" | "contacts";
+
+export interface Collection {
+  id: string;
+  kind: Kind;
+  name: string;
+  color: string;
+  owner: { name: string; email: string };
+  isOwn: boolean;
+  isDefault: boolean;
+  takesEvents: boolean;
+  role: Role;
+  shares: { email: string; role: Role }[];
+  /** Changes with its items. */
+  state: string;
+  url: string;
+}
+
+/** The dates of an all-day event are midnight in UTC. The end is not included. */
+export interface When {
+  start: number;
+  end: number;
+  isAllDay: boolean;
+}
+
+export interface Occurrence {
+  calendarId: string;
+  name: string;
+  /** Null unless the event recurs. */
+  key: number | null;
+  when: When;
+  title: string;
+  location: string;
+  answer: string | null;
+  isCancelled: boolean;
+  reminders: number[];
+}
+
+export interface Participant {
+  email: string;
+  name: string;
+  status?: string;
+}
+
+export interface EventFields {
+  title: string;
+  location: string;
+  description: string;
+  when: When;
+  rule: string;
+  attendees: Participant[];
+  reminders: number[];
+  isPrivate: boolean;
+  isFree: boolean;
+}
+
+export interface EventDetails {
+  etag: string;
+  fields: EventFields;
+  organizer: Participant | null;
+  isInvitation: boolean;
+  answer: string | null;
+  hasSeries: boolean;
+  isCancelled: boolean;
+  isConcealed: boolean;
+}
+
+export interface ListedCard {
+  bookId: string;
+  name: string;
+  displayName: string;
+  emails: string[];
+}
+
+export interface CardFields {
+  name: string;
+  emails: string[];
+  phones: string[];
+  addresses: string[];
+  organization: string;
+  title: string;
+  birthday: string;
+  note: string;
+  photo: string;
+}

@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import test from "node:test";
+
+import { arrange, formatRule, parseRule, startOfWeek, toText } from "../app/calendar/days.js";
+
+const SECOND_TUESDAY = Date.parse("2026-01-13T09:00Z");
+
+test("a rule that the editor can show is written back as it was, and any other is recognised", () => {
+  for (const rule of ["", "FREQ=DAILY;COUNT=3", "FREQ=WEEKLY;INTERVAL=2;BYDAY=MO,TU", "FREQ=MONTHLY;BYDAY=2TU"]) {
+    assert.equal(formatRule(parseRule(rule, SECOND_TUESDAY), SECOND_TUESDAY), rule);
+  }
+  for (const rule of ["FREQ=HOURLY", "FREQ=MONTHLY;BYDAY=3TU", "FREQ=DAILY;BYDAY=MO", "FREQ=YEARLY;BYMONTH=1,7"]) {
+    assert.equal(parseRule(rule, SECOND_TUESDAY).frequency, "OTHER", rule);
+  }
+});
+
+test("a week starts on the first day of the region", () => {
+  const starts = [1, 7, 6].map((first) => toText(startOfWeek(SECOND_TUESDAY, first)));
+  assert.deepEqual(starts, ["2026-01-12T00:00", "2026-01-11T00:00", "2026-01-10T00:00"]);
+});
+
+test("only events that overlap share their width", () => {
+  const periods = [[0, 4], [1, 2], [2, 3], [4, 4], [4, 5], [6, 7]].map(([start, end]) => ({ start, end }));
+  const places = arrange(periods, 1).map(({ column, columns }) => `${column}/${columns}`);
+  assert.deepEqual(places, ["0/2", "1/2", "1/2", "0/2", "1/2", "0/1"]);
+});
