@@ -135,6 +135,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/trace.py
 	$(BENCH) $(PYTHON) tests/bench/console.py
 	$(BENCH) $(PYTHON) tests/bench/webmail.py
+	$(BENCH) $(PYTHON) tests/bench/calendars.py
 	$(BENCH) $(PYTHON) tests/bench/budget.py
 	$(BENCH) $(PYTHON) tests/bench/scale.py
 	$(BENCH) $(PYTHON) tests/bench/move.py
@@ -279,7 +280,7 @@ e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 e2e-dev-short: MARKED = -m 'not long'
 e2e-dev-long: MARKED = -m long
 e2e-dev-long: E2E_WORKERS = 2
-e2e-dev-built e2e-dev-short e2e-dev-long: axe-core node-tools
+e2e-dev-built e2e-dev-short e2e-dev-long: axe-core node-tools python-tools
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
 	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile $(MARKED))
@@ -392,7 +393,7 @@ bench-packages: packages
 	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl
 
 .PHONY: tools
-tools: cluster axe-core node-tools $(DENY) $(NEXTEST) $(RUFF)
+tools: cluster axe-core node-tools python-tools $(DENY) $(NEXTEST) $(RUFF)
 
 .PHONY: axe-core
 axe-core:
@@ -401,6 +402,10 @@ axe-core:
 .PHONY: node-tools
 node-tools:
 	@tests/node-tools.sh >/dev/null
+
+.PHONY: python-tools
+python-tools: packages
+	@tests/python-tools.sh >/dev/null
 
 # Compiling a Cargo tool takes minutes, so conda-forge's build is used where micromamba is installed.
 # Arguments: its version on conda-forge, and on crates.io.

@@ -106,7 +106,10 @@ def test_the_profile_has_the_settings_and_stable_ids_but_no_password(dev, client
     response = profile(client, ALICE)
     assert response.headers["Content-Type"] == "application/x-apple-aspen-config"
     document = plistlib.loads(response.body)
-    (account,) = document["PayloadContent"]
+    account, *others = document["PayloadContent"]
+    for protocol, payload in zip(["CalDAV", "CardDAV"], others, strict=True):
+        settings = [payload[f"{protocol}{key}"] for key in ["HostName", "Port", "UseSSL", "Username"]]
+        assert (payload["PayloadType"], settings) == (f"com.apple.{protocol.lower()}.account", [HOST, 443, True, ALICE])
     assert (document["PayloadType"], account["PayloadType"]) == ("Configuration", "com.apple.mail.managed")
     for direction, port in [("Incoming", 993), ("Outgoing", 465)]:
         settings = [account[f"{direction}MailServer{key}"] for key in ["HostName", "PortNumber", "UseSSL", "Username"]]
@@ -117,9 +120,9 @@ def test_the_profile_has_the_settings_and_stable_ids_but_no_password(dev, client
     assert profile(client, ALICE).body == response.body
     other = plistlib.loads(profile(client, ODD).body)
     assert other["PayloadContent"][0]["EmailAddress"] == ODD
-    payloads = [document, account, other, other["PayloadContent"][0]]
-    assert len({uuid.UUID(payload["PayloadUUID"]) for payload in payloads}) == 4
-    assert len({payload["PayloadIdentifier"] for payload in payloads}) == 4
+    payloads = [document, account, other, other["PayloadContent"][0], *others]
+    assert len({uuid.UUID(payload["PayloadUUID"]) for payload in payloads}) == 6
+    assert len({payload["PayloadIdentifier"] for payload in payloads}) == 6
 
 
 def test_nothing_reveals_whether_a_mailbox_exists(client):

@@ -201,7 +201,7 @@ def secure(team: Team, random: Random) -> None:
     with ending_sessions(team, account, random):
         team.command("mailbox", "secure", team.address(account))
         team.service.synchronize()
-    account.script, account.acl = None, set()
+    account.script, account.acl, account.calendar_readers = None, set(), set()
     team.model.confirm()
     check_locked_out(team, team.login(account, random), random)
     send_to(team, account, random)

@@ -7,6 +7,7 @@ from random import Random
 import checks
 import protocols
 import wire
+from calendar_operations import read_items
 from checks import Email, Stored, View, Violation
 from protocols import KEYWORDS, Jmap, Unknown, persist, untagged
 from reference import FOLDERS, Account, Forward
@@ -98,6 +99,7 @@ def check_reading(team: Team, user: Account, owner: Account, imap: wire.Imap, jm
 def audit_account(team: Team, account: Account, random: Random) -> list[Stored]:
     def read() -> list[Stored]:
         check_script(team, account, random)
+        read_items(team, account, random)
         jmap = Jmap(team.login(account, random))
         with protocols.imap(team.login(account, random)) as imap:
             for owner in team.accounts:

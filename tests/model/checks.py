@@ -102,6 +102,13 @@ def identifiers(holder: str, before: list[Stored], after: list[Stored]) -> None:
         equal(f"message {uid} in {holder} {folder}", token, tokens.get((folder, uid), token))
 
 
+def items(holder: str, found: Mapping[str, str], possible: Mapping[str, set[str | None]]) -> None:
+    """Each event and contact has one of its possible contents, and there are no others."""
+    for name in sorted(found.keys() | possible.keys()):
+        if found.get(name) not in possible.get(name, {None}):
+            raise Violation(f"{name} of {holder} is {str(found.get(name))[:200]!r}, which was not stored last")
+
+
 def right(subject: str, succeeded: bool, is_allowed: bool) -> None:
     if succeeded != is_allowed:
         raise Violation(f"{subject} {'succeeded without a right' if succeeded else 'was refused despite a right'}")

@@ -10,6 +10,7 @@ from random import Random
 
 import account_operations as accounts
 import bucket_operations as bucket
+import calendar_operations as calendars
 import mail_operations as mail
 import queue_operations as queue
 from team import Team
@@ -27,7 +28,7 @@ EDITS: dict[str, Action] = {
     "jmap-destroy": mail.jmap_destroy,
     "pop3-delete": mail.pop3_delete,
 }
-TRAFFIC: dict[str, Action] = EDITS | {"deliver": mail.deliver, "submit": mail.submit}
+TRAFFIC: dict[str, Action] = EDITS | {"deliver": mail.deliver, "submit": mail.submit, "item": calendars.change_item}
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,7 @@ OPERATIONS = {
     "snooze": Operation(mail.snooze),
     "share": Operation(accounts.share, revokes=True),
     "acl": Operation(accounts.acl),
+    "share-calendar": Operation(calendars.share_calendar),
     "revoke": Operation(accounts.revoke, revokes=True),
     "forward": Operation(accounts.forward),
     "legacy": Operation(accounts.legacy, traffic=tuple(EDITS)),

@@ -57,6 +57,10 @@ class Account:
     shares: dict[str, Share] = field(default_factory=dict)
     # The grantee's id and the folder.
     acl: set[tuple[str, str]] = field(default_factory=set)
+    # The ids of those who may read the default calendar.
+    calendar_readers: set[str] = field(default_factory=set)
+    # By name: the contents that each event and contact may have. None: it is deleted.
+    items: dict[str, set[str | None]] = field(default_factory=dict)
     # Further fields of the Mailbox, which the model does not interpret.
     spec: dict[str, object] = field(default_factory=dict)
 
@@ -72,6 +76,7 @@ class Account:
     def ways_in(self) -> set[tuple[str, str]]:
         """Each other holder with direct access, and its kind as `quorumail mailbox access` names it."""
         ways = {(user, "share") for user in self.shares} | {(user, "acl") for user, _ in self.acl}
+        ways |= {(user, "acl") for user in self.calendar_readers}
         ways |= {(user, "sendAs") for user in self.shares if self.allows_sending_by(user)}
         forwards = [(self.forwarding, "forwarding"), (self.script, "redirect")]
         return ways | {(forward.holder, way) for forward, way in forwards if isinstance(forward, Forward)}
@@ -165,6 +170,7 @@ class Model:
         del self.accounts[holder]
         for account in self.accounts.values():
             account.shares.pop(holder, None)
+            account.calendar_readers.discard(holder)
             account.acl = {entry for entry in account.acl if entry[0] != holder}
             if account.forwarding and account.forwarding.holder == holder:
                 account.forwarding = None

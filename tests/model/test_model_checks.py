@@ -160,6 +160,12 @@ def test_only_a_permanent_reply_is_a_refusal(error, expected):
     assert protocols.outcome(Mock(side_effect=error)) == expected
 
 
+def test_an_item_must_have_a_content_that_it_may_have():
+    possible = {"a.ics": {"one"}, "b.vcf": {None, "two"}}
+    found = [{"a.ics": "one"}, {"a.ics": "one", "b.vcf": "two"}, {}, {"a.ics": "two"}, {"a.ics": "one", "c.ics": ""}]
+    assert [passes(checks.items, "ann", each, possible) for each in found] == [True, True, False, False, False]
+
+
 @pytest.mark.parametrize("lack", [{}, {"move": 0}, {"deliver": 0}, {"restores": 0}, {"messages": 100}, {"crash": 1}])
 def test_a_run_fails_if_it_checked_too_little_or_a_node_crashed(lack, tmp_path):
     service = Mock(crashes=lambda: ["node 1 exited"] * lack.get("crash", 0))

@@ -1,0 +1,262 @@
+"""Invitations between our users, with rooms, and by mail with other systems."""
+
+import email
+import email.policy
+import re
+import smtplib
+from concurrent.futures import ThreadPoolExecutor
+from email.message import EmailMessage
+
+import pytest
+
+import dav
+import managesieve
+from console import PASSWORD, documents, eventually, mailbox, manifest, passwords
+from dav import at, calendar, entry, event, people
+from dev import Dev
+from mail import split
+from test_deleted import asked
+from test_domain_auth import Dns
+from test_remote import sink
+
+NAMES = "alice bob carol dora room team".split()
+ALICE, BOB, CAROL, DORA, ROOM, TEAM = (f"{name}@example.org" for name in NAMES)
+# SPF proves the first two, but not the third.
+PARTNER, COLLEAGUE, UNPROVEN = "pat@partner.example", "sam@partner.example", "una@unproven.example"
+SPECS = {
+    BOB: {"aliases": ["robert@example.org"]},
+    ROOM: {"room": True},
+    TEAM: {"shares": [{"address": ALICE, "role": "Editor"}, {"address": CAROL, "role": "Editor"}]},
+}
+
+
+@pytest.fixture(scope="module")
+def dev(tmp_path_factory):
+    (handler, relay), dns = sink(), Dns({"partner.example": "v=spf1 ip4:127.0.0.0/8 -all"})
+    smtp = {"relay": {"host": "127.0.0.1", "port": relay.port}}
+    filters = {"blockedAttachments": {"extensions": ["exe"], "action": "Quarantine"}}
+    resources = [
+        manifest("MailCluster", "mail", {"nodes": 1, "partitions": 2, "smtp": smtp, "filters": filters}),
+        manifest("MailDomain", "example-org", {"domain": "example.org"}),
+        passwords(),
+        *(mailbox(f"{name}@example.org", **SPECS.get(f"{name}@example.org", {})) for name in NAMES),
+    ]
+    directory, extra = tmp_path_factory.mktemp("invitations"), ["--dns-server", dns.address]
+    try:
+        with Dev(directory, {"all.yaml": documents(resources)}, nodes=1, extra=extra) as cluster:
+            cluster.relayed = handler
+            yield cluster
+    finally:
+        relay.stop()
+        dns.close()
+
+
+@pytest.fixture(scope="module")
+def users(dev):
+    return [dav.connect(dev, address) for address in (ALICE, BOB, CAROL, DORA)]
+
+
+def answers(text, address):
+    """The PARTSTAT of an attendee in each entry."""
+    return re.findall(rf"ATTENDEE.*PARTSTAT=([\w-]+).*:mailto:{address}", dav.unfolded(text))
+
+
+def answer(client, uid, status):
+    """Answers as a CalDAV client does, for the whole event."""
+    path, text = eventually(lambda: (found := client.copy_of(uid))[0] and found)
+    client.put(path, re.sub(rf"PARTSTAT=[\w-]+(?=.*:mailto:({client.user}|robert))", f"PARTSTAT={status}", text))
+
+
+def subjects(client, word):
+    found = client.call("Email/get", ids=client.call("Email/query")["ids"], properties=["subject"])["list"]
+    return sorted(one["subject"] for one in found if word in one["subject"])
+
+
+def send(dev, author, to, method, *lines, attachment=None):
+    """Delivers a scheduling message as Outlook and Google build it."""
+    message = EmailMessage()
+    message["From"], message["To"], message["Subject"] = author, to, f"{method} {lines[1]}"
+    message.set_content("See the invitation.")
+    message.add_alternative(calendar(f"METHOD:{method}", *lines), "calendar", params={"method": method}, cte="base64")
+    if attachment:
+        message.add_attachment(b"MZ", "application", "octet-stream", filename=attachment)
+    with smtplib.SMTP(*split(dev.node(0)["smtp"])) as client:
+        client.send_message(message)
+
+
+def relayed(dev, uid, count):
+    """The calendars of the first `count` messages about an event that have left the cluster."""
+
+    def calendars():
+        messages = [email.message_from_bytes(one.content, policy=email.policy.default) for one in dev.relayed.messages]
+        assert all(message["DKIM-Signature"] for message in messages)
+        parts = [part for message in messages for part in message.walk() if part.get_content_type() == "text/calendar"]
+        assert all(f"METHOD:{part.get_param('method')}" in part.get_content() for part in parts)
+        return [text for part in parts if f"UID:{uid}" in (text := dav.unfolded(part.get_content()))]
+
+    return eventually(lambda: len(found := calendars()) >= count and found)
+
+
+def test_colleagues_are_invited_answer_and_follow_an_update_and_a_cancellation(users):
+    alice, bob, carol, _ = users
+    path, invited = f"{alice.calendar}plan.ics", people(ALICE, "robert@example.org", CAROL)
+    tag = alice.put(path, event("plan", *invited)).headers["Schedule-Tag"]
+    answer(bob, "plan", "ACCEPTED")
+    answer(carol, "plan", "DECLINED")
+    eventually(lambda: answers(alice.get(path), "robert") + answers(alice.get(path), CAROL) == ["ACCEPTED", "DECLINED"])
+    eventually(lambda: answers(bob.copy_of("plan")[1], CAROL) == ["DECLINED"])
+    assert subjects(alice, "plan") == ["Accepted: plan", "Declined: plan"]
+    assert "METHOD:REQUEST" in "".join(bob.contents(f"{bob.calendars}inbox/").values())
+
+    # Bob's reminder, and the answers that Alice's client has not seen, survive a new title.
+    own, text = bob.copy_of("plan")
+    bob.put(own, text.replace("END:VEVENT", "BEGIN:VALARM\r\nTRIGGER:-PT7M\r\nEND:VALARM\r\nEND:VEVENT"))
+    alice.put(path, event("plan", *invited, title="plan B"), If_Schedule_Tag_Match=tag)
+    text = eventually(lambda: "plan B" in (text := bob.get(own)) and text)
+    assert (answers(text, "robert"), answers(alice.get(path), "robert"), "-PT7M" in text) == (["ACCEPTED"],) * 2 + (
+        True,
+    )
+    alice.put(path, event("plan", *invited), 412, If_Schedule_Tag_Match=tag)
+
+    alice.put(path, alice.get(path).replace(at(0, 1), at(0, 3)))
+    eventually(lambda: at(0, 3) in (text := bob.get(own)) and answers(text, "robert") == ["NEEDS-ACTION"])
+    alice.put(path, event("plan", *invited[:2], "SEQUENCE:1", title="plan B").replace(at(0, 1), at(0, 3)))
+    eventually(lambda: "STATUS:CANCELLED" in carol.copy_of("plan")[1])
+    assert "CANCELLED" not in bob.get(own)
+    assert alice.http("DELETE", path).status == 204
+    eventually(lambda: "STATUS:CANCELLED" in bob.get(own))
+    assert subjects(bob, "plan") == ["Cancelled: plan B", "Invitation: plan", *["Updated invitation: plan B"] * 2]
+
+
+def test_one_occurrence_is_moved_declined_and_cancelled(users):
+    alice, bob, *_ = users
+    start, book = int(dav.MONDAY.timestamp()) + 86_400, {"calendarId": alice.id_of(alice.calendar), "name": "daily.ics"}
+    alice.put(f"{alice.calendar}daily.ics", event("daily", "RRULE:FREQ=DAILY;COUNT=4", *people(ALICE, BOB), day=1))
+    answer(bob, "daily", "ACCEPTED")
+    eventually(lambda: answers(alice.copy_of("daily")[1], BOB) == ["ACCEPTED"])
+
+    def week():
+        listed = bob.call("Event/query", ids=[bob.id_of(bob.calendar)], start=start, end=start + 6 * 86_400)["list"]
+        listed = [one for one in listed if one["title"] == "daily" and not one["isCancelled"]]
+        return [((one["when"]["start"] - start) // 3600, one["answer"]) for one in listed]
+
+    when = {"start": start + 26 * 3600, "end": start + 27 * 3600, "isAllDay": False}
+    alice.call("Event/set", **book, key=start + 86_400, fields={"when": when})
+    alice.call("Event/set", **book, key=start + 2 * 86_400, destroy="this")
+    eventually(lambda: week() == [(0, "ACCEPTED"), (26, "NEEDS-ACTION"), (72, "ACCEPTED")])
+    own = {"calendarId": bob.id_of(bob.calendar), "name": bob.copy_of("daily")[0].rpartition("/")[2]}
+    bob.call("Event/set", **own, key=start + 3 * 86_400, answer="DECLINED")
+    eventually(lambda: answers(alice.copy_of("daily")[1], BOB) == ["ACCEPTED", "NEEDS-ACTION", "DECLINED"])
+    alice.call("Event/set", **book, fields={"location": "Hall"})
+    eventually(lambda: "LOCATION:Hall" in bob.copy_of("daily")[1])
+    assert week() == [(0, "ACCEPTED"), (26, "NEEDS-ACTION"), (72, "DECLINED")]
+
+
+def test_a_room_accepts_one_of_those_who_ask_at_once_and_nobody_from_outside(dev, users):
+    def book(client):
+        client.put(f"{client.calendar}room.ics", event(f"room-{client.user}", *people(client.user, ROOM), day=7))
+        return eventually(
+            lambda: (got := answers(client.get(f"{client.calendar}room.ics"), ROOM)) != ["NEEDS-ACTION"] and got
+        )
+
+    with ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(book, users))
+    assert sorted(results) == [["ACCEPTED"], *[["DECLINED"]] * 3]
+    alice, winner = users[0], users[results.index(["ACCEPTED"])]
+    request = [*people(ALICE, ROOM, PARTNER), f"DTSTART:{at(7, -9)}", f"DTEND:{at(8)}"]
+    body = calendar("METHOD:REQUEST", "BEGIN:VFREEBUSY", *request, "END:VFREEBUSY")
+    reply = alice.http("POST", f"{alice.calendars}outbox/", body.encode()).body.decode()
+    assert (
+        re.findall(r"FBTYPE=(.*Z)", reply) == [f"BUSY:{at(7)}/{at(7, 1)}"] and "3.7;" in reply and "room-" not in reply
+    )
+
+    series = event("series", "RRULE:FREQ=WEEKLY", *people(ALICE, ROOM))
+    alice.put(f"{alice.calendar}series.ics", series)
+    eventually(lambda: answers(alice.copy_of("series")[1], ROOM) == ["DECLINED"])
+    winner.http("DELETE", f"{winner.calendar}room.ics")
+    room = dav.connect(dev, ROOM)
+    eventually(lambda: "CANCELLED" in room.copy_of(f"room-{winner.user}")[1])
+    alice.put(f"{alice.calendar}again.ics", series.replace("series", "again"))
+    eventually(lambda: answers(alice.copy_of("again")[1], ROOM) == ["ACCEPTED"])
+    send(dev, PARTNER, ROOM, "REQUEST", *entry("outside", *people(PARTNER, ROOM), day=3))
+    assert room.copy_of("outside") == ("", "")
+
+
+def test_an_outside_attendee_gets_signed_mail_and_only_that_attendee_answers(dev, users):
+    alice, path = users[0], f"{users[0].calendar}out.ics"
+    berlin = event("out", *people(ALICE, PARTNER), day=2).replace(
+        f"DTSTART:{at(2)}", f"DTSTART;TZID=Europe/Berlin:{at(2)[:-1]}"
+    )
+    alice.put(path, berlin)
+    (request,) = relayed(dev, "out", 1)
+    assert "BEGIN:VTIMEZONE\r\nTZID:Europe/Berlin" in request and "SCHEDULE-" not in request
+    reply = entry("out", f"ORGANIZER:mailto:{ALICE}", f"ATTENDEE;PARTSTAT=TENTATIVE:MAILTO:{PARTNER.upper()}", day=2)
+    for author, expected in [(COLLEAGUE, "NEEDS-ACTION"), (PARTNER, "TENTATIVE")]:
+        send(dev, author, ALICE, "REPLY", *reply)
+        assert answers(alice.get(path), PARTNER) == [expected]
+    alice.http("DELETE", path)
+    assert "METHOD:CANCEL" in relayed(dev, "out", 2)[1]
+
+
+def test_only_the_authenticated_organizer_changes_or_cancels_an_event(dev, users):
+    dora, invited = users[3], people(PARTNER, DORA)
+    send(dev, PARTNER, DORA, "REQUEST", *entry("visit", *invited, "SEQUENCE:2", day=4))
+    answer(dora, "visit", "ACCEPTED")
+    assert answers(relayed(dev, "visit", 1)[0], DORA) == ["ACCEPTED"]
+    before = dora.copy_of("visit")
+    for author, method, lines in [
+        (COLLEAGUE, "CANCEL", [*invited, "SEQUENCE:3"]),
+        (COLLEAGUE, "REQUEST", [*people(COLLEAGUE, DORA), "SEQUENCE:3"]),
+        (PARTNER, "REQUEST", [*invited, "SEQUENCE:1"]),
+    ]:
+        send(dev, author, DORA, method, *entry("visit", *lines, day=5))
+    assert dora.copy_of("visit") == before
+    send(dev, PARTNER, DORA, "CANCEL", *entry("visit", *invited, "SEQUENCE:3", day=4))
+    assert "STATUS:CANCELLED" in dora.copy_of("visit")[1]
+
+
+def part_of(client, subject):
+    found = client.call("Email/get", ids=client.call("Email/query")["ids"], properties=["subject", "attachments"])
+    return next(one for one in found["list"] if one["subject"] == subject)["attachments"][0]["blobId"]
+
+
+def test_an_unproven_invitation_waits_for_the_user_and_spam_changes_nothing(dev, users):
+    dora = users[3]
+    send(dev, UNPROVEN, DORA, "REQUEST", *entry("unproven", *people(UNPROVEN, DORA), day=6))
+    assert dora.copy_of("unproven") == ("", "")
+    dora.call("Invitation/set", blobId=part_of(dora, "REQUEST UID:unproven"), answer="ACCEPTED")
+    before = dora.copy_of("unproven")
+    assert answers(before[1], DORA) == answers(relayed(dev, "unproven", 1)[0], DORA) == ["ACCEPTED"]
+    send(dev, UNPROVEN, DORA, "CANCEL", *entry("unproven", *people(UNPROVEN, DORA), "SEQUENCE:9", day=6))
+    assert dora.copy_of("unproven") == before
+
+    with managesieve.login(dev.node(0)["managesieve"], DORA, PASSWORD) as sieve:
+        sieve.ok('PUTSCRIPT "s"', 'require "fileinto"; if header :contains "subject" "filed" { fileinto "Junk"; }')
+        sieve.ok('SETACTIVE "s"')
+    send(dev, PARTNER, DORA, "REQUEST", *entry("filed", *people(PARTNER, DORA)))
+    send(dev, PARTNER, DORA, "REQUEST", *entry("held", *people(PARTNER, DORA)), attachment="agenda.exe")
+    assert dora.error("Invitation/set", blobId=part_of(dora, "REQUEST UID:filed"), answer="ACCEPTED") == "forbidden"
+    assert dora.copy_of("filed") == dora.copy_of("held") == ("", "")
+    assert "UID:held" in str(asked(dev, "quarantine", "list"))
+
+
+def test_nobody_is_notified_of_history_or_of_a_move_or_in_the_name_of_another(users):
+    alice, bob, carol, _ = users
+    alice.put(f"{alice.calendar}past.ics", event("quiet-past", *people(ALICE, BOB), day=-400))
+    assert (
+        b"send as"
+        in alice.put(f"{alice.calendars}{TEAM}~default/a.ics", event("quiet-a", *people(TEAM, BOB)), 403).body
+    )
+    # In a team's calendar, Alice invites in her own name, and gets the answer there.
+    path = f"{alice.calendars}{TEAM}~default/b.ics"
+    alice.put(path, event("quiet-b", *people(ALICE, BOB), day=9))
+    answer(bob, "quiet-b", "ACCEPTED")
+    eventually(lambda: answers(alice.get(path), BOB) == ["ACCEPTED"])
+    assert carol.http("DELETE", f"/dav/calendars/{TEAM}/default/b.ics").status == 403
+
+    (own, text), other = bob.copy_of("quiet-b"), f"{bob.calendars}other/"
+    assert (bob.create(other), bob.put(f"{other}b.ics", text).status, bob.http("DELETE", own).status) == (201, 201, 204)
+    alice.put(path, alice.get(path).replace("SUMMARY:quiet-b", "SUMMARY:quiet-c"))
+    eventually(lambda: "quiet-c" in bob.get(f"{other}b.ics"))
+    assert subjects(bob, "quiet") == ["Invitation: quiet-b", "Updated invitation: quiet-c"]
+    assert subjects(alice, "quiet") == ["Accepted: quiet-b"]
