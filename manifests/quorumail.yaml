@@ -1312,8 +1312,9 @@ spec:
                 type: object
               legalHold:
                 description: |-
-                  Keeps every message that a user or `retention` deletes, without a time or size limit. If this Mailbox is deleted,
-                  its mail is not purged, whatever `deletionPolicy` says. The user is not notified.
+                  Keeps every message that a user or `retention` deletes, and every event and contact that is changed or deleted,
+                  without a time or size limit. If this Mailbox is deleted, its mail is not purged, whatever `deletionPolicy` says.
+                  The user is not notified.
                 type: boolean
               passwordSecretRef:
                 description: |-
@@ -1461,6 +1462,11 @@ spec:
                         it to keep the mail
                       rule: self.matches('[1-9]')
                 type: object
+              room:
+                description: |-
+                  Makes this a room or another resource that can be booked. It accepts the invitations of its tenant while its
+                  calendars are free, and declines the others.
+                type: boolean
               sendingLimits:
                 description: Overrides the MailCluster's `smtp.sendingLimits`; `{}`
                   means unlimited. A tenant can only lower the limit.
@@ -4600,8 +4606,9 @@ spec:
                 type: boolean
               autodiscover:
                 description: |-
-                  The SRV records by which Outlook (`_autodiscover._tcp`) and JMAP clients (`_jmap._tcp`) find the mailnodes. No
-                  records if unset; leave it so while Exchange or Microsoft 365 serves some of the domain's users.
+                  The SRV records by which Outlook (`_autodiscover._tcp`), JMAP clients (`_jmap._tcp`) and calendar and contact
+                  apps (`_caldavs._tcp`, `_carddavs._tcp`) find the mailnodes. No records if unset; leave it so while Exchange or
+                  Microsoft 365 serves some of the domain's users.
                 nullable: true
                 properties:
                   host:
@@ -6082,6 +6089,16 @@ spec:
                 maximum: 16
                 minimum: 1
                 type: integer
+              davUrls:
+                description: |-
+                  CalDAV and CardDAV URLs to copy calendars and contacts from: a user's principal, home or collection, with
+                  `{user}` for the user name. The login is that of `administrator` or `google`.
+                items:
+                  maxLength: 512
+                  minLength: 1
+                  type: string
+                maxItems: 4
+                type: array
               dryRun:
                 default: false
                 description: Only log in and measure each mailbox.

@@ -25,7 +25,7 @@ def running(directory, user="master"):
     directory.mkdir(parents=True)
     (directory / "users").write_text(f"{user}:{PASSWORD}\n")
     (directory / "config").write_text(
-        f"[server]\nhosts = {address}\n[rights]\ntype = authenticated\n[logging]\nlevel = warning\n"
+        f"[server]\nhosts = {address}\n[rights]\ntype = authenticated\n[logging]\nlevel = error\n"
         f"[auth]\ntype = htpasswd\nhtpasswd_filename = {directory}/users\nhtpasswd_encryption = plain\n"
         f"[storage]\nfilesystem_folder = {directory}/data\n"
     )

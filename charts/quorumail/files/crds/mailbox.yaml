@@ -281,8 +281,9 @@ spec:
                 type: object
               legalHold:
                 description: |-
-                  Keeps every message that a user or `retention` deletes, without a time or size limit. If this Mailbox is deleted,
-                  its mail is not purged, whatever `deletionPolicy` says. The user is not notified.
+                  Keeps every message that a user or `retention` deletes, and every event and contact that is changed or deleted,
+                  without a time or size limit. If this Mailbox is deleted, its mail is not purged, whatever `deletionPolicy` says.
+                  The user is not notified.
                 type: boolean
               passwordSecretRef:
                 description: |-
@@ -416,6 +417,11 @@ spec:
                     - message: retention must be greater than zero, as in 30d; omit it to keep the mail
                       rule: self.matches('[1-9]')
                 type: object
+              room:
+                description: |-
+                  Makes this a room or another resource that can be booked. It accepts the invitations of its tenant while its
+                  calendars are free, and declines the others.
+                type: boolean
               sendingLimits:
                 description: Overrides the MailCluster's `smtp.sendingLimits`; `{}` means unlimited. A tenant can only lower the limit.
                 nullable: true

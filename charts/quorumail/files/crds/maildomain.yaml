@@ -64,8 +64,9 @@ spec:
                 type: boolean
               autodiscover:
                 description: |-
-                  The SRV records by which Outlook (`_autodiscover._tcp`) and JMAP clients (`_jmap._tcp`) find the mailnodes. No
-                  records if unset; leave it so while Exchange or Microsoft 365 serves some of the domain's users.
+                  The SRV records by which Outlook (`_autodiscover._tcp`), JMAP clients (`_jmap._tcp`) and calendar and contact
+                  apps (`_caldavs._tcp`, `_carddavs._tcp`) find the mailnodes. No records if unset; leave it so while Exchange or
+                  Microsoft 365 serves some of the domain's users.
                 nullable: true
                 properties:
                   host:

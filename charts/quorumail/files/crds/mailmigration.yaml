@@ -113,6 +113,16 @@ spec:
                 maximum: 16.0
                 minimum: 1.0
                 type: integer
+              davUrls:
+                description: |-
+                  CalDAV and CardDAV URLs to copy calendars and contacts from: a user's principal, home or collection, with
+                  `{user}` for the user name. The login is that of `administrator` or `google`.
+                items:
+                  maxLength: 512
+                  minLength: 1
+                  type: string
+                maxItems: 4
+                type: array
               dryRun:
                 default: false
                 description: Only log in and measure each mailbox.

@@ -108,9 +108,7 @@ impl Listing {
             Some(listing) => Box::pin(listing.next_piece()).await.map(Some),
             None => Ok(None),
         };
-        Ok(Body::from_stream(
-            stream::iter([Ok(first)]).chain(stream::try_unfold(rest, move |listing| next(listing))),
-        ))
+        Ok(Body::from_stream(stream::iter([Ok(first)]).chain(stream::try_unfold(rest, next))))
     }
 
     fn item_path(&self, name: &str) -> String {

@@ -9,6 +9,8 @@ const SEPARATOR: &str = " ::: ";
 /// What Outlook writes into columns that the user has never set.
 const DEFAULTS: [&str; 6] = ["0/0/00", "0.0.00", "unspecified", "normal", "false", "* mycontacts"];
 const MAX_COLUMNS: usize = 1000;
+const MAX_ROWS: usize = 100_000;
+const MAX_TITLE_LINES: usize = 10;
 const EMAILS: [&str; 3] = ["E-mail Address", "E-mail 2 Address", "E-mail 3 Address"];
 /// Outlook's columns, and the types of their numbers.
 const PHONES: [(&str, &str); 10] = [
@@ -82,11 +84,18 @@ impl Row {
 }
 
 pub(crate) fn read(text: &str) -> Result<Vec<Component>, Invalid> {
-    let mut text = text.trim_start();
-    if text.starts_with("sep=") {
-        text = text.split_once('\n').map_or("", |(_, rest)| rest);
-    }
-    let first = text.lines().next().unwrap_or_default();
+    let known =
+        ["firstname", "lastname", "givenname", "name", "displayname", "email", "emailaddress", "email1value"];
+    let is_header =
+        |line: &&str| line.split([',', ';', '\t']).any(|name| known.contains(&plain(name).as_str()));
+    // A spreadsheet may have a title, or `sep=;`, above its columns.
+    let lines: Vec<&str> = text.split_inclusive('\n').take(MAX_TITLE_LINES).collect();
+    let Some(skipped) = lines.iter().position(is_header) else {
+        return invalid(
+            "this is not iCalendar, vCard or a contact CSV with English column names such as First Name",
+        );
+    };
+    let (first, text) = (lines[skipped], &text[lines[..skipped].concat().len()..]);
     let delimiter =
         [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
     let mut reader = csv::ReaderBuilder::new()
@@ -95,18 +104,19 @@ pub(crate) fn read(text: &str) -> Result<Vec<Component>, Invalid> {
         .from_reader(text.as_bytes());
     let failed = |error: csv::Error| Invalid(format!("the CSV is invalid: {error}"));
     let header = reader.headers().map_err(failed)?.clone();
-    let known =
-        ["firstname", "lastname", "givenname", "name", "displayname", "email", "emailaddress", "email1value"];
-    if header.len() > MAX_COLUMNS || !header.iter().any(|name| known.contains(&plain(name).as_str())) {
-        return invalid(
-            "this is not iCalendar, vCard or a contact CSV with English column names such as First Name and E-mail Address",
-        );
+    if header.len() > MAX_COLUMNS {
+        return invalid(format!("the CSV has more than {MAX_COLUMNS} columns"));
     }
+    let records = reader.records().take(MAX_ROWS + 1).collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    if records.len() > MAX_ROWS {
+        return invalid(format!("the CSV has more than {MAX_ROWS} rows; split it"));
+    }
+    let column = header.iter().position(|name| plain(name) == "birthday");
+    let is_day_first = is_day_first(records.iter().filter_map(|record| record.get(column?)));
     let mut cards = Vec::new();
-    for record in reader.records() {
-        let record = record.map_err(failed)?;
+    for record in records {
         if record.iter().skip(header.len()).any(|cell| !cell.trim().is_empty()) {
-            let line = record.position().map_or(0, csv::Position::line);
+            let line = record.position().map_or(0, csv::Position::line) + skipped as u64;
             return invalid(format!(
                 "line {line} has more cells than there are columns; a value may lack its quotes"
             ));
@@ -115,7 +125,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<Component>, Invalid> {
         let row = cells
             .filter(|(_, cell)| !cell.is_empty())
             .map(|(name, cell)| (plain(name), (name.to_owned(), cell.to_owned())));
-        let card = contact(Row(row.collect()));
+        let card = contact(Row(row.collect()), is_day_first);
         cards.extend((!card::display_name(&card).is_empty()).then_some(card));
     }
     Ok(cards)
@@ -126,7 +136,7 @@ fn typed(mut property: Property, kind: &str) -> Property {
     property
 }
 
-fn contact(mut row: Row) -> Component {
+fn contact(mut row: Row, is_day_first: Option<bool>) -> Component {
     let mut card = card::new("");
     card.set_text("FN", &row.take(&["Name", "Display Name"]));
     let name = NAME.map(|columns| row.take(columns));
@@ -137,7 +147,7 @@ fn contact(mut row: Row) -> Component {
     }
     for (name, columns) in TEXTS {
         let text = row.take(columns);
-        match (name, birthday(&text)) {
+        match (name, birthday(&text, is_day_first)) {
             ("BDAY", None) => drop(row.0.insert(plain(name), ("Birthday".to_owned(), text))),
             ("BDAY", Some(date)) => card.set_text(name, &date),
             _ => card.set_text(name, &text),
@@ -185,14 +195,28 @@ fn contact(mut row: Row) -> Component {
     card
 }
 
-/// Reads `1990-01-31`, `--01-31`, `1/31/1990` and `31.1.1990`.
-fn birthday(text: &str) -> Option<String> {
+/// The order of a file's dates with slashes; `None` unless those with a day above 12 agree on one.
+fn is_day_first<'a>(dates: impl Iterator<Item = &'a str>) -> Option<bool> {
+    let mut orders = dates.filter_map(|date| {
+        match date.trim().split('/').map_while(|part| part.parse().ok()).collect::<Vec<u8>>()[..] {
+            [13..=31, _, ..] => Some(true),
+            [_, 13..=31, ..] => Some(false),
+            _ => None,
+        }
+    });
+    orders.next().filter(|first| orders.all(|other| other == *first))
+}
+
+/// Reads `1990-01-31`, `--01-31`, `31.1.1990`, and a date with slashes if its order is known.
+fn birthday(text: &str, is_day_first: Option<bool>) -> Option<String> {
     let numbers: Vec<u32> = text.split(['-', '/', '.']).filter_map(|part| part.parse().ok()).collect();
     let (year, month, day) = match numbers[..] {
         [_, _] if text.starts_with("--") => return Some(text.to_owned()),
         [year @ (1000..), month, day] => (year, month, day),
-        [day, month, year @ (1000..)] if text.contains('.') || day > 12 => (year, month, day),
-        [month, day, year @ (1000..)] => (year, month, day),
+        [day, month, year @ (1000..)] if text.contains('.') || day == month || is_day_first == Some(true) => {
+            (year, month, day)
+        }
+        [month, day, year @ (1000..)] if is_day_first == Some(false) => (year, month, day),
         [date @ (10_000_000..)] => (date / 10_000, date / 100 % 100, date % 100),
         _ => return None,
     };

@@ -37,6 +37,9 @@ pub fn split(file: &[u8]) -> Result<Items, Invalid> {
         return invalid("this is an archive or a spreadsheet; unpack it, or save it as CSV");
     }
     let (text, mut items) = (decode(file), Items::default());
+    if text.trim().is_empty() {
+        return invalid("the file is empty");
+    }
     let begins = |line: &str| {
         ["BEGIN:VCALENDAR", "BEGIN:VCARD"].iter().any(|start| line.trim().eq_ignore_ascii_case(start))
     };

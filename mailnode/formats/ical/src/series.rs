@@ -15,7 +15,7 @@ use crate::{
 /// Time zones that one calendar object may define.
 const MAX_ZONES: usize = 16;
 /// Overrides of one series.
-const MAX_OVERRIDES: usize = 2000;
+const MAX_OVERRIDES: usize = 1000;
 /// Bytes of the copies of a master in an expanded calendar. Later occurrences are left out.
 const MAX_EXPANDED_BYTES: usize = 4 << 20;
 
@@ -261,7 +261,12 @@ impl<'a> Series<'a> {
         }
         let rule = self.master.and_then(|master| master.get("RRULE")).map(Rule::new);
         let until = rule.zip(self.start.as_ref()).filter(|(rule, _)| rule.count().is_none());
-        let until = until.map(|(rule, start)| Self::until(&rule, start));
+        // A rule that yields nothing, such as one for 30 February, is slow to expand. Queries must be able to skip it.
+        let until = until.map(|(rule, start)| match rule.expand(start.local, start.local..=LAST, 2)[..] {
+            [_, _] => Self::until(&rule, start),
+            [only] => only,
+            _ => start.local,
+        });
         let starts = self.starts(FIRST..if until.is_some() { FIRST } else { LAST });
         let starts =
             starts.iter().map(|start| start.local).chain(own.iter().map(|one| one.start)).chain(until);

@@ -1,6 +1,6 @@
 //! Time zones: by their IANA or Windows name, or else as a `VTIMEZONE` defines them.
 
-use std::sync::Arc;
+use std::{cell::RefCell, collections::HashMap, sync::Arc};
 
 use calcard::{common::timezone::Tz, icalendar::ICalendar};
 use chrono::{DateTime, Offset as _, TimeZone as _};
@@ -14,6 +14,8 @@ use crate::{
 /// Observances of a `VTIMEZONE` whose rules are evaluated, and the transitions of each.
 const MAX_RULES: usize = 8;
 const MAX_TRANSITIONS: usize = 600;
+/// Definitions that a thread remembers.
+const MAX_CACHED: usize = 32;
 /// The end of 2100; later times keep the last offset.
 const LAST_TRANSITION: i64 = 4_133_980_800;
 
@@ -45,7 +47,21 @@ impl Zone {
         named.clone().filter(|_| !name.starts_with('(')).or_else(|| Self::defined(definition)).or(named)
     }
 
+    /// Every event brings its own copy of a definition, and evaluating one takes milliseconds.
     fn defined(definition: &Component) -> Option<Self> {
+        thread_local!(static KNOWN: RefCell<HashMap<String, Option<Zone>>> = RefCell::default());
+        KNOWN.with_borrow_mut(|known| {
+            if known.len() >= MAX_CACHED {
+                known.clear();
+            }
+            known
+                .entry(crate::fingerprint(&definition.to_string()))
+                .or_insert_with(|| Self::evaluate(definition))
+                .clone()
+        })
+    }
+
+    fn evaluate(definition: &Component) -> Option<Self> {
         let (mut transitions, mut rules) = (Vec::new(), 0);
         // The newest rules come last.
         for observance in definition.children.iter().rev().take(MAX_TRANSITIONS) {
@@ -63,6 +79,7 @@ impl Zone {
             }
             transitions.extend(onsets.into_iter().map(|onset| (onset - from, to)));
         }
+        transitions.truncate(MAX_RULES * MAX_TRANSITIONS);
         transitions.sort_unstable();
         (!transitions.is_empty()).then(|| Self(Kind::Defined(transitions.into())))
     }

@@ -168,7 +168,9 @@ pub(crate) async fn update(
             item.entry.schedule_tag = old_entry.as_ref().and_then(|old| old.schedule_tag.clone());
         }
         batch.put(old_entry.as_ref(), &item);
-        batch.writes.extend((cause == Cause::Reply).then(|| outbox::refresh_record(calendar, &item.entry)));
+        batch.writes.extend(
+            (cause == Cause::Reply).then(|| outbox::refresh_record(calendar, &item.entry, &account.user)),
+        );
         if batch.commit().await? {
             return Ok(true);
         }

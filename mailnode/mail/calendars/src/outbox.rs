@@ -40,6 +40,7 @@ enum Work {
     Refresh {
         calendar_id: String,
         name: String,
+        organizer: MailboxId,
     },
 }
 
@@ -82,8 +83,9 @@ pub(crate) fn records(
 }
 
 /// Asks to show the attendees of this event and their answers in colleagues' copies. Requests for one event coalesce.
-pub(crate) fn refresh_record(calendar: &Collection, entry: &Entry) -> RecordWrite {
-    let work = Work::Refresh { calendar_id: calendar.id.clone(), name: entry.name.clone() };
+pub(crate) fn refresh_record(calendar: &Collection, entry: &Entry, organizer: &MailboxRecord) -> RecordWrite {
+    let work =
+        Work::Refresh { calendar_id: calendar.id.clone(), name: entry.name.clone(), organizer: organizer.id };
     keys::put_json(format!("{INVITATION_OUTBOX_PREFIX}refresh-{}", entry.uid), &work)
 }
 
@@ -162,12 +164,11 @@ impl Pending {
 
     /// Does the work that needs no mail, and removes the record. Call it once its mail has been accepted or refused.
     pub async fn finish(self) -> Result<(), Error> {
-        if let Work::Refresh { calendar_id, name } = &self.work {
-            match refresh(&self.account, calendar_id, name).await {
-                Err(Error::Unavailable) => return Err(Error::Unavailable),
-                // The event is gone.
-                Ok(()) | Err(_) => {}
-            }
+        // Any other error means that the event is gone.
+        if let Work::Refresh { calendar_id, name, organizer } = &self.work
+            && refresh(&self.account, calendar_id, name, *organizer).await == Err(Error::Unavailable)
+        {
+            return Err(Error::Unavailable);
         }
         let (condition, data) =
             (keys::unchanged(self.key.clone(), self.version), self.account.data_of(&self.account.user));
@@ -203,14 +204,19 @@ fn describe(calendar: &Component, is_update: bool, sender: &MailboxRecord) -> Op
     Some((format!("{prefix}: {title:.200}"), body))
 }
 
-async fn refresh(owner: &Account, calendar_id: &str, name: &str) -> Result<(), Error> {
+async fn refresh(owner: &Account, calendar_id: &str, name: &str, organizer: MailboxId) -> Result<(), Error> {
     let event =
         Arc::new(owner.open(&owner.user, Kind::Calendar, calendar_id).await?.get(name).await?.parse()?);
     let addresses = event.entries().flat_map(|entry| entry.all("ATTENDEE")).filter_map(Property::address);
     let mut attendees: Vec<_> = addresses.filter_map(|address| owner.colleague(&address)).collect();
     attendees.sort_by_key(|attendee| attendee.id);
     attendees.dedup_by_key(|attendee| attendee.id);
-    if attendees.len() > MAX_REFRESHED_ATTENDEES {
+    // The name may by now hold an event that claims to be somebody else's.
+    let named = event
+        .entries()
+        .find_map(|entry| entry.get("ORGANIZER"))
+        .and_then(|one| owner.colleague(&one.address()?));
+    if attendees.len() > MAX_REFRESHED_ATTENDEES || named.is_none_or(|named| named.id != organizer) {
         return Ok(());
     }
     for user in attendees {

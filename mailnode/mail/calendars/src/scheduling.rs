@@ -63,7 +63,7 @@ pub(crate) fn plan(
         itip::keep_answers(old, new, &person, people);
     }
     let mut messages = match party {
-        Party::Organizer(_) => itip::invitations(old, new.as_mut(), &person, people, now),
+        Party::Organizer(_) => itip::invitations(old, new.as_mut(), &person, people, now)?,
         Party::Attendee if matches!(change, Change::DeleteWithoutReply) || !sender.permissions.send => {
             Vec::new()
         }
@@ -90,7 +90,7 @@ pub(crate) fn plan(
         item = Item::new(collection.kind, &item.entry.name, new.to_string())?.0;
     }
     if matches!(party, Party::Organizer(_)) && old.is_some() && may_send_as {
-        records.push(outbox::refresh_record(collection, &item.entry));
+        records.push(outbox::refresh_record(collection, &item.entry, sender));
     }
     Ok((Some(item), records))
 }

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Message, NEEDS_ACTION, People, REVISION, counterpart, is_served, message, timing};
-use crate::{Component, Property, Series};
+use crate::{Component, Invalid, Property, Series, invalid};
 
 /// With more changed occurrences, the whole series is sent instead of one message for each.
 const MAX_SINGLE_MESSAGES: usize = 10;
+/// Bytes of all copies of an event that one change may cause.
+const MAX_MESSAGE_BYTES: usize = 8 << 20;
 /// What attendees are told about, besides the times.
 const SHARED: [&str; 8] =
     ["SUMMARY", "LOCATION", "DESCRIPTION", "URL", "RRULE", "ATTACH", "CONFERENCE", "CLASS"];
@@ -36,7 +38,7 @@ pub fn invitations(
     organizer: &str,
     people: People<'_>,
     now: i64,
-) -> Vec<Message> {
+) -> Result<Vec<Message>, Invalid> {
     if let Some((old, new)) = old.zip(new.as_deref_mut()) {
         reschedule(old, new, organizer, people);
     }
@@ -49,6 +51,11 @@ pub fn invitations(
     }
     for (address, is) in after.into_values() {
         audiences.entry((BTreeSet::new(), is)).or_default().push(address);
+    }
+    let bytes =
+        old.into_iter().chain(new.as_deref()).map(|calendar| calendar.to_string().len()).max().unwrap_or(0);
+    if audiences.len() * bytes > MAX_MESSAGE_BYTES {
+        return invalid("its occurrences have too many different lists of attendees");
     }
     let mut messages = Vec::new();
     for ((was, is), recipients) in audiences {
@@ -74,7 +81,7 @@ pub fn invitations(
             attendee.set_parameter("SCHEDULE-STATUS", Some("1.1"));
         }
     }
-    messages
+    Ok(messages)
 }
 
 fn reschedule(old: &Component, new: &mut Component, organizer: &str, people: People<'_>) {
@@ -83,7 +90,12 @@ fn reschedule(old: &Component, new: &mut Component, organizer: &str, people: Peo
     for entry in new.entries_mut() {
         let Some(previous) = counterpart(&before, &after, entry) else { continue };
         let has_moved = timing(&before, &previous) != timing(&after, entry);
-        let sequence = previous.sequence().saturating_add(has_moved.into());
+        // It keeps up with a CANCEL, or else a later invitation would look outdated to its recipient.
+        let staying: BTreeSet<String> = entry.all("ATTENDEE").filter_map(Property::address).collect();
+        let cancels =
+            previous.all("ATTENDEE").filter_map(Property::address).any(|one| !staying.contains(&one))
+                || (entry.has("STATUS", "CANCELLED") && !previous.has("STATUS", "CANCELLED"));
+        let sequence = previous.sequence().saturating_add((has_moved || cancels).into());
         if entry.sequence() < sequence {
             entry.set(Property::new("SEQUENCE", sequence));
         }

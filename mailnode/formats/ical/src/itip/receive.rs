@@ -48,7 +48,12 @@ pub fn apply_from_organizer(
     for (key, entry) in incoming.by_key() {
         let previous = counterpart(&before, &incoming, entry);
         // An override can have an older SEQUENCE than its master, or be older than the last change of the master.
-        let is_outdated = previous.as_ref().is_some_and(|previous| sent(entry) < revision(previous));
+        let is_outdated =
+            previous.as_ref().is_some_and(|previous| match previous.has("STATUS", "CANCELLED") {
+                // A client that undoes a deletion, or moves an event, stores it again with the SEQUENCE from before.
+                true => sent(entry).1 < revision(previous).1,
+                false => sent(entry) < revision(previous),
+            });
         if is_outdated && key.is_none() {
             return None;
         } else if is_outdated && incoming.master.is_none() {
@@ -124,10 +129,11 @@ fn restore_answers(calendar: &mut Component, before: &Series<'_>, person: &str, 
         let Some(key) = key.filter(|key| !known.contains_key(&Some(*key)) && !excluded.contains(key)) else {
             continue;
         };
-        if let Some(entry) = after.unchanged_instance(key).filter(|_| after.generates(key))
+        if let Some(entry) = after.unchanged_instance(key)
             && timing(before, previous) == timing(&after, &entry)
             && !previous.has("STATUS", "CANCELLED")
             && people.status(previous, person) != people.status(&entry, person)
+            && after.generates(key)
         {
             calendar.children.push(personal(&entry, Some(previous), false, person, people));
         }

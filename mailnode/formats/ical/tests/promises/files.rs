@@ -31,6 +31,17 @@ fn a_contact_csv_is_the_same_in_any_encoding_and_after_an_export() {
 }
 
 #[test]
+fn a_birthday_is_read_in_the_order_of_its_file_or_else_kept_as_a_note() {
+    for (other, birthday, note) in
+        [("31/1/1990", "1990-04-03", ""), ("1/31/1990", "1990-03-04", ""), ("", "", "Birthday: 3/4/1990")]
+    {
+        let file = format!("My contacts\n\nName,Birthday\nA,3/4/1990\nB,{other}\n");
+        let first = &split(file.as_bytes()).unwrap().cards[0];
+        assert_eq!([first.text("BDAY"), first.text("NOTE")], [birthday, note]);
+    }
+}
+
+#[test]
 fn a_vcard_2_1_of_a_phone_becomes_3_0() {
     let old = "BEGIN:VCARD\r\nVERSION:2.1\r\nN;CHARSET=ISO-8859-1;ENCODING=QUOTED-PRINTABLE:M=FC=\r\nller;Jo\r\n\
         TEL;CELL;PREF:1\r\nPHOTO;ENCODING=BASE64;JPEG:/9j/\r\nAAAA\r\n BBBB\r\n\r\nX-KEPT:a\r\nEND:VCARD\r\n";

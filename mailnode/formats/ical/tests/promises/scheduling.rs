@@ -10,7 +10,7 @@ const WEEKLY: &str =
     "DTSTART:20260105T090000Z RRULE:FREQ=WEEKLY;COUNT=3 ORGANIZER:mailto:o@x ATTENDEE:mailto:a@x";
 
 fn invite(old: Option<&Component>, new: &mut Component, now: i64) -> Vec<Message> {
-    itip::invitations(old, Some(new), "o@x", PEOPLE, now)
+    itip::invitations(old, Some(new), "o@x", PEOPLE, now).unwrap()
 }
 
 fn receive(copy: Option<Component>, message: &Component) -> Option<Component> {
@@ -39,6 +39,23 @@ fn messages_that_arrive_twice_or_late_do_not_undo_a_later_change() {
         let copy = order.iter().fold(None, |copy, at| receive(copy, &messages[*at].calendar)).unwrap();
         assert_eq!(all_starts(&copy), ["0105 0900", "0119 0900"], "{order:?}");
         assert_eq!(copy.entries().next().unwrap().text("SUMMARY"), "new", "{order:?}");
+    }
+}
+
+#[test]
+fn an_attendee_who_was_removed_or_whose_event_was_deleted_can_be_invited_again() {
+    let (mut first, mut without, mut again) =
+        (event(WEEKLY), event(&WEEKLY.replace("a@x", "b@x")), event(WEEKLY));
+    let copy = receive(None, &invite(None, &mut first, 100)[0].calendar);
+    let for_a =
+        |messages: Vec<Message>| messages.into_iter().find(|one| one.recipients == ["a@x"]).unwrap().calendar;
+    let cancel = for_a(invite(Some(&first), &mut without, 200));
+    let cancelled = receive(copy, &cancel);
+    assert!(all_starts(cancelled.as_ref().unwrap()).is_empty());
+    let request = for_a(invite(Some(&without), &mut again, 300));
+    assert!(request.entries().all(|new| cancel.entries().all(|old| new.sequence() >= old.sequence())));
+    for request in [request, for_a(invite(None, &mut event(WEEKLY), 300))] {
+        assert_eq!(all_starts(&receive(cancelled.clone(), &request).unwrap()).len(), 3);
     }
 }
 
