@@ -9,7 +9,7 @@ use roxmltree::Node;
 
 use crate::{
     Call, Failure,
-    resource::{Resource, Shelf},
+    resource::{Container, Resource},
     xml,
 };
 
@@ -85,7 +85,7 @@ pub(crate) async fn patch(call: &Call, path: &str, resource: &Resource) -> Resul
     )?;
     let has_protected = settings.iter().any(|(name, _)| is_protected(name));
     let is_applied = match resource {
-        Resource::Collection(Shelf::Stored(collection)) if !has_protected => {
+        Resource::Collection(Container::Stored(collection)) if !has_protected => {
             match collection.update(|properties| apply(properties, &settings)).await {
                 Err(Error::Forbidden(_)) => false,
                 updated => updated.map(|()| true)?,

@@ -9,7 +9,7 @@ use quorumail_calendars::{Change, Collection, Entry, Error, Item, Kind};
 use crate::{
     Call, Failure,
     properties::{media_type, quoted},
-    resource::{self, Resource, Shelf},
+    resource::{self, Container, Resource},
     xml,
 };
 
@@ -53,8 +53,8 @@ fn tags(entry: &Entry, has_etag: bool) -> HeaderMap {
     all.into_iter().filter_map(field).collect()
 }
 
-pub(crate) async fn get(call: &Call, shelf: &Shelf, name: String) -> Result<Response, Failure> {
-    let entries = shelf.entries_named(&[name]).await?;
+pub(crate) async fn get(call: &Call, container: &Container, name: String) -> Result<Response, Failure> {
+    let entries = container.entries_named(&[name]).await?;
     let entry = entries.first().ok_or(Error::NotFound)?;
     if call.header("if-none-match").is_some_and(|listed| lists(listed, Some(&entry.etag))) {
         return Ok((StatusCode::NOT_MODIFIED, tags(entry, true)).into_response());
@@ -62,10 +62,11 @@ pub(crate) async fn get(call: &Call, shelf: &Shelf, name: String) -> Result<Resp
     Conditions::of(call).check(Some(entry))?;
     let memory = call.pipeline.groups.memory();
     let loading = memory.load(entry.size, 2).await?;
-    let item = shelf.read(&entries).await?.pop().ok_or(Error::NotFound)?;
+    let item = container.read(&entries).await?.pop().ok_or(Error::NotFound)?;
     let reservation = memory.try_send(item.content.len()).unwrap_or(loading);
     let body = quorumail_session::body::guarded(item.content, reservation);
-    Ok((tags(&item.entry, true), [(header::CONTENT_TYPE, media_type(shelf.kind()))], body).into_response())
+    Ok((tags(&item.entry, true), [(header::CONTENT_TYPE, media_type(container.kind()))], body)
+        .into_response())
 }
 
 pub(crate) async fn put(
@@ -120,11 +121,11 @@ pub(crate) async fn delete(call: &Call, collection: &Collection, name: &str) -> 
 pub(crate) async fn move_to(call: &Call, collection: &Collection, name: &str) -> Result<Response, Failure> {
     let destination =
         call.header("destination").ok_or_else(|| Failure::bad_request("MOVE needs a Destination"))?;
-    let (_, Resource::Item(shelf, new_name)) = resource::resolve(call, destination).await? else {
+    let (_, Resource::Item(container, new_name)) = resource::resolve(call, destination).await? else {
         return Err(Error::Forbidden("the destination must be in a calendar or address book").into());
     };
     let entry = collection.entries_named(&[name.to_owned()]).await?.pop().ok_or(Error::NotFound)?;
     Conditions::of(call).check(Some(&entry))?;
-    collection.move_item(name, Some(&entry.etag), shelf.writable()?, &new_name).await?;
+    collection.move_item(name, Some(&entry.etag), container.writable()?, &new_name).await?;
     Ok(StatusCode::CREATED.into_response())
 }

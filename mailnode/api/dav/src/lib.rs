@@ -13,6 +13,7 @@ mod items;
 mod listing;
 mod principals;
 mod properties;
+mod propfind;
 mod report;
 mod resource;
 mod xml;
@@ -125,20 +126,26 @@ async fn respond(
         }
         ("MKCOL" | "MKCALENDAR", _) => Err(Error::Exists.into()),
         (_, Resource::Vacant(..)) => Err(Error::NotFound.into()),
-        ("PROPFIND", resource) => properties::find(call, href, resource).await,
+        ("PROPFIND", resource) => propfind::run(call, href, resource).await,
         ("PROPPATCH", resource) => collections::patch(&call, &href, &resource).await,
         ("REPORT", resource) => report::run(call, href, resource).await,
-        ("GET" | "HEAD", Resource::Item(shelf, name)) => items::get(&call, &shelf, name).await,
-        ("GET" | "HEAD", Resource::Collection(shelf)) => {
-            listing::export(call, shelf, request.uri.query()).await
+        ("GET" | "HEAD", Resource::Item(container, name)) => items::get(&call, &container, name).await,
+        ("GET" | "HEAD", Resource::Collection(container)) => {
+            listing::export(call, container, request.uri.query()).await
         }
         ("GET" | "HEAD", _) => Ok("Enter this address in a calendar or contacts app.\n".into_response()),
-        ("PUT", Resource::Item(shelf, name)) => items::put(&call, &href, shelf.writable()?, &name).await,
-        ("DELETE", Resource::Item(shelf, name)) => items::delete(&call, shelf.writable()?, &name).await,
-        ("DELETE", Resource::Collection(shelf)) => {
-            Ok(shelf.writable()?.delete().await.map(|()| StatusCode::NO_CONTENT)?.into_response())
+        ("PUT", Resource::Item(container, name)) => {
+            items::put(&call, &href, container.writable()?, &name).await
         }
-        ("MOVE", Resource::Item(shelf, name)) => items::move_to(&call, shelf.writable()?, &name).await,
+        ("DELETE", Resource::Item(container, name)) => {
+            items::delete(&call, container.writable()?, &name).await
+        }
+        ("DELETE", Resource::Collection(container)) => {
+            Ok(container.writable()?.delete().await.map(|()| StatusCode::NO_CONTENT)?.into_response())
+        }
+        ("MOVE", Resource::Item(container, name)) => {
+            items::move_to(&call, container.writable()?, &name).await
+        }
         ("POST", Resource::Outbox) => free_busy::request(&call).await,
         _ => Ok((StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, METHODS)]).into_response()),
     }

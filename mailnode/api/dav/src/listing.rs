@@ -22,7 +22,7 @@ use crate::{
     Call, Failure,
     filter::Filter,
     properties::{self, Wanted},
-    resource::{self, Shelf},
+    resource::{self, Container},
     xml,
 };
 
@@ -46,7 +46,7 @@ enum Output {
 pub(crate) struct Listing {
     call: Call,
     path: String,
-    shelf: Shelf,
+    container: Container,
     output: Output,
     source: Source,
     /// Listed, but not yet sent.
@@ -66,16 +66,16 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// Of all items.
-    pub(crate) fn new(call: Call, path: String, shelf: Shelf, wanted: Wanted) -> Self {
-        Self::with_output(call, path, shelf, Output::Multistatus(wanted))
+    pub(crate) fn new(call: Call, path: String, container: Container, wanted: Wanted) -> Self {
+        Self::with_output(call, path, container, Output::Multistatus(wanted))
     }
 
-    fn with_output(call: Call, path: String, shelf: Shelf, output: Output) -> Self {
+    fn with_output(call: Call, path: String, container: Container, output: Output) -> Self {
         Self {
             call: Call { body: Bytes::new(), ..call },
-            zone: shelf.writable().map_or(Zone::UTC, |collection| collection.properties.zone()),
+            zone: container.writable().map_or(Zone::UTC, |collection| collection.properties.zone()),
             path,
-            shelf,
+            container,
             output,
             source: Source::All { after: None },
             entries: VecDeque::new(),
@@ -121,7 +121,7 @@ impl Listing {
             let mut entries = match std::mem::replace(&mut self.source, Source::Done) {
                 Source::Done => break,
                 Source::All { after } => {
-                    let (entries, more) = self.shelf.entries(after.as_deref()).await?;
+                    let (entries, more) = self.container.entries(after.as_deref()).await?;
                     if more {
                         self.source = Source::All { after: entries.last().map(|last| last.name.clone()) };
                     }
@@ -131,7 +131,7 @@ impl Listing {
                     if names.len() > NAMES_AT_ONCE {
                         self.source = Source::Named(names.split_off(NAMES_AT_ONCE));
                     }
-                    let entries = self.shelf.entries_named(&names).await?;
+                    let entries = self.container.entries_named(&names).await?;
                     // Both are in the same order.
                     let mut found = entries.iter().peekable();
                     for name in
@@ -165,7 +165,8 @@ impl Listing {
             .load(unread.iter().map(|entry| entry.size).sum(), COPIES)
             .await
             .map_err(|_| Error::Unavailable)?;
-        let read = self.shelf.read(&unread).await?.into_iter().map(|item| (item.entry, Some(item.content)));
+        let read =
+            self.container.read(&unread).await?.into_iter().map(|item| (item.entry, Some(item.content)));
         let items: Vec<_> = read.chain(listed.into_iter().map(|entry| (entry, None))).collect();
         if !items.is_empty() {
             self = blocking(move || self.render_all(items).map(|()| self)).await?;
@@ -212,7 +213,7 @@ impl Listing {
         self.limit = limit;
         self.text += &match &mut self.output {
             Output::Multistatus(wanted) => wanted
-                .render(&path, |name| properties::of_item(&self.call, &self.shelf, entry, content, name)),
+                .render(&path, |name| properties::of_item(&self.call, &self.container, entry, content, name)),
             Output::File(export) => export.item(content.unwrap_or_default())?,
         };
         Ok(true)
@@ -220,8 +221,12 @@ impl Listing {
 }
 
 /// The whole collection as one file. The query `format=csv` selects CSV for contacts.
-pub(crate) async fn export(call: Call, shelf: Shelf, query: Option<&str>) -> Result<Response, Failure> {
-    let (kind, name) = (shelf.kind(), shelf.name());
+pub(crate) async fn export(
+    call: Call,
+    container: Container,
+    query: Option<&str>,
+) -> Result<Response, Failure> {
+    let (kind, name) = (container.kind(), container.name());
     let (format, media_type, extension) = match kind {
         Kind::Contacts if query == Some("format=csv") => (Format::Csv, "text/csv; charset=utf-8", ".csv"),
         Kind::Contacts => (Format::Vcf, properties::media_type(kind), kind.extension()),
@@ -232,7 +237,7 @@ pub(crate) async fn export(call: Call, shelf: Shelf, query: Option<&str>) -> Res
     let listing = Listing {
         text: start,
         tail,
-        ..Listing::with_output(call, String::new(), shelf, Output::File(export))
+        ..Listing::with_output(call, String::new(), container, Output::File(export))
     };
     let disposition = format!("attachment; filename*=UTF-8''{}{extension}", percent::encode(&name));
     let headers = [(header::CONTENT_TYPE, media_type.to_owned()), (header::CONTENT_DISPOSITION, disposition)];

@@ -1,51 +1,19 @@
-//! The user and the colleagues as principals, and the search by which clients complete attendees. RFC 3744 4, 9.4.
+//! The search for colleagues by which clients complete attendees. RFC 3744 9.4.
 
 use std::sync::Arc;
 
-use quorumail_calendars::Kind;
-use quorumail_proto::MailboxSettings;
-use quorumail_store::{MailboxRecord, Rights};
+use quorumail_store::MailboxRecord;
 use roxmltree::Node;
 
 use crate::{
     Call,
     properties::{self, Wanted},
-    resource::{self, OUTBOX, Resource},
-    xml::{self, escape, href},
+    resource::{self, Resource},
+    xml,
 };
 
-pub(crate) const REPORTS: [&str; 3] =
-    ["d:principal-property-search", "d:principal-search-property-set", "d:expand-property"];
 const MAX_RESULTS: usize = 200;
 const MAX_TERMS: usize = 16;
-
-pub(crate) fn property(call: &Call, user: &MailboxRecord, name: &str) -> Option<String> {
-    let calendars = |id: &str| href(&format!("{}{id}/", resource::home(Kind::Calendar, user)));
-    let is_room =
-        || MailboxSettings::from_extension(&call.pipeline.groups.directory().extension(user.id)).room;
-    Some(match name {
-        "d:resourcetype" => "<d:collection/><d:principal/>".to_owned(),
-        "d:displayname" if user.display_name.is_empty() => escape(&user.address.to_string()),
-        "d:displayname" => escape(&user.display_name),
-        "d:principal-URL" => href(&resource::principal(user)),
-        "c:calendar-home-set" => href(&resource::home(Kind::Calendar, user)),
-        "r:addressbook-home-set" => href(&resource::home(Kind::Contacts, user)),
-        "c:schedule-inbox-URL" => calendars("inbox"),
-        "c:schedule-outbox-URL" => calendars(OUTBOX),
-        "c:calendar-user-address-set" => {
-            let aliases = user.aliases.iter().map(|alias| href(&format!("mailto:{alias}")));
-            let own =
-                format!("<d:href preferred=\"1\">mailto:{}</d:href>", escape(&user.address.to_string()));
-            [own].into_iter().chain(aliases).collect()
-        }
-        "s:email-address-set" => xml::element("s:email-address", &escape(&user.address.to_string())),
-        "c:calendar-user-type" => if is_room() { "ROOM" } else { "INDIVIDUAL" }.to_owned(),
-        "d:group-membership" | "d:alternate-URI-set" => String::new(),
-        "d:supported-report-set" => return properties::of(call, &Resource::Root, name),
-        "d:current-user-privilege-set" => properties::privileges(Rights::READ),
-        _ => return None,
-    })
-}
 
 /// The texts that a search looks for, in lower case.
 pub(crate) fn terms(request: Node<'_, '_>) -> Vec<String> {

@@ -1,21 +1,22 @@
-//! PROPFIND, and the properties of each kind of resource. RFC 4918 9.1.
+//! The properties of each kind of resource.
 
-use axum::{http::StatusCode, response::Response};
-use quorumail_calendars::{Collection, Entry, Error, Kind, MAX_ITEM_BYTES};
+use axum::http::StatusCode;
+use quorumail_calendars::{Collection, Entry, Kind, MAX_ITEM_BYTES};
 use quorumail_ical::time;
-use quorumail_store::Rights;
+use quorumail_proto::MailboxSettings;
+use quorumail_store::{MailboxRecord, Rights};
 use roxmltree::Node;
 
 use crate::{
     Call, Failure,
-    listing::Listing,
-    principals,
-    resource::{self, PRINCIPALS, Resource, Shelf},
+    resource::{self, Container, OUTBOX, PRINCIPALS, Resource},
     xml::{self, element, escape, href},
 };
 
 /// Makes a URI of a sync token. RFC 6578 3.2.
 pub(crate) const TOKEN_PREFIX: &str = "https://quorumail.io/sync/";
+const PRINCIPAL_REPORTS: [&str; 3] =
+    ["d:principal-property-search", "d:principal-search-property-set", "d:expand-property"];
 /// What `allprop` returns.
 const ALL: [&str; 9] = [
     "d:resourcetype",
@@ -68,41 +69,19 @@ impl Wanted {
     }
 }
 
-pub(crate) async fn find(call: Call, path: String, resource: Resource) -> Result<Response, Failure> {
-    let wanted = Wanted::of(xml::parse(&call.body)?.as_ref().map(|request| request.root_element()))?;
-    let is_deep = call.header("depth") != Some("0");
-    let mut own = wanted.render(&path, |name| of(&call, &resource, name));
-    match resource {
-        Resource::Item(shelf, name) => {
-            shelf.entries_named(std::slice::from_ref(&name)).await?.pop().ok_or(Error::NotFound)?;
-            return Listing::new(call, path, shelf, wanted).named(vec![name]).respond(String::new()).await;
-        }
-        Resource::Collection(shelf) if is_deep => {
-            return Listing::new(call, path, shelf, wanted).respond(own).await;
-        }
-        _ if is_deep => {
-            for (path, member) in resource::members(&call, &path, &resource).await? {
-                own += &wanted.render(&path, |name| of(&call, &member, name));
-            }
-        }
-        _ => {}
-    }
-    Ok(xml::multistatus(&own))
-}
-
 /// A property of anything but an item, as XML.
 pub(crate) fn of(call: &Call, resource: &Resource, name: &str) -> Option<String> {
     let user = &call.account.user;
     Some(match (name, resource) {
         ("d:current-user-principal", _) => href(&resource::principal(user)),
         ("d:principal-collection-set", _) => href(PRINCIPALS),
-        (_, Resource::Principal(principal)) => return principals::property(call, principal, name),
-        (_, Resource::Collection(shelf)) => return of_shelf(call, shelf, name),
+        (_, Resource::Principal(principal)) => return of_principal(call, principal, name),
+        (_, Resource::Collection(container)) => return of_container(call, container, name),
         ("d:resourcetype", Resource::Outbox) => "<d:collection/><c:schedule-outbox/>".to_owned(),
         ("d:resourcetype", _) => "<d:collection/>".to_owned(),
         // Some clients look for the homes without asking for the principal.
         ("c:calendar-home-set" | "r:addressbook-home-set", Resource::Root) => {
-            return principals::property(call, user, name);
+            return of_principal(call, user, name);
         }
         ("d:owner", Resource::Home(_, owner)) => href(&resource::principal(owner)),
         ("d:current-user-privilege-set", Resource::Home(_, owner)) if owner.id == user.id => {
@@ -113,7 +92,36 @@ pub(crate) fn of(call: &Call, resource: &Resource, name: &str) -> Option<String>
                 + &wrapped("d:privilege", ["c:schedule-send", "c:schedule-send-freebusy"])
         }
         ("d:current-user-privilege-set", _) => privileges(Rights::READ),
-        ("d:supported-report-set", _) => reports(&principals::REPORTS),
+        ("d:supported-report-set", _) => reports(&PRINCIPAL_REPORTS),
+        _ => return None,
+    })
+}
+
+/// RFC 3744 4, RFC 6638 2.
+fn of_principal(call: &Call, user: &MailboxRecord, name: &str) -> Option<String> {
+    let calendars = |id: &str| href(&format!("{}{id}/", resource::home(Kind::Calendar, user)));
+    let is_room =
+        || MailboxSettings::from_extension(&call.pipeline.groups.directory().extension(user.id)).room;
+    Some(match name {
+        "d:resourcetype" => "<d:collection/><d:principal/>".to_owned(),
+        "d:displayname" if user.display_name.is_empty() => escape(&user.address.to_string()),
+        "d:displayname" => escape(&user.display_name),
+        "d:principal-URL" => href(&resource::principal(user)),
+        "c:calendar-home-set" => href(&resource::home(Kind::Calendar, user)),
+        "r:addressbook-home-set" => href(&resource::home(Kind::Contacts, user)),
+        "c:schedule-inbox-URL" => calendars("inbox"),
+        "c:schedule-outbox-URL" => calendars(OUTBOX),
+        "c:calendar-user-address-set" => {
+            let aliases = user.aliases.iter().map(|alias| href(&format!("mailto:{alias}")));
+            let own =
+                format!("<d:href preferred=\"1\">mailto:{}</d:href>", escape(&user.address.to_string()));
+            [own].into_iter().chain(aliases).collect()
+        }
+        "s:email-address-set" => xml::element("s:email-address", &escape(&user.address.to_string())),
+        "c:calendar-user-type" => if is_room() { "ROOM" } else { "INDIVIDUAL" }.to_owned(),
+        "d:group-membership" | "d:alternate-URI-set" => String::new(),
+        "d:supported-report-set" => reports(&PRINCIPAL_REPORTS),
+        "d:current-user-privilege-set" => privileges(Rights::READ),
         _ => return None,
     })
 }
@@ -127,7 +135,7 @@ fn reports(names: &[&str]) -> String {
 }
 
 /// RFC 3744 5.4.
-pub(crate) fn privileges(rights: Rights) -> String {
+fn privileges(rights: Rights) -> String {
     let all = [
         (Rights::READ, "d:read"),
         (Rights::READ, "d:read-current-user-privilege-set"),
@@ -145,23 +153,23 @@ pub(crate) fn privileges(rights: Rights) -> String {
     )
 }
 
-fn rights(shelf: &Shelf) -> Rights {
-    shelf.writable().map_or(Rights::READ, |collection| collection.rights)
+fn rights(container: &Container) -> Rights {
+    container.writable().map_or(Rights::READ, |collection| collection.rights)
 }
 
-fn of_shelf(call: &Call, shelf: &Shelf, name: &str) -> Option<String> {
-    let stored = shelf.writable().ok();
+fn of_container(call: &Call, container: &Container, name: &str) -> Option<String> {
+    let stored = container.writable().ok();
     let is_inbox = stored.is_some_and(Collection::is_inbox);
-    Some(match (name, shelf.kind()) {
+    Some(match (name, container.kind()) {
         ("d:resourcetype", _) if is_inbox => "<d:collection/><c:schedule-inbox/>".to_owned(),
         ("d:resourcetype", Kind::Calendar) => "<d:collection/><c:calendar/>".to_owned(),
         ("d:resourcetype", Kind::Contacts) => "<d:collection/><r:addressbook/>".to_owned(),
-        ("d:displayname", _) => escape(&shelf.name()),
-        ("s:getctag" | "d:sync-token", _) => format!("{TOKEN_PREFIX}{}", shelf.token()),
+        ("d:displayname", _) => escape(&container.name()),
+        ("s:getctag" | "d:sync-token", _) => format!("{TOKEN_PREFIX}{}", container.token()),
         ("d:owner", _) => {
             href(&resource::principal(stored.map_or(&call.account.user, |stored| &stored.owner)))
         }
-        ("d:current-user-privilege-set", _) => privileges(rights(shelf)),
+        ("d:current-user-privilege-set", _) => privileges(rights(container)),
         ("d:supported-report-set", Kind::Calendar) => {
             reports(&["d:sync-collection", "c:calendar-query", "c:calendar-multiget", "c:free-busy-query"])
         }
@@ -228,13 +236,13 @@ pub(crate) fn quoted(tag: &str) -> String {
 /// A property of an item, as XML.
 pub(crate) fn of_item(
     call: &Call,
-    shelf: &Shelf,
+    container: &Container,
     entry: &Entry,
     content: Option<&str>,
     name: &str,
 ) -> Option<String> {
-    let stored = shelf.writable().ok();
-    Some(match (name, shelf.kind()) {
+    let stored = container.writable().ok();
+    Some(match (name, container.kind()) {
         ("d:getetag", _) => quoted(&entry.etag),
         ("d:resourcetype", _) => String::new(),
         ("d:getcontenttype", kind) => media_type(kind).to_owned(),
@@ -246,7 +254,7 @@ pub(crate) fn of_item(
         ("d:getlastmodified", _) if stored.is_some() => {
             time::strftime(entry.modified, "%a, %d %b %Y %H:%M:%S GMT")
         }
-        ("d:current-user-privilege-set", _) => privileges(rights(shelf)),
+        ("d:current-user-privilege-set", _) => privileges(rights(container)),
         ("d:current-user-principal", _) => href(&resource::principal(&call.account.user)),
         _ => return None,
     })

@@ -14,15 +14,15 @@ use crate::{
     listing::Listing,
     principals,
     properties::{TOKEN_PREFIX, Wanted},
-    resource::{self, Resource, Shelf},
+    resource::{self, Container, Resource},
     xml,
 };
 
 enum Report {
     /// Complete but for the XML of the resources that come first.
     Items(Listing, String),
-    Sync(Listing, Shelf, String),
-    FreeBusy(Shelf, Range<i64>),
+    Sync(Listing, Container, String),
+    FreeBusy(Container, Range<i64>),
     Done(Response),
 }
 
@@ -30,8 +30,8 @@ pub(crate) async fn run(call: Call, path: String, resource: Resource) -> Result<
     let own_path = path.clone();
     match blocking(move || Ok(read(&call, own_path, resource))).await?? {
         Report::Items(listing, head) => listing.respond(head).await,
-        Report::Sync(listing, shelf, token) => sync(listing, &path, &shelf, &token).await,
-        Report::FreeBusy(shelf, range) => free_busy::query(shelf.writable()?, &range).await,
+        Report::Sync(listing, container, token) => sync(listing, &path, &container, &token).await,
+        Report::FreeBusy(container, range) => free_busy::query(container.writable()?, &range).await,
         Report::Done(response) => Ok(response),
     }
 }
@@ -40,7 +40,7 @@ fn read(call: &Call, path: String, resource: Resource) -> Result<Report, Failure
     let document = xml::parse(&call.body)?.ok_or_else(|| Failure::bad_request("the body is empty"))?;
     let request = document.root_element();
     let (name, wanted) = (xml::name(request), Wanted::of(Some(request))?);
-    let (shelf, item) = match (name.as_str(), resource) {
+    let (container, item) = match (name.as_str(), resource) {
         ("d:principal-property-search", _) => {
             return Ok(Report::Done(xml::multistatus(&principals::search(
                 call,
@@ -53,11 +53,12 @@ fn read(call: &Call, path: String, resource: Resource) -> Result<Report, Failure
         }
         // Clients ask this for groups and delegates, of which there are none.
         ("d:expand-property", _) => return Ok(Report::Done(xml::multistatus(&xml::resource(&path, "")))),
-        (_, Resource::Collection(shelf)) => (shelf, None),
-        (_, Resource::Item(shelf, name)) => (shelf, Some(name)),
+        (_, Resource::Collection(container)) => (container, None),
+        (_, Resource::Item(container, name)) => (container, Some(name)),
         _ => return Err(unsupported()),
     };
-    let (kind, mut listing) = (shelf.kind(), Listing::new(call.clone(), path.clone(), shelf.clone(), wanted));
+    let (kind, mut listing) =
+        (container.kind(), Listing::new(call.clone(), path.clone(), container.clone(), wanted));
     let below = |local: &str| request.descendants().find(|node| node.tag_name().name() == local);
     listing.expand = below("expand").filter(|_| kind == Kind::Calendar).map(filter::range).transpose()?;
     listing.limit =
@@ -85,11 +86,13 @@ fn read(call: &Call, path: String, resource: Resource) -> Result<Report, Failure
             names.dedup();
             Report::Items(listing.named(names), unknown)
         }
-        ("d:sync-collection", _) => {
-            Report::Sync(listing, shelf, xml::child(request, "sync-token").map(xml::text).unwrap_or_default())
-        }
+        ("d:sync-collection", _) => Report::Sync(
+            listing,
+            container,
+            xml::child(request, "sync-token").map(xml::text).unwrap_or_default(),
+        ),
         ("c:free-busy-query", Kind::Calendar) => {
-            Report::FreeBusy(shelf, filter::range(xml::child(request, "time-range").unwrap_or(request))?)
+            Report::FreeBusy(container, filter::range(xml::child(request, "time-range").unwrap_or(request))?)
         }
         _ => return Err(unsupported()),
     })
@@ -106,14 +109,19 @@ fn zone(request: Node<'_, '_>) -> Option<Zone> {
     )
 }
 
-async fn sync(mut listing: Listing, path: &str, shelf: &Shelf, token: &str) -> Result<Response, Failure> {
+async fn sync(
+    mut listing: Listing,
+    path: &str,
+    container: &Container,
+    token: &str,
+) -> Result<Response, Failure> {
     let limit = std::mem::replace(&mut listing.limit, usize::MAX).max(1);
     let tail = |token: &str| xml::element("d:sync-token", &format!("{TOKEN_PREFIX}{token}"));
     // It is from before the items are read, so a concurrent change is reported again next time.
-    listing.tail = tail(&shelf.token());
+    listing.tail = tail(&container.token());
     if token.trim().is_empty() {
         // RFC 6578 3.7.
-        if shelf.writable().is_ok_and(|collection| collection.usage().0 > limit as u64) {
+        if container.writable().is_ok_and(|collection| collection.usage().0 > limit as u64) {
             let condition = "<d:number-of-matches-within-limits/>";
             return Err(Failure::new(
                 StatusCode::INSUFFICIENT_STORAGE,
@@ -124,10 +132,10 @@ async fn sync(mut listing: Listing, path: &str, shelf: &Shelf, token: &str) -> R
         return listing.respond(String::new()).await;
     }
     let token = token.trim().strip_prefix(TOKEN_PREFIX).ok_or(Error::StaleToken)?;
-    let names = match shelf {
-        _ if token == shelf.token() => Vec::new(),
-        Shelf::Directory(_) => return Err(Error::StaleToken.into()),
-        Shelf::Stored(collection) => {
+    let names = match container {
+        _ if token == container.token() => Vec::new(),
+        Container::Directory(_) => return Err(Error::StaleToken.into()),
+        Container::Stored(collection) => {
             let changes = collection.changes(token, limit).await?;
             // RFC 6578 3.6.
             let truncated =

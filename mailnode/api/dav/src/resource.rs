@@ -20,21 +20,21 @@ pub(crate) enum Resource {
     Principal(Arc<MailboxRecord>),
     Home(Kind, Arc<MailboxRecord>),
     Outbox,
-    Collection(Shelf),
+    Collection(Container),
     /// An item that may not exist.
-    Item(Shelf, String),
+    Item(Container, String),
     /// A free id in the user's own home.
     Vacant(Kind, String),
 }
 
 /// A collection with items.
 #[derive(Clone)]
-pub(crate) enum Shelf {
+pub(crate) enum Container {
     Stored(Collection),
     Directory(Directory),
 }
 
-impl Shelf {
+impl Container {
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Stored(collection) => collection.kind,
@@ -130,7 +130,7 @@ pub(crate) async fn resolve(call: &Call, href: &str) -> Result<(String, Resource
         [first, address] => Resource::Home(kind(first)?, user(address)?),
         [first, address, id] => collection(call, kind(first)?, user(address)?, id).await?,
         [first, address, id, name] => match collection(call, kind(first)?, user(address)?, id).await? {
-            Resource::Collection(shelf) => Resource::Item(shelf, name.to_owned()),
+            Resource::Collection(container) => Resource::Item(container, name.to_owned()),
             _ => return Err(Error::NotFound.into()),
         },
         _ => return Err(Error::NotFound.into()),
@@ -153,13 +153,13 @@ async fn collection(
         }
         (_, Kind::Calendar, OUTBOX) if is_own => return Ok(Resource::Outbox),
         (_, Kind::Contacts, DIRECTORY) if is_own => {
-            return Ok(Resource::Collection(Shelf::Directory(Directory::of(call).await?)));
+            return Ok(Resource::Collection(Container::Directory(Directory::of(call).await?)));
         }
         _ => (home, segment),
     };
     match call.account.open(&owner, kind, id).await {
         Err(Error::NotFound) if is_own && tilde.is_none() => Ok(Resource::Vacant(kind, id.to_owned())),
-        opened => Ok(Resource::Collection(Shelf::Stored(opened?))),
+        opened => Ok(Resource::Collection(Container::Stored(opened?))),
     }
 }
 
@@ -190,14 +190,16 @@ pub(crate) async fn members(
         } else {
             format!("{}~", collection.owner.address)
         };
-        (owner + &collection.id, Resource::Collection(Shelf::Stored(collection)))
+        (owner + &collection.id, Resource::Collection(Container::Stored(collection)))
     };
     let mut members: Vec<_> = all.into_iter().map(member).collect();
     match kind {
         _ if !is_own => {}
         Kind::Calendar => members.push((OUTBOX.to_owned(), Resource::Outbox)),
-        Kind::Contacts => members
-            .push((DIRECTORY.to_owned(), Resource::Collection(Shelf::Directory(Directory::of(call).await?)))),
+        Kind::Contacts => members.push((
+            DIRECTORY.to_owned(),
+            Resource::Collection(Container::Directory(Directory::of(call).await?)),
+        )),
     }
     Ok(members.into_iter().map(|(id, member)| (format!("{path}{}/", encode(&id)), member)).collect())
 }

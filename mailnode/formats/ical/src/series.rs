@@ -98,8 +98,9 @@ impl<'a> Series<'a> {
         }
         for entry in self.calendar.entries() {
             entry.all("RRULE").try_for_each(|rule| Rule::new(rule).check())?;
-            let is_cancelled = self.calendar.has("METHOD", "CANCEL") || self.calendar.has("METHOD", "REPLY");
-            if entry.name == "VEVENT" && !is_cancelled && self.start_of(entry).is_none() {
+            let may_lack_start =
+                self.calendar.has("METHOD", "CANCEL") || self.calendar.has("METHOD", "REPLY");
+            if entry.name == "VEVENT" && !may_lack_start && self.start_of(entry).is_none() {
                 return invalid("an event needs a valid DTSTART");
             }
         }

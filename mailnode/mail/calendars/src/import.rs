@@ -89,7 +89,9 @@ impl Collection {
             while outcomes.len() < prepared.len() {
                 let mut batch = Batch::begin(self).await?;
                 let staged = stage(&mut batch, &prepared[outcomes.len()..]).await?;
-                if if is_restore { batch.commit_unlimited().await? } else { batch.commit().await? } {
+                let is_committed =
+                    if is_restore { batch.commit_unlimited().await? } else { batch.commit().await? };
+                if is_committed {
                     outcomes.extend(staged);
                 } else {
                     attempts.pause().await?;
