@@ -179,6 +179,9 @@ class Watched:
         mail.send(self.address(25), mail.message("x@elsewhere.example", f"{name}@watched.example", "in"))
 
     def break_(self):
+        # A rehearsal that times out. It comes first, because it starts only while the MailCluster is Ready.
+        self.patch("backuppolicy", "rehearsed", {"rehearsal": {"schedule": DAILY, "deadline": "1s"}})
+        self.cluster.wait("RehearsalSucceeded=False", "backuppolicy/rehearsed", namespace=WATCHED, within=90)
         self.may_apply(False)
         # Somebody puts the wrong certificate there, one that ends tomorrow: mail programs refuse to connect.
         self.certificate("other.watched.example", 1)
@@ -191,8 +194,7 @@ class Watched:
         self.receive("full")
         self.submit("full", ["nobody@refused.example"])
         self.submit("noreply", [f"nobody{number}@refused.example" for number in range(60)])
-        # A rehearsal that may take no time, and then nobody is where the bucket was: no backup can be made or read, and nothing archived.
-        self.patch("backuppolicy", "rehearsed", {"rehearsal": {"schedule": DAILY, "deadline": "1s"}})
+        # Nobody is where the bucket was: no backup can be made or read, and nothing archived.
         self.store.gate.refuse()
         self.store.stop()
         self.apply(self.policy("late"))
