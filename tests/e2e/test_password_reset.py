@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+import dav
 from console import (
     ADMIN,
     AGENT,
@@ -218,11 +219,15 @@ def test_unused_mailboxes_are_found_and_archived(console, tmp_path):
         browser.screenshot("unused")
 
     assert console.run("mailbox", "archive", DESK, "--to-maildir", tmp_path).returncode == 1
-    done = console.run("mailbox", "archive", DORMANT, "--to-maildir", tmp_path)
-    assert done.returncode == 0, done.stderr
+    (tmp_path / "in.ics").write_text(dav.event("Farewell"))
+    assert console.run("collection", "import", DORMANT, tmp_path / "in.ics", "--into", "../Work").returncode == 0
+    for _ in range(2):
+        done = console.run("mailbox", "archive", DORMANT, "--to-maildir", tmp_path)
+        assert done.returncode == 0, done.stderr
+    assert ["UID:Farewell" in path.read_text() for path in (tmp_path / f"{DORMANT}.collections").iterdir()] == [True]
     assert unused("0s")[DORMANT]["suspended"]
     assert [b"Subject: unread" in path.read_bytes() for path in (tmp_path / DORMANT).glob("[cn]*/*")] == [True]
-    assert [entry["target"] for entry in console.audit("mailbox.archive")] == [DORMANT]
+    assert [entry["target"] for entry in console.audit("mailbox.archive")] == [DORMANT] * 2
 
 
 def test_commands_that_bypass_the_desk_are_in_its_audit_trail(console):

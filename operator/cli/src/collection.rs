@@ -1,9 +1,9 @@
 //! `quorumail collection`: the calendars and address books of a mailbox.
 
 use std::{
-    fs::File,
+    fs::{DirBuilder, File},
     io::{BufWriter, Read as _, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -224,6 +224,40 @@ async fn export(admin: &AdminClient, address: &str, path: &Path, from: Option<&s
     let collection = collection.ok_or_else(|| {
         Failure::Failed(format!("{address} has no such collection; see `quorumail collection list`"))
     })?;
+    write(admin, address, &collection, format, path).await
+}
+
+/// Writes each collection that has items into a new file of `dir`, or in place of the file of an earlier call.
+pub(super) async fn export_all(admin: &AdminClient, address: &str, dir: &Path) -> Result<(), Failure> {
+    let mut all = match list(admin, address).await {
+        Err(AdminError::Refused { code: tonic::Code::Unimplemented, .. }) => Vec::new(),
+        listed => listed?,
+    };
+    all.retain(|collection| collection.items > 0);
+    let failed = |error: std::io::Error| Failure::Failed(format!("{}: {error}", dir.display()));
+    for collection in &all {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
+        let (format, extension) =
+            if collection.is_address_book { (FileFormat::Vcf, "vcf") } else { (FileFormat::Ics, "ics") };
+        // Names need not be unique.
+        let id = quorumail_ical::fingerprint(&collection.id);
+        let name = collection.name.replace(|c: char| !c.is_alphanumeric(), "_");
+        let path = dir.join(format!("{name:.50}-{id:.8}.{extension}"));
+        let partial = path.with_extension(format!("{:08x}.partial", rand::random::<u32>()));
+        let items = write(admin, address, collection, format, &partial).await?;
+        std::fs::rename(partial, &path).and_then(|()| File::open(dir)?.sync_all()).map_err(failed)?;
+        eprintln!("wrote {items} items to {}", path.display());
+    }
+    Ok(())
+}
+
+async fn write(
+    admin: &AdminClient,
+    address: &str,
+    collection: &ItemCollection,
+    format: FileFormat,
+    path: &Path,
+) -> Result<u64, Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::Failed(format!("{}: {error}", path.display()));
     let mut file = BufWriter::new(
         File::options()

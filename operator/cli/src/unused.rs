@@ -18,7 +18,7 @@ use quorumail_transfer::export::files::Written;
 use serde_json::json;
 
 use crate::{
-    Failure,
+    Failure, collection,
     connect::Target,
     export, mailbox,
     output::{self, Format},
@@ -137,7 +137,11 @@ pub(super) async fn archive(target: &Target, format: Format, args: &ArchiveArgs)
         wait_until_suspended(&admin, address).await?;
     }
     eprintln!("{address} is suspended; it still receives mail until you delete its Mailbox");
-    export::write(&admin, format, address, &[], &mut Written::new(&files, address, false)).await
+    let dir = path.join(format!("{}.collections", address.replace('%', "%25").replace('/', "%2F")));
+    let collections = collection::export_all(&admin, address, &dir).await;
+    export::write(&admin, format, address, &[], &mut Written::new(&files, address, false))
+        .await
+        .and(collections)
 }
 
 async fn suspend(target: &Target, desk: Option<&Desk>, address: &str) -> Result<(), Failure> {

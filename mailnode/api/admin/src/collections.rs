@@ -57,7 +57,12 @@ impl Collections for CollectionService {
         &self,
         request: Request<ListCollectionsRequest>,
     ) -> Result<Response<CollectionList>, Status> {
-        let account = self.account(&request.get_ref().mailbox).await?;
+        let user = mailbox::target(&self.groups, &request.get_ref().mailbox).await?;
+        self.groups.directory_is_current().await.map_err(|_| status(Error::Unavailable))?;
+        // A mailbox has none until every mailnode supports them.
+        let Ok(account) = Account::new(&self.groups, user) else {
+            return Ok(Response::new(CollectionList::default()));
+        };
         let describe = |collection: Collection| ItemCollection {
             is_address_book: collection.kind == Kind::Contacts,
             name: collection.name().to_owned(),
