@@ -5,6 +5,7 @@ import email.policy
 import re
 import smtplib
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 from email.message import EmailMessage
 
 import pytest
@@ -180,6 +181,32 @@ def test_a_room_accepts_one_of_those_who_ask_at_once_and_nobody_from_outside(dev
     eventually(lambda: answers(alice.copy_of("again")[1], ROOM) == ["ACCEPTED"])
     send(dev, PARTNER, ROOM, "REQUEST", *entry("outside", *people(PARTNER, ROOM), day=3))
     assert room.copy_of("outside") == ("", "")
+
+
+def test_a_series_is_split_or_moved_with_its_exceptions_and_keeps_its_room(dev, users):
+    (alice, bob), room, hour = users[:2], dav.connect(dev, ROOM), 3600
+    lines = ["RRULE:FREQ=DAILY;COUNT=5", f"EXDATE:{at(25)}", *people(ALICE, BOB, ROOM)]
+    alice.put(f"{alice.calendar}split.ics", event("split", *lines, day=22))
+    answer(bob, "split", "ACCEPTED")
+    eventually(lambda: [answers(alice.copy_of("split")[1], one) for one in (BOB, ROOM)] == [["ACCEPTED"]] * 2)
+    first = int(datetime.strptime(at(22), "%Y%m%dT%H%M%S%z").timestamp())
+
+    def listed(client):
+        ids = [one["id"] for one in client.call("Collection/get")["list"] if one["kind"] == "calendar"][:1]
+        found = client.call("Event/query", ids=ids, start=first - hour, end=first + 120 * hour)["list"]
+        return sorted((one for one in found if one["title"] == "split"), key=lambda one: one["when"]["start"])
+
+    def hours(client):
+        return [((one["when"]["start"] - first) / hour, one["answer"]) for one in listed(client)]
+
+    third = {name: listed(alice)[2][name] for name in ["calendarId", "name", "key"]}
+    shown = alice.call("Event/get", **third, following=True)
+    assert shown["fields"]["rule"] == "FREQ=DAILY;COUNT=3"
+    when = {"start": first + 48 * hour + 1800, "end": first + 50 * hour, "isAllDay": False}
+    alice.call("Event/set", **third, following=True, etag=shown["etag"], fields={"when": when})
+    earlier = [(0, "ACCEPTED"), (24, "ACCEPTED")]
+    eventually(lambda: hours(bob) == [*earlier, (48.5, "NEEDS-ACTION"), (96.5, "NEEDS-ACTION")])
+    eventually(lambda: hours(room) == [*earlier, (48.5, "ACCEPTED"), (96.5, "ACCEPTED")])
 
 
 def test_an_outside_attendee_gets_signed_mail_and_only_that_attendee_answers(dev, users):

@@ -129,6 +129,11 @@ impl<'a> Series<'a> {
         Some(Time { local, form, zone })
     }
 
+    /// One of the values of an `EXDATE` or `RDATE`; of a period, its start.
+    pub(crate) fn listed(&self, dates: &Property, date: &str) -> Option<Time> {
+        self.value(dates, date.split('/').next()?)
+    }
+
     pub(crate) fn time(&self, entry: &Component, name: &str) -> Option<Time> {
         entry.get(name).and_then(|property| self.value(property, &property.value))
     }
@@ -219,9 +224,9 @@ impl<'a> Series<'a> {
                 rule.expand(start.local, range, MAX_OCCURRENCES).into_iter().map(|local| start.at(local)),
             );
         }
-        let dates = master.all("RDATE").flat_map(|dates| {
-            dates.value.split(',').filter_map(|period| self.value(dates, period.split('/').next()?))
-        });
+        let dates = master
+            .all("RDATE")
+            .flat_map(|dates| dates.value.split(',').filter_map(|date| self.listed(dates, date)));
         starts.extend(dates.take(MAX_OCCURRENCES));
         starts
     }
@@ -248,7 +253,28 @@ impl<'a> Series<'a> {
     /// Whether the master has an occurrence with this key, before any is removed or changed.
     pub fn generates(&self, key: i64) -> bool {
         let key = key.clamp(FIRST, LAST);
-        self.starts(key - DAY..key + DAY).iter().any(|start| self.key(start) == key)
+        !self.keys(key..key + 1).is_empty()
+    }
+
+    /// The keys within a range for which [`Series::generates`] holds.
+    pub(crate) fn keys(&self, range: Range<i64>) -> BTreeSet<i64> {
+        let starts = self.starts(range.start.clamp(FIRST, LAST) - DAY..range.end.clamp(FIRST, LAST) + DAY);
+        starts.iter().map(|start| self.key(start)).filter(|key| range.contains(key)).collect()
+    }
+
+    /// Whether the master has a rule that does not end before this key.
+    pub(crate) fn rule_reaches(&self, key: i64) -> bool {
+        let rule = self.master.and_then(|master| master.get("RRULE")).map(Rule::new);
+        rule.zip(self.start.as_ref()).is_some_and(|(rule, start)| match rule.count() {
+            Some(_) => !rule.expand(start.local, self.local(key)..=LAST, MAX_OCCURRENCES).is_empty(),
+            None => Self::until(&rule, start) >= self.local(key),
+        })
+    }
+
+    /// The local time of a key.
+    pub(crate) fn local(&self, key: i64) -> i64 {
+        let key = key.clamp(FIRST, LAST);
+        self.start.as_ref().and_then(|start| start.zone.as_ref()).map_or(key, |zone| zone.to_local(key))
     }
 
     /// The bounds of all occurrences.
@@ -280,10 +306,9 @@ impl<'a> Series<'a> {
     pub fn naming(&self, name: &str, key: i64) -> Property {
         let written = self.master.and_then(|master| master.get("DTSTART").or(master.get("DUE")));
         let Some((written, start)) = written.zip(self.start.as_ref()) else { return time::stamp(name, key) };
-        let local = start.zone.as_ref().map_or(key, |zone| zone.to_local(key));
         Property {
             parameters: written.parameters.clone(),
-            ..Property::new(name, time::format(local, start.form))
+            ..Property::new(name, time::format(self.local(key), start.form))
         }
     }
 

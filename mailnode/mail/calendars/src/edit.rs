@@ -50,16 +50,39 @@ impl Collection {
         name: &'a str,
         decide: impl Fn(Option<&Item>) -> Result<Change, Error> + Send + Sync + 'static,
     ) -> BoxFuture<'a, Result<Written, Error>> {
-        self.change_with(name, Arc::new(decide))
+        self.change_with(name, Arc::new(decide), None)
     }
 
-    fn change_with<'a>(&'a self, name: &'a str, decide: Decide) -> BoxFuture<'a, Result<Written, Error>> {
+    /// Like [`Collection::change`], and stores `content` under the free name `new_name` in the same commit.
+    pub fn change_and_add<'a>(
+        &'a self,
+        name: &'a str,
+        decide: impl Fn(Option<&Item>) -> Result<Change, Error> + Send + Sync + 'static,
+        (new_name, content): (&'a str, String),
+    ) -> BoxFuture<'a, Result<Written, Error>> {
+        let add = move |stored: Option<&Item>| match stored {
+            Some(_) => Err(Error::Exists),
+            None => Ok(Change::Put(content.clone())),
+        };
+        self.change_with(name, Arc::new(decide), Some((new_name, Arc::new(add))))
+    }
+
+    fn change_with<'a>(
+        &'a self,
+        name: &'a str,
+        decide: Decide,
+        second: Option<(&'a str, Decide)>,
+    ) -> BoxFuture<'a, Result<Written, Error>> {
         Box::pin(async move {
             crate::check_name(name)?;
             let mut attempts = Attempts::default();
             loop {
                 let mut batch = Batch::begin(self).await?;
                 let written = stage(&mut batch, name, Arc::clone(&decide)).await?;
+                if let Some((name, decide)) = &second {
+                    crate::check_name(name)?;
+                    stage(&mut batch, name, Arc::clone(decide)).await?;
+                }
                 if batch.commit().await? {
                     return Ok(written);
                 }

@@ -3,7 +3,8 @@
 use std::{ops::Range, sync::Arc};
 
 use quorumail_ical::{
-    Component, Occurrence, Series, Zone,
+    Component, Occurrence, Property, Series, Zone,
+    event::predecessor,
     itip::{self, People},
     time::DAY,
 };
@@ -142,12 +143,17 @@ pub(crate) async fn answer_as_room(room: &Account, mut event: Component) -> Resu
     let (range, uid) = (start..span.end.min(start + BOOKING_HORIZON), event.uid());
     let calendars = room.blocking_calendars().await?;
     let zone = calendars.first().map_or(Zone::UTC, |calendar| calendar.properties.zone());
+    // A split series may arrive before the update that ends the one that it continues.
+    let organizer = |entry: &Component| entry.get("ORGANIZER").and_then(Property::address);
+    let predecessor = (predecessor(&event), event.entries().find_map(organizer));
+    let is_same =
+        move |entry: &Component| entry.uid() == uid || (Some(entry.uid()), organizer(entry)) == predecessor;
     for calendar in calendars {
-        let uid = uid.clone();
+        let is_same = is_same.clone();
         others.extend(
             calendar
                 .occurrences(&range, &zone, move |listed| {
-                    listed.busy().filter(|_| listed.occurrence.entry.uid() != uid)
+                    listed.busy().filter(|_| !is_same(listed.occurrence.entry))
                 })
                 .await?,
         );

@@ -1,6 +1,6 @@
 //! `Event/query`, `Event/get`, `Event/set` and `Availability/get`.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use quorumail_calendars::{Account, Change, Collection, Error, Item, Kind, blocking, free_busy::Listed, now};
 use quorumail_ical::{
@@ -60,6 +60,9 @@ struct Set {
     etag: Option<String>,
     /// One occurrence; without it, the whole series.
     key: Option<i64>,
+    /// Whether `key` also stands for all later occurrences.
+    #[serde(default)]
+    following: bool,
     #[serde(default)]
     time_zone: String,
     fields: Option<Fields>,
@@ -125,12 +128,13 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
 }
 
 fn describe(account: &Account, calendar: &Collection, item: &Item, wanted: &Set) -> Result<Value, Error> {
-    let (event, viewer) = (item.parse()?, zone(&wanted.time_zone));
+    let (mut event, mut key, viewer) = (item.parse()?, wanted.key, zone(&wanted.time_zone));
+    if let Some(first) = key.take_if(|_| wanted.following) {
+        event = event::following(&event, first, &event.uid())?;
+    }
     let series = Series::new(&event);
-    let entry = wanted
-        .key
-        .map_or_else(|| series.master.cloned(), |key| series.instance(key))
-        .ok_or(Error::NotFound)?;
+    let entry =
+        key.map_or_else(|| series.master.cloned(), |key| series.instance(key)).ok_or(Error::NotFound)?;
     let occurrence = series.first_of(&entry, &viewer).ok_or(Error::NotFound)?;
     let canonical = |address: &str| account.canonical(address);
     let (people, owner) = (People(&canonical), canonical(&calendar.owner.address.to_string()));
@@ -149,7 +153,7 @@ fn describe(account: &Account, calendar: &Collection, item: &Item, wanted: &Set)
 }
 
 pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
-    let (account, set): (_, Set) = begin(call, args).await?;
+    let (account, mut set): (_, Set) = begin(call, args).await?;
     if let Some(fields) = &set.fields {
         require_space(call)?;
         if fields.reminders.as_ref().is_some_and(|all| all.len() > MAX_REMINDERS)
@@ -161,15 +165,50 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
         }
     }
     let mut calendar = open(call, &account, &set.calendar_id, Some(Kind::Calendar)).await?;
-    let name = set.name.clone().unwrap_or_else(|| format!("{}.ics", random_id()));
-    let (change, owner, user) = (set.clone(), calendar.owner.address.to_string(), account.clone());
-    calendar.change(&name, move |stored| decide(&user, &owner, &change, stored)).await?;
+    let mut name = set.name.clone().unwrap_or_else(|| format!("{}.ics", random_id()));
+    if let Some(key) = set.key.take_if(|_| set.following)
+        && let Some(new_name) = split(&account, &calendar, &name, key, &set).await?
+    {
+        name = new_name;
+    } else {
+        let (change, owner, user) = (set.clone(), calendar.owner.address.to_string(), account.clone());
+        calendar.change(&name, move |stored| decide(&user, &owner, &change, stored)).await?;
+    }
     if let Some(id) = set.move_to.filter(|id| *id != set.calendar_id) {
         let target = open(call, &account, &id, Some(Kind::Calendar)).await?;
         calendar.move_item(&name, None, &target, &name).await?;
         calendar = target;
     }
     Ok(json!({"calendarId": id_of(&calendar), "name": name}))
+}
+
+/// Ends a series before an occurrence, and continues it as a new one with the given fields. Returns the name of that one,
+/// or `None` without any change if the occurrence is the first.
+async fn split(
+    account: &Account,
+    calendar: &Collection,
+    name: &str,
+    key: i64,
+    set: &Set,
+) -> Result<Option<String>, Error> {
+    let (Some(fields), None, None) = (set.fields.clone(), set.answer, set.destroy) else {
+        return Err(Error::Invalid("following takes fields, and no answer or destroy".to_owned()));
+    };
+    let (item, user, set) = (calendar.get(name).await?, Arc::clone(&account.user), set.clone());
+    let etag = item.entry.etag.clone();
+    let parts = blocking(move || {
+        let mut earlier = current(Some(&item), set.etag.as_ref())?.parse()?;
+        let mut later = event::following(&earlier, key, &random_id())?;
+        let address = user.address.to_string();
+        let editor = Editor { organizer: (&user.display_name, &address), zone: &set.time_zone, now: now() };
+        fields.apply(&mut later, None, &editor)?;
+        Ok(event::end_before(&mut earlier, key).then(|| (earlier.to_string(), later.to_string())))
+    });
+    let Some((earlier, later)) = parts.await? else { return Ok(None) };
+    let new_name = format!("{}.ics", random_id());
+    let end = move |stored: Option<&Item>| current(stored, Some(&etag)).map(|_| Change::Put(earlier.clone()));
+    calendar.change_and_add(name, end, (&new_name, later)).await?;
+    Ok(Some(new_name))
 }
 
 fn decide(account: &Account, owner: &str, set: &Set, stored: Option<&Item>) -> Result<Change, Error> {

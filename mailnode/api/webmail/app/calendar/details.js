@@ -39,8 +39,8 @@ function linked(text) {
 function Details({ calendarId, name, occurrence, onClose }) {
   const [scope, setScope] = useState("this");
   const action = useAction();
-  /** @type {(key: number | null) => Promise<EventDetails>} */
-  const load = (key) => read("Event/get", { calendarId, name, key, ...zone() });
+  /** @type {(key: number | null, following?: boolean) => Promise<EventDetails>} */
+  const load = (key, following = false) => read("Event/get", { calendarId, name, key, following, ...zone() });
   const { value: event, error } = useQuery(() => load(occurrence), []);
   if (!event) return problem(error) ?? h(Loading, null);
   const { fields, organizer, isInvitation, etag } = event;
@@ -49,10 +49,11 @@ function Details({ calendarId, name, occurrence, onClose }) {
   const change = (/** @type {object} */ args) => write("Event/set", { calendarId, name, key, ...args }).then(onClose);
 
   const edit = async () => {
+    const following = scope === "following";
     // Loaded again, because answers may have arrived since.
-    const { fields, etag } = await load(key);
+    const { fields, etag } = await load(key, following);
     onClose();
-    void editEvent({ calendarId, name, key, etag, fields, isInvitation });
+    void editEvent({ calendarId, name, key, following, etag, fields, isInvitation });
   };
   const remove = async () => {
     const isMeeting = fields.attendees.length > 0 && !event.isCancelled;
@@ -84,6 +85,6 @@ function Details({ calendarId, name, occurrence, onClose }) {
       problem(action.error),
       h("div", { class: "dialog-actions" },
         button(t("command.delete"), () => action.run(remove), { disabled }),
-        scope !== "following" && button(t("calendar.edit"), () => action.run(edit), { disabled })),
+        button(t("calendar.edit"), () => action.run(edit), { disabled })),
     ]);
 }

@@ -27,6 +27,7 @@ const FREQUENCIES = /** @type {const} */ (["DAILY", "WEEKLY", "MONTHLY", "YEARLY
  * @property {string} [name] missing for a new event
  * @property {string} [etag]
  * @property {number | null} [key] set for one occurrence
+ * @property {boolean} [following] whether the later occurrences change too
  * @property {boolean} [isInvitation] whether only the user's own settings can change
  */
 
@@ -150,7 +151,8 @@ function Reminders({ value, onChange }) {
 
 /** @param {{edited: Edited, onClose: () => void}} props */
 function Editor({ edited, onClose }) {
-  const { name, etag, key = null, isInvitation, fields: original } = edited;
+  const { name, etag, key = null, following, isInvitation, fields: original } = edited;
+  const isSeries = key === null || following;
   const calendars = (collections.value ?? []).filter((each) => each.kind === "calendar" && each.takesEvents &&
     allows(each, "Contributor"));
   const [calendarId, setCalendarId] = useState(edited.calendarId ?? calendars[0].id);
@@ -167,9 +169,11 @@ function Editor({ edited, onClose }) {
     if (period.end < period.start + (isAllDay ? DAY : 0)) throw new JmapError("form", t("calendar.endsEarly"));
     const isSame = !repetition && fields.when === original.when;
     const until = shown.until && untilOf(lastDayOf(shown.until), isAllDay);
-    const isKept = isSame || key !== null || shown.frequency === "OTHER";
+    const isKept = isSame || !isSeries || shown.frequency === "OTHER";
     const all = { ...fields, rule: isKept ? original.rule : formatRule({ ...shown, until }, period.start) };
-    const target = name ? { calendarId: edited.calendarId, name, etag, key, moveTo: calendarId } : { calendarId };
+    const target = name
+      ? { calendarId: edited.calendarId, name, etag, key, following, moveTo: calendarId }
+      : { calendarId };
     await write("Event/set", { ...target, ...zone(), fields: name ? changedFields(original, all) : all });
     onClose();
   };
@@ -184,7 +188,7 @@ function Editor({ edited, onClose }) {
     !isInvitation && [
       textField(t("calendar.eventTitle"), fields.title, (title) => set({ title }), { autofocus: true }),
       h(Times, { period, isAllDay, onChange: setTimes }),
-      key === null && h(Repeat, { value: shown, start: period.start, isAllDay, onChange: setRepetition }),
+      isSeries && h(Repeat, { value: shown, start: period.start, isAllDay, onChange: setRepetition }),
       textField(t("event.where"), fields.location, (location) => set({ location })),
       h("div", null,
         h(Recipients, {
@@ -195,7 +199,7 @@ function Editor({ edited, onClose }) {
     ],
     h(Reminders, { value: fields.reminders, onChange: (reminders) => set({ reminders }) }),
     h("div", { class: "field-row" },
-      key === null && calendars.length > 1 &&
+      isSeries && calendars.length > 1 &&
         selectField(t("calendar.title"), calendarId, calendars.map((each) => [each.id, labelOf(each)]), setCalendarId),
       checkbox(t("calendar.free"), fields.isFree, (isFree) => set({ isFree })),
       checkbox(t("calendar.private"), fields.isPrivate, (isPrivate) => set({ isPrivate }))));

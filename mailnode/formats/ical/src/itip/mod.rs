@@ -102,6 +102,16 @@ fn timing(series: &Series<'_>, entry: &Component) -> (Option<(i64, i64)>, Vec<St
     (period, rules)
 }
 
+/// Asks all attendees but the organizer to answer again.
+pub(crate) fn reset_answers(entry: &mut Component) {
+    let organizer = entry.get("ORGANIZER").and_then(Property::address);
+    for attendee in entry.all_mut("ATTENDEE").filter(|one| is_served(one) && one.address() != organizer) {
+        attendee.set_parameter("PARTSTAT", Some(NEEDS_ACTION));
+        attendee.set_parameter("RSVP", Some("TRUE"));
+        attendee.set_parameter(REVISION, None);
+    }
+}
+
 /// The entry of `series` that describes the same occurrence as `entry` of `other`.
 fn counterpart(series: &Series<'_>, other: &Series<'_>, entry: &Component) -> Option<Component> {
     match other.time(entry, "RECURRENCE-ID") {

@@ -1,5 +1,9 @@
 use proptest::prelude::*;
-use quorumail_ical::{Series, Zone, event as editing, time::DAY};
+use quorumail_ical::{
+    Component, Series, Zone,
+    event::{self as editing, Editor, Fields, When},
+    time::DAY,
+};
 
 use super::{at, calendar, event, starts};
 
@@ -65,6 +69,65 @@ fn a_series_can_be_ended_before_an_occurrence() {
         assert_eq!(starts(&series, "20260101", "20270101"), ["0105 0000", "0107 0000"]);
         assert!(!editing::end_before(&mut series, at("20260105")));
     }
+}
+
+/// Four Mondays in Berlin across the start of summer time: the second is deleted, the third renamed, the last moved.
+const MONDAYS: &str = "BEGIN:VEVENT UID:u DTSTART;TZID=Europe/Berlin:20260316T090000 DURATION:PT1H \
+     RRULE:FREQ=WEEKLY;COUNT=4 EXDATE:20260323T080000Z END:VEVENT \
+     BEGIN:VEVENT UID:u RECURRENCE-ID:20260330T070000Z DTSTART:20260330T070000Z DURATION:PT1H SUMMARY:renamed END:VEVENT \
+     BEGIN:VEVENT UID:u RECURRENCE-ID:20260406T070000Z DTSTART:20260408T150000Z DURATION:PT1H END:VEVENT";
+
+fn moved_to(mut series: Component, start: &str) -> Component {
+    let (mut when, mut fields) = (When::default(), Fields::default());
+    (when.start, when.end, when.is_all_day) = (at(start), at(start) + 3600, start.len() == 8);
+    fields.when = Some(when);
+    fields.apply(&mut series, None, &Editor { organizer: ("", "o@x"), zone: "UTC", now: 0 }).unwrap();
+    series
+}
+
+#[test]
+fn deleted_and_changed_occurrences_follow_a_series_that_moves() {
+    for (start, expected) in [
+        ("20260316T100000Z", &["0316 1000", "0330 0900", "0408 1500"][..]),
+        ("20260317T080000Z", &["0317 0800", "0331 0700", "0408 1500"]),
+        ("20260309T080000Z", &["0309 0800", "0316 0800", "0330 0700"]),
+        ("20260316", &["0316 0000", "0330 0000", "0408 1500"]),
+    ] {
+        let moved = moved_to(calendar(MONDAYS), start);
+        assert_eq!(starts(&moved, "20260101", "20270101"), expected, "{start}");
+        let shown = Series::new(&moved).occurrences(&(at("20260330")..at("20260401")), &Zone::UTC);
+        assert_eq!(shown[0].entry.text("SUMMARY"), "renamed", "{start}");
+    }
+}
+
+#[test]
+fn the_two_parts_of_a_split_series_have_each_occurrence_once() {
+    let dates = "DTSTART:20260316T080000Z RDATE:20260330T070000Z,20260401T070000Z RDATE:20260320T070000Z";
+    let endless = MONDAYS.replace(";COUNT=4", "");
+    for whole in [calendar(MONDAYS), calendar(&endless), event(dates)] {
+        let (key, mut earlier) = (at("20260330T070000Z"), whole.clone());
+        let later = editing::following(&whole, key, "new").unwrap();
+        assert!(editing::end_before(&mut earlier, key) && Series::new(&later).check().is_ok());
+        let [whole, earlier, later] =
+            [&whole, &earlier, &later].map(|one| starts(one, "20260101", "20270101"));
+        assert_eq!(later[0], "0330 0700");
+        assert_eq!([earlier, later].concat(), whole);
+    }
+    let extra = event("DTSTART:20260316T080000Z RRULE:FREQ=WEEKLY;COUNT=2 RDATE:20260501T080000Z");
+    assert!(editing::following(&extra, at("20260501T080000Z"), "new").is_err());
+    let mut ended = extra.clone();
+    editing::end_before(&mut ended, at("20260501T080000Z"));
+    assert_eq!(starts(&ended, "20260101", "20270101"), ["0316 0800", "0323 0800"]);
+}
+
+#[test]
+fn an_ended_series_stays_ended_when_it_moves_to_an_earlier_hour() {
+    let mut daily = event("DTSTART;TZID=Asia/Tokyo:20260105T180000 RRULE:FREQ=DAILY");
+    editing::end_before(&mut daily, at("20260107T090000Z"));
+    assert_eq!(
+        starts(&moved_to(daily, "20260105T010000Z"), "20260101", "20270101"),
+        ["0105 0100", "0106 0100"]
+    );
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! An event as an editor shows it, and the changes that an editor makes. Properties that it does not know stay.
 
+mod exceptions;
+
 use serde::{Deserialize, Serialize};
 
+pub use self::exceptions::{end_before, exclude, following, predecessor};
 use crate::{
     Component, Invalid, Occurrence, Property, Series, Zone, invalid, itip,
     time::{self, DAY, FIRST, Form, LAST},
@@ -160,7 +163,7 @@ impl Fields {
         Ok(calendar)
     }
 
-    /// Changes one occurrence, or the series. A new start of the series resets its single occurrences.
+    /// Changes one occurrence, or the series. Changed and deleted occurrences follow a series that moves.
     pub fn apply(
         &self,
         calendar: &mut Component,
@@ -173,16 +176,17 @@ impl Fields {
             return invalid("there is no such occurrence");
         };
         self.set_details(&mut entry, editor)?;
-        let start = series.first_of(&entry, &Zone::UTC).map(|first| (first.start, first.is_all_day));
+        let was = series.first_of(&entry, &Zone::UTC).map(|first| When::of(&first, &Zone::UTC));
+        let new_times = self.when.as_ref().filter(|when| Some(*when) != was.as_ref());
         if let Some(when) = &self.when {
             set_times(&series, &mut entry, when, editor)?;
         }
         if key.is_none() {
-            let has_moved =
-                self.when.as_ref().is_some_and(|when| Some((when.start, when.is_all_day)) != start);
-            if has_moved || self.rule.as_deref() == Some("") {
+            if self.rule.as_deref() == Some("") {
                 calendar.children.retain(|child| !child.is_entry());
                 entry.remove(&["EXDATE", "RDATE"]);
+            } else if new_times.zip(was).is_some_and(|(new, was)| new.is_all_day != was.is_all_day) {
+                entry.remove(&["RDATE"]);
             }
             match self.rule.as_deref() {
                 Some("") => entry.remove(&["RRULE"]),
@@ -192,7 +196,9 @@ impl Fields {
             calendar.entries_mut().try_for_each(|other| self.set_details(other, editor))?;
         }
         itip::upsert(calendar, entry);
-        if key.is_none() && self.rule.is_some() {
+        if key.is_none() && new_times.is_some() && self.rule.as_deref() != Some("") {
+            exceptions::carry_over(&series, calendar);
+        } else if key.is_none() && self.rule.is_some() {
             let copy = calendar.clone();
             let series = Series::new(&copy);
             calendar.children.retain(|child| series.key_of(child).is_none_or(|key| series.generates(key)));
@@ -304,35 +310,6 @@ fn set_attendees(
         }
     }
     Ok(())
-}
-
-/// Removes one occurrence. Returns whether others remain.
-pub fn exclude(calendar: &mut Component, key: i64) -> bool {
-    let before = calendar.clone();
-    let series = Series::new(&before);
-    calendar.children.retain(|child| series.key_of(child) != Some(key));
-    if let Some(master) = calendar.entries_mut().find(|entry| entry.get("RECURRENCE-ID").is_none()) {
-        master.properties.push(series.naming("EXDATE", key));
-    }
-    calendar.entries().next().is_some()
-}
-
-/// Removes an occurrence and all later ones. Returns whether others remain.
-pub fn end_before(calendar: &mut Component, key: i64) -> bool {
-    let before = calendar.clone();
-    let series = Series::new(&before);
-    calendar.children.retain(|child| series.key_of(child).is_none_or(|other| other < key));
-    let Some(start) = series.master.and_then(|master| series.start_of(master)) else {
-        return calendar.entries().next().is_some();
-    };
-    let until =
-        time::format(key.saturating_sub(1), if start.zone.is_some() { Form::Utc } else { start.form });
-    for rule in calendar.entries_mut().flat_map(|entry| entry.all_mut("RRULE")) {
-        let kept =
-            rule.value.split(';').filter(|part| !part.starts_with("UNTIL=") && !part.starts_with("COUNT="));
-        rule.value = format!("{};UNTIL={until}", kept.collect::<Vec<_>>().join(";"));
-    }
-    series.key(&start) < key
 }
 
 /// The time of an occurrence in English, in the zone that it was written in.

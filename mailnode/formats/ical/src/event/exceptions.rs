@@ -1,0 +1,157 @@
+//! Changes to the occurrences that a series has: removing some, splitting it, and moving it with its exceptions.
+
+use crate::{
+    Component, Invalid, Property, Series, Zone, invalid, itip,
+    rule::Rule,
+    time::{self, DAY, FIRST, Form},
+};
+
+fn master_mut(calendar: &mut Component) -> Option<&mut Component> {
+    calendar.entries_mut().find(|entry| entry.get("RECURRENCE-ID").is_none())
+}
+
+/// Removes one occurrence. Returns whether others remain.
+pub fn exclude(calendar: &mut Component, key: i64) -> bool {
+    let before = calendar.clone();
+    let series = Series::new(&before);
+    calendar.children.retain(|child| series.key_of(child) != Some(key));
+    if let Some(master) = master_mut(calendar) {
+        master.properties.push(series.naming("EXDATE", key));
+    }
+    calendar.entries().next().is_some()
+}
+
+/// Keeps the overrides, added dates and excluded dates whose keys pass.
+fn retain(calendar: &mut Component, series: &Series<'_>, keeps: impl Fn(i64) -> bool) {
+    calendar.children.retain(|child| series.key_of(child).is_none_or(&keeps));
+    let Some(master) = master_mut(calendar) else { return };
+    master.properties.retain_mut(|dates| {
+        if dates.name != "EXDATE" && dates.name != "RDATE" {
+            return true;
+        }
+        let is_kept = |date: &&str| series.listed(dates, date).is_some_and(|time| keeps(series.key(&time)));
+        dates.value = dates.value.split(',').filter(is_kept).collect::<Vec<_>>().join(",");
+        !dates.value.is_empty()
+    });
+}
+
+/// Replaces the `UNTIL` or `COUNT` of the rule.
+fn set_end(calendar: &mut Component, end: &str) {
+    for rule in master_mut(calendar).into_iter().flat_map(|master| master.all_mut("RRULE")) {
+        let value = rule.value.to_ascii_uppercase();
+        let kept =
+            value.split(';').filter(|part| !["UNTIL=", "COUNT="].iter().any(|end| part.starts_with(end)));
+        rule.value = kept.filter(|part| !part.is_empty()).chain([end]).collect::<Vec<_>>().join(";");
+    }
+}
+
+/// Removes an occurrence and all later ones. Returns whether others remain.
+pub fn end_before(calendar: &mut Component, key: i64) -> bool {
+    let before = calendar.clone();
+    let series = Series::new(&before);
+    retain(calendar, &series, |other| other < key);
+    let Some(start) = series.master.and_then(|master| series.start_of(master)) else {
+        return calendar.entries().next().is_some();
+    };
+    if series.rule_reaches(key) {
+        // Editors show the date of UNTIL as the last day, so it is the day before where possible.
+        let midnight = start.at(series.local(key).div_euclid(DAY) * DAY).instant(&Zone::UTC);
+        let until = series.keys(midnight..key).last().copied().unwrap_or(midnight - 1);
+        let form = if start.zone.is_some() { Form::Utc } else { start.form };
+        set_end(calendar, &format!("UNTIL={}", time::format(until, form)));
+    }
+    series.key(&start) < key
+}
+
+/// An occurrence and all later ones as a new series, which nobody has answered yet.
+pub fn following(calendar: &Component, key: i64, uid: &str) -> Result<Component, Invalid> {
+    let (series, mut rest) = (Series::new(calendar), calendar.clone());
+    let Some((master, first)) =
+        series.master.zip(series.unchanged_instance(key)).filter(|_| series.generates(key))
+    else {
+        return invalid("there is no such occurrence");
+    };
+    retain(&mut rest, &series, |other| other >= key);
+    if let Some(rule) = master.get("RRULE").map(Rule::new) {
+        let mut by_rule = calendar.clone();
+        master_mut(&mut by_rule).into_iter().for_each(|master| master.remove(&["RDATE"]));
+        let by_rule = Series::new(&by_rule);
+        if !by_rule.generates(key) {
+            return invalid("this occurrence is an extra date of its series; change it alone");
+        } else if let Some(count) = rule.count() {
+            let left = count.saturating_sub(by_rule.keys(FIRST..key).len()).max(1);
+            set_end(&mut rest, &format!("COUNT={left}"));
+        }
+    }
+    if let Some(master) = master_mut(&mut rest) {
+        copy_times(&first, master);
+        master.properties.retain(|property| !is_link(property));
+        master.properties.push(Property::of_text("RELATED-TO", &calendar.uid()).with("RELTYPE", "SIBLING"));
+    }
+    for entry in rest.entries_mut() {
+        entry.set_text("UID", uid);
+        itip::reset_answers(entry);
+    }
+    Ok(rest)
+}
+
+fn is_link(property: &Property) -> bool {
+    property.name == "RELATED-TO" && property.has("RELTYPE", "SIBLING")
+}
+
+/// The UID of the series that this one was split from by [`following`].
+pub fn predecessor(calendar: &Component) -> Option<String> {
+    Series::new(calendar).master?.properties.iter().find(|property| is_link(property)).map(Property::text)
+}
+
+fn copy_times(from: &Component, to: &mut Component) {
+    const TIMES: [&str; 4] = ["DTSTART", "DTEND", "DUE", "DURATION"];
+    to.remove(&TIMES);
+    to.properties.extend(TIMES.into_iter().filter_map(|name| from.get(name).cloned()));
+}
+
+/// Adapts the exceptions in `calendar`, whose master has new times, which are still those of the series `before`.
+///
+/// An exception stays on its day if the series still has that day, and otherwise moves as far as the start did. If the
+/// series has neither, it is dropped. An override takes the new times, unless it had times of its own.
+pub(super) fn carry_over(before: &Series<'_>, calendar: &mut Component) {
+    let moved = calendar.clone();
+    let after = Series::new(&moved);
+    let start = |series: &Series<'_>| series.master.and_then(|master| series.start_of(master));
+    let (Some(old), Some(new)) = (start(before), start(&after)) else { return };
+    let (excluded, overrides) = (before.excluded(), before.by_key());
+    let keys = || excluded.iter().chain(overrides.keys().flatten()).copied();
+    let Some((first, last)) = keys().min().zip(keys().max()) else { return };
+    let (shift, shift_in_day) =
+        (new.local - old.local, new.local.rem_euclid(DAY) - old.local.rem_euclid(DAY));
+    let existing = after.keys(first + shift.min(0) - 2 * DAY..last + shift.max(0) + 2 * DAY);
+    let new_key = |key: i64| {
+        let shifted = [shift_in_day, shift].map(|by| after.key(&new.at(before.local(key) + by)));
+        shifted.into_iter().chain([key]).find(|key| existing.contains(key))
+    };
+    let entries = std::mem::take(&mut calendar.children);
+    calendar.children = entries
+        .into_iter()
+        .filter_map(|mut entry| {
+            let Some(key) = before.key_of(&entry) else { return Some(entry) };
+            let (was, is) = (before.unchanged_instance(key)?, after.unchanged_instance(new_key(key)?)?);
+            let period = |series: &Series<'_>, entry: &Component| {
+                series.first_of(entry, &Zone::UTC).map(|one| (one.start, one.end))
+            };
+            if period(before, &entry) == period(before, &was) && period(before, &was) != period(&after, &is) {
+                copy_times(&is, &mut entry);
+                itip::reset_answers(&mut entry);
+            }
+            entry.set(is.get("RECURRENCE-ID")?.clone());
+            Some(entry)
+        })
+        .collect();
+    // Two overrides may now have one key.
+    let mut seen = std::collections::BTreeSet::new();
+    calendar.children.retain(|child| after.key_of(child).is_none_or(|key| seen.insert(key)));
+    if let Some(master) = master_mut(calendar) {
+        master.remove(&["EXDATE"]);
+        let dates = excluded.iter().copied().filter_map(new_key);
+        master.properties.extend(dates.map(|key| after.naming("EXDATE", key)));
+    }
+}
