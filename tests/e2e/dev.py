@@ -18,6 +18,8 @@ PORTS = [2525, 2587, 2465, 2143, 2993, 2995, 4190, 8080, 8081, 8090, 8443, 9443,
 
 # By port: abstract sockets that reserve it against parallel test processes, also while its node is down.
 RESERVED = {}
+# Browsers and fetch() refuse to connect to these. https://fetch.spec.whatwg.org/#port-blocking
+BLOCKED = {1719, 1720, 1723, 2049, 3659, 4045, 4190, 5060, 5061, 6000, 6566, *range(6665, 6670), 6679, 6697, 10080}
 # Offsets that this process has used. They come first, because their ports are reserved already.
 USED = []
 # By domain: default DKIM keys of earlier clusters. Generating an RSA key takes longer than starting a node.
@@ -29,6 +31,8 @@ def free_offset(nodes=5):
     # Ports above 22100 are for the tests of the server crate, which run at the same time and reserve none.
     start = 1000 + (os.getpid() * 37) % 11600
     for offset in USED + list(range(start, 12600, 100)) + list(range(1000, start, 100)):
+        if BLOCKED & {port + offset for port in PORTS}:
+            continue
         try:
             for node in range(nodes):
                 for port in PORTS:
