@@ -24,7 +24,7 @@ from roundcube import Roundcube, User
 from webmail_samples import append_many, numbered
 
 SMALL = 100
-MAX_GROWTH, MAX_SHARE_OF_ROUNDCUBE, MAX_KIB = 2, 0.5, 300
+MAX_GROWTH, MAX_SHARE_OF_ROUNDCUBE, MAX_KIB = 2, 0.5, 120
 OUR_ROWS, THEIR_ROWS = ".rows .row-subject", "#messagelist span.subject a"
 STOPWATCH = f"""
 new MutationObserver((_, observer) => {{
