@@ -209,6 +209,39 @@ def test_a_series_is_split_or_moved_with_its_exceptions_and_keeps_its_room(dev, 
     eventually(lambda: hours(room) == [*earlier, (48.5, "ACCEPTED"), (96.5, "ACCEPTED")])
 
 
+def test_an_answer_does_not_get_in_the_way_of_an_edit(users):
+    alice, bob, carol, _ = users
+    path, book = f"{alice.calendar}busy.ics", {"calendarId": alice.id_of(alice.calendar), "name": "busy.ics"}
+    alice.put(path, event("busy", "RRULE:FREQ=DAILY;COUNT=3", *people(ALICE, BOB, CAROL), day=30))
+    last = int(datetime.strptime(at(32), "%Y%m%dT%H%M%S%z").timestamp())
+    for attendee, scope in [(bob, {}), (carol, {"key": last, "following": True})]:
+        etag = alice.call("Event/get", **book, **scope)["etag"]
+        answer(attendee, "busy", "ACCEPTED")
+        eventually(lambda attendee=attendee: answers(alice.get(path), attendee.user) == ["ACCEPTED"])
+        alice.call("Event/set", **book, **scope, etag=etag, fields={"location": attendee.user})
+        assert answers(alice.get(path), attendee.user) == ["ACCEPTED"]
+        assert alice.error("Event/set", **book, etag=etag, fields={"title": "stale"}) == "stateMismatch"
+
+
+def test_a_meeting_moves_to_another_calendar_while_its_room_answers(users):
+    alice, paths = users[0], [users[0].calendar, f"{users[0].calendars}spare/"]
+    assert alice.create(paths[1]) == 201
+    alice.put(f"{paths[0]}mobile.ics", event("mobile", *people(ALICE, ROOM), day=40))
+    start, ids = int(datetime.strptime(at(40), "%Y%m%dT%H%M%S%z").timestamp()), [alice.id_of(one) for one in paths]
+
+    def move_until_answered():
+        for _ in range(5):
+            alice.call("Event/set", calendarId=ids[0], name="mobile.ics", moveTo=ids[1])
+            alice.call("Event/set", calendarId=ids[1], name="mobile.ics", moveTo=ids[0])
+        return answers(alice.get(f"{paths[0]}mobile.ics"), ROOM) == ["ACCEPTED"]
+
+    for turn in range(1, 6):
+        when = {"start": start + turn * 60, "end": start + 3600, "isAllDay": False}
+        alice.call("Event/set", calendarId=ids[0], name="mobile.ics", fields={"when": when})
+        eventually(move_until_answered)
+    assert alice.get(f"{paths[1]}mobile.ics") is None
+
+
 def test_an_outside_attendee_gets_signed_mail_and_only_that_attendee_answers(dev, users):
     alice, path = users[0], f"{users[0].calendar}out.ics"
     berlin = event("out", *people(ALICE, PARTNER), day=2).replace(

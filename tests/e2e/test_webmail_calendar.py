@@ -1,5 +1,6 @@
 """Calendars, invitations and contacts in webmail, in Chromium. The long variant audits and captures each screen."""
 
+import re
 from datetime import UTC, datetime
 
 import pytest
@@ -119,6 +120,10 @@ def test_a_series_with_attendees_is_created_changed_and_ended(dev):
     page.look("event")
     page.press("Edit")
     page.set(Title="Review")
+    # An answer that arrives meanwhile is no conflict.
+    path, text = bob.copy_of(re.search(r"UID:(\S+)", text)[1])
+    bob.put(path, re.sub(rf"PARTSTAT=[\w-]+(?=.*:mailto:{BOB})", "PARTSTAT=TENTATIVE", text))
+    eventually(lambda: "PARTSTAT=TENTATIVE" in dav.unfolded("".join(alice.contents(alice.calendar).values())))
     page.submit("Save and notify")
     page.wait_for_events(["Budget", "Dentist", "Review", *["Stand-up"] * 3])
     page.open_event("Stand-up", 1)

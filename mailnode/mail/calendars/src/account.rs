@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorumail_access::{data::MailboxData, groups::Groups};
+use quorumail_ical::fingerprint;
 use quorumail_message::Address;
 use quorumail_store::{ACCOUNTS_LEVEL, MailboxRecord, Rights, mailbox_data::COLLECTION_PREFIX};
 
-use crate::{Collection, Error, Item, Kind, Properties, check_name, collection::INBOX, keys};
+use crate::{
+    Collection, Error, Item, Kind, Properties, batch::Attempts, check_name, collection::INBOX, keys,
+};
 
 /// Calendars and address books of one mailbox.
 const MAX_COLLECTIONS: usize = 100;
@@ -154,16 +157,26 @@ impl Account {
 
     /// The first item with this UID in one of these calendars that the user may change.
     pub(crate) async fn find_in(
-        calendars: Vec<Collection>,
+        mut calendars: Vec<Collection>,
         uid: &str,
     ) -> Result<Option<(Collection, Item)>, Error> {
-        for calendar in calendars {
-            if calendar.kind == Kind::Calendar
-                && calendar.rights.contains(Rights::DELETE_MESSAGES)
-                && let Some(name) = calendar.name_of_uid(uid).await?
-                && let Some(item) = calendar.stored(&name).await?
-            {
-                return Ok(Some((calendar, item)));
+        calendars.retain(|one| one.kind == Kind::Calendar && one.rights.contains(Rights::DELETE_MESSAGES));
+        let uid = fingerprint(uid);
+        for calendars in calendars.chunk_by(|one, next| one.owner.id == next.owner.id) {
+            let wanted: Vec<String> = calendars.iter().map(|one| keys::uid(&one.path(), &uid)).collect();
+            let (wanted, mut attempts) =
+                (wanted.iter().map(String::as_str).collect::<Vec<_>>(), Attempts::default());
+            loop {
+                // In one read, because an item may move from a later calendar to an earlier one.
+                let records = calendars[0].data().get(&wanted).await?;
+                let found = calendars.iter().zip(&wanted).find_map(|(calendar, key)| {
+                    Some((calendar, records.iter().find(|record| record.key == *key)?))
+                });
+                let Some((calendar, record)) = found else { break };
+                if let Some(item) = calendar.stored(&String::from_utf8_lossy(&record.value)).await? {
+                    return Ok(Some((calendar.clone(), item)));
+                }
+                attempts.pause().await?;
             }
         }
         Ok(None)

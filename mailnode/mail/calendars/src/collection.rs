@@ -294,11 +294,6 @@ impl Collection {
         records.iter().map(|record| Entry::read(record, &prefix)).collect()
     }
 
-    pub(crate) async fn name_of_uid(&self, uid: &str) -> Result<Option<String>, Error> {
-        let record = self.data().get(&[&keys::uid(&self.path(), &fingerprint(uid))]).await?.pop();
-        Ok(record.map(|record| String::from_utf8_lossy(&record.value).into_owned()))
-    }
-
     /// How many of these entries to [read](Self::read) at a time; at least one, if there is any.
     pub fn batch_length(entries: &[Entry]) -> usize {
         let mut bytes = 0;

@@ -110,7 +110,7 @@ impl Collection {
         match holder.map(|record| String::from_utf8_lossy(&record.value).into_owned()) {
             Some(holder) if holder != entry.name => Err(Error::UidConflict(holder)),
             // RFC 4791 5.3.2.1. A contact may get its UID later.
-            None if old.is_some() && self.kind == Kind::Calendar => {
+            None if old.is_some_and(|old| old.uid != entry.uid) && self.kind == Kind::Calendar => {
                 Err(Error::UidConflict(entry.name.clone()))
             }
             _ => Ok(()),
@@ -129,35 +129,49 @@ impl Collection {
         if to.kind != self.kind || (to.owner.id, &to.id) == (self.owner.id, &self.id) {
             return Err(Error::Forbidden("an item can move only to another collection of its kind"));
         }
-        let item = self.stored(name).await?.ok_or(Error::NotFound)?;
+        let mut item = self.stored(name).await?.ok_or(Error::NotFound)?;
         self.require_change(Some(&item.entry))?;
         crate::check_name(new_name)?;
         if etag.is_some_and(|etag| etag != item.entry.etag) {
             return Err(Error::Modified);
         }
-        let copy =
-            Item { entry: Entry { name: new_name.to_owned(), ..item.entry.clone() }, content: item.content };
+        to.take_copy(new_name, &item, None).await?;
         let mut attempts = Attempts::default();
         loop {
-            let mut batch = Batch::begin(to).await?;
-            batch.collection.require_change(None)?;
-            match to.entries_named(&[new_name.to_owned()]).await?.pop() {
-                Some(existing) if existing.etag == copy.entry.etag => break,
-                Some(_) => return Err(Error::Modified),
-                None => batch.collection.admit(&copy.entry, None).await?,
+            let mut batch = Batch::begin(self).await?;
+            let Some(current) = self.stored(name).await? else { return Ok(()) };
+            if current.entry.revision() != item.entry.revision() {
+                return Err(Error::Modified);
+            } else if current.entry.etag != item.entry.etag {
+                // An attendee has answered since the copy was made.
+                to.take_copy(new_name, &current, Some(&item.entry.etag)).await?;
+                item = current;
             }
-            batch.put(None, &copy);
+            batch.delete(&item.entry);
             if batch.commit().await? {
-                break;
+                return Ok(());
             }
             attempts.pause().await?;
         }
+    }
+
+    /// Stores an item of another collection under a name that is free, or holds the copy with the ETag `outdated`.
+    async fn take_copy(&self, name: &str, item: &Item, outdated: Option<&str>) -> Result<(), Error> {
+        let copy = Item {
+            entry: Entry { name: name.to_owned(), ..item.entry.clone() },
+            content: item.content.clone(),
+        };
+        let mut attempts = Attempts::default();
         loop {
             let mut batch = Batch::begin(self).await?;
-            match self.entries_named(&[name.to_owned()]).await?.pop() {
-                Some(current) if current.etag != item.entry.etag => return Err(Error::Modified),
-                current => current.iter().for_each(|current| batch.delete(current)),
+            batch.collection.require_change(None)?;
+            let existing = self.entries_named(&[name.to_owned()]).await?.pop();
+            match existing.as_ref().map(|existing| existing.etag.as_str()) {
+                Some(etag) if etag == copy.entry.etag => return Ok(()),
+                Some(etag) if Some(etag) != outdated => return Err(Error::Modified),
+                _ => batch.collection.admit(&copy.entry, existing.as_ref()).await?,
             }
+            batch.put(existing.as_ref(), &copy);
             if batch.commit().await? {
                 return Ok(());
             }

@@ -69,10 +69,18 @@ pub fn receive<'a>(
         if author == account.canonical(&account.user.address.to_string()) {
             return Ok(());
         }
-        let is_applied = if message.has("METHOD", "REPLY") {
-            from_attendee(account, author, Arc::clone(&message)).await?
-        } else {
-            from_organizer(account, author, Arc::clone(&message)).await?
+        let mut attempts = Attempts::default();
+        let is_applied = loop {
+            let result = if message.has("METHOD", "REPLY") {
+                from_attendee(account, author.clone(), Arc::clone(&message)).await
+            } else {
+                from_organizer(account, author.clone(), Arc::clone(&message)).await
+            };
+            match result {
+                // The event has moved to another calendar, or was deleted.
+                Err(Error::Modified) => attempts.pause().await?,
+                result => break result?,
+            }
         };
         if is_applied { add_to_inbox(account, message.to_string()).await } else { Ok(()) }
     })
@@ -86,7 +94,7 @@ async fn from_organizer(account: &Account, author: String, message: Arc<Componen
     if is_room(account) && account.colleague(&author).is_none() {
         return Ok(false);
     }
-    let (calendar, name) = place_of(account, &message).await?;
+    let place = place_of(account, &message).await?;
     let apply = move |stored: Option<&Component>, person: &str, people: People<'_>| {
         let is_authors = |event: &Component| {
             event.entries().all(|entry| {
@@ -101,16 +109,30 @@ async fn from_organizer(account: &Account, author: String, message: Arc<Componen
         let is_wanted = stored.is_some() || is_invited(&message, person, people);
         itip::apply_from_organizer(stored, &message, person, people).filter(|_| is_allowed && is_wanted)
     };
-    update(&calendar, &name, Cause::Organizer, Arc::new(apply)).await
+    update(&place, Cause::Organizer, Arc::new(apply)).await
 }
 
-/// Where the user has this event, or would get it.
-async fn place_of(account: &Account, event: &Component) -> Result<(Collection, String), Error> {
+/// Where the user has an event, or would get it.
+pub(crate) struct Place {
+    calendar: Collection,
+    name: String,
+    is_stored: bool,
+}
+
+impl Place {
+    pub(crate) fn of((calendar, item): (Collection, Item)) -> Self {
+        Self { calendar, name: item.entry.name, is_stored: true }
+    }
+}
+
+async fn place_of(account: &Account, event: &Component) -> Result<Place, Error> {
     Ok(match account.find_event(&event.uid()).await? {
-        Some((calendar, item)) => (calendar, item.entry.name),
-        None => {
-            (account.default_collection(Kind::Calendar).await?, format!("{}.ics", fingerprint(&event.uid())))
-        }
+        Some(found) => Place::of(found),
+        None => Place {
+            calendar: account.default_collection(Kind::Calendar).await?,
+            name: format!("{}.ics", fingerprint(&event.uid())),
+            is_stored: false,
+        },
     })
 }
 
@@ -120,27 +142,27 @@ async fn from_attendee(account: &Account, author: String, message: Arc<Component
         None => Account::find_in(account.collections().await?, &message.uid()).await?,
         found => found,
     };
-    let Some((calendar, item)) = found else { return Ok(false) };
+    let Some(place) = found.map(Place::of) else { return Ok(false) };
     // A colleague may have been invited through a list.
     let may_join = account.colleague(&author).is_some();
     let apply = move |stored: Option<&Component>, person: &str, people: People<'_>| {
         let stored = stored.filter(|stored| people.organizer(stored).as_deref() == Some(person))?;
         itip::apply_reply(stored, &message, (&author, may_join), people)
     };
-    update(&calendar, &item.entry.name, Cause::Reply, Arc::new(apply)).await
+    update(&place, Cause::Reply, Arc::new(apply)).await
 }
 
-/// Changes an event without announcing that, unless a room answers. Returns whether it has changed.
-pub(crate) async fn update(
-    calendar: &Collection,
-    name: &str,
-    cause: Cause,
-    apply: Apply,
-) -> Result<bool, Error> {
+/// Changes an event without announcing that, unless a room answers. Returns whether it has changed, or
+/// [`Error::Modified`] if it is no longer in its place.
+pub(crate) async fn update(place: &Place, cause: Cause, apply: Apply) -> Result<bool, Error> {
+    let Place { calendar, name, is_stored } = place;
     let mut attempts = Attempts::default();
     loop {
         let mut batch = Batch::begin(calendar).await?;
         let old = calendar.stored(name).await?;
+        if *is_stored && old.is_none() {
+            return Err(Error::Modified);
+        }
         let (old_entry, account, apply) =
             (old.as_ref().map(|old| old.entry.clone()), calendar.account.clone(), Arc::clone(&apply));
         let changed = blocking(move || {
@@ -161,7 +183,7 @@ pub(crate) async fn update(
             batch.writes.extend(outbox::records(account, &account.user, &mut replies));
             event = answered;
         }
-        let name = name.to_owned();
+        let name = name.clone();
         let (mut item, _) = blocking(move || Item::new(Kind::Calendar, &name, event.to_string())).await?;
         batch.collection.admit(&item.entry, old_entry.as_ref()).await?;
         if cause != Cause::Organizer {
@@ -204,7 +226,7 @@ async fn add_to_inbox(account: &Account, content: String) -> Result<(), Error> {
 /// The user's answer to an invitation that they are reading. The event is added if no calendar has it. Otherwise only
 /// the answer changes, because the sender of the invitation may be forged.
 pub async fn answer(account: &Account, invitation: Component, status: &'static str) -> Result<(), Error> {
-    let (calendar, name) = place_of(account, &invitation).await?;
+    let Place { calendar, name, .. } = place_of(account, &invitation).await?;
     let account = account.clone();
     let decide = move |stored: Option<&Item>| {
         let canonical = |address: &str| account.canonical(address);

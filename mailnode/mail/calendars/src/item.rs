@@ -70,6 +70,11 @@ pub fn check_name(name: &str) -> Result<(), Error> {
 }
 
 impl Entry {
+    /// Changes with every edit, but not with an attendee's answer.
+    pub fn revision(&self) -> &str {
+        self.schedule_tag.as_ref().unwrap_or(&self.etag)
+    }
+
     pub(crate) fn read(record: &StoredRecord, prefix: &str) -> Result<Self, Error> {
         Ok(Self { name: record.key[prefix.len()..].to_owned(), ..keys::json(record)? })
     }

@@ -221,15 +221,14 @@ async fn refresh(owner: &Account, calendar_id: &str, name: &str, organizer: Mail
     }
     for user in attendees {
         let (account, source) = (Account { user, ..owner.clone() }, Arc::clone(&event));
-        let Some((calendar, item)) = account.find_event(&event.uid()).await? else { continue };
+        let Some(place) = account.find_event(&event.uid()).await?.map(incoming::Place::of) else { continue };
         let copy = move |copy: Option<&Component>, person: &str, people: People<'_>| {
             let organizer = people.organizer(&source).filter(|organizer| organizer != person)?;
             let mut copy = copy.filter(|copy| people.organizer(copy) == Some(organizer))?.clone();
             itip::copy_attendees(&source, &mut copy, person, people);
             Some(copy)
         };
-        if incoming::update(&calendar, &item.entry.name, incoming::Cause::Refresh, Arc::new(copy)).await
-            == Err(Error::Unavailable)
+        if incoming::update(&place, incoming::Cause::Refresh, Arc::new(copy)).await == Err(Error::Unavailable)
         {
             return Err(Error::Unavailable);
         }

@@ -141,7 +141,7 @@ fn describe(account: &Account, calendar: &Collection, item: &Item, wanted: &Set)
     let organizer = people.organizer(&event).filter(|organizer| *organizer != owner);
     let answer = organizer.as_ref().and(people.status(&entry, &owner));
     Ok(json!({
-        "etag": item.entry.etag,
+        "etag": item.entry.revision(),
         "fields": Fields::of(&series, &occurrence, &viewer),
         "organizer": entry.get("ORGANIZER").and_then(Participant::of),
         "isInvitation": answer.is_some() || (organizer.is_some() && itip::is_received(&event)),
@@ -195,7 +195,7 @@ async fn split(
         return Err(Error::Invalid("following takes fields, and no answer or destroy".to_owned()));
     };
     let (item, user, set) = (calendar.get(name).await?, Arc::clone(&account.user), set.clone());
-    let etag = item.entry.etag.clone();
+    let etag = item.entry.revision().to_owned();
     let parts = blocking(move || {
         let mut earlier = current(Some(&item), set.etag.as_ref())?.parse()?;
         let mut later = event::following(&earlier, key, &random_id())?;
@@ -206,7 +206,8 @@ async fn split(
     });
     let Some((earlier, later)) = parts.await? else { return Ok(None) };
     let new_name = format!("{}.ics", random_id());
-    let end = move |stored: Option<&Item>| current(stored, Some(&etag)).map(|_| Change::Put(earlier.clone()));
+    let end =
+        move |stored: Option<&Item>| current(stored, Some(&etag)).map(|_| Change::Merge(earlier.clone()));
     calendar.change_and_add(name, end, (&new_name, later)).await?;
     Ok(Some(new_name))
 }

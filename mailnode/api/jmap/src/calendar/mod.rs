@@ -58,10 +58,10 @@ async fn open(
     account.open(&call.jmap.groups.directory().mailbox(owner).ok_or(Error::NotFound)?, kind, id).await
 }
 
-/// The item to change, unless another client has changed it since the user saw `etag`.
+/// The item to change, unless somebody has edited it since the user saw the revision `etag`.
 fn current<'a>(stored: Option<&'a Item>, etag: Option<&String>) -> Result<&'a Item, Error> {
     let stored = stored.ok_or(Error::NotFound)?;
-    if etag.is_none_or(|etag| *etag == stored.entry.etag) { Ok(stored) } else { Err(Error::Modified) }
+    if etag.is_none_or(|etag| etag == stored.entry.revision()) { Ok(stored) } else { Err(Error::Modified) }
 }
 
 fn zone(name: &str) -> Zone {

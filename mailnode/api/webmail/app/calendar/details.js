@@ -50,7 +50,6 @@ function Details({ calendarId, name, occurrence, onClose }) {
 
   const edit = async () => {
     const following = scope === "following";
-    // Loaded again, because answers may have arrived since.
     const { fields, etag } = await load(key, following);
     onClose();
     void editEvent({ calendarId, name, key, following, etag, fields, isInvitation });
@@ -60,7 +59,7 @@ function Details({ calendarId, name, occurrence, onClose }) {
     const text = t(isMeeting ? (isInvitation ? "calendar.declineText" : "calendar.cancelText") : "calendar.deleteText");
     const title = fields.title || t("calendar.untitled");
     if (!await confirmAction({ title, text, action: t("command.delete") })) return;
-    await change({ destroy: scope === "following" ? scope : "this", etag: isMeeting ? null : etag });
+    await change({ destroy: scope === "following" ? scope : "this", etag });
   };
   const rows = /** @type {const} */ ([
     ["event.when", formatWhen(fields.when)],
