@@ -65,6 +65,7 @@ mod peer_status;
 mod peer_stream;
 mod placement;
 mod propose;
+mod query_pool;
 mod quiescence;
 mod quiescence_state;
 mod rate_limit;

@@ -26,10 +26,10 @@ use crate::config::transfer_time;
 use crate::group::Group;
 use crate::machine::{GroupId, NodeId};
 use crate::node_core::Core;
+use crate::query_pool::QueryPool;
 use crate::quiescence;
 use crate::read_point::{ReadPoint, split_index, with_index};
 use crate::read_quorum::Sequence;
-use crate::runtime::offload;
 use crate::types::{Command, LogId, TypeConfig, term_of};
 use crate::wire::MAX_MESSAGE_BYTES;
 
@@ -44,11 +44,6 @@ const ASK_OTHERS_INTERVAL: usize = 4;
 /// Longest wait for one answer from another node: a node that hangs must not use up the whole time. A repeated
 /// command is harmless. The [`transfer_time`] of the command is added.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
-/// Queries that the state machine runs at a time. Each takes a blocking thread, and the allocator keeps up to a megabyte
-/// for each thread: a burst of clients must not start hundreds.
-const QUERY_THREADS: usize = 16;
-/// A query that has waited this long for one of those runs anyway: they may all be waiting for the repair of a body.
-const QUERY_THREAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a command or a query has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -112,7 +107,7 @@ pub(crate) struct Proposer {
     core: Arc<Core>,
     /// One permit per byte of the commands in progress.
     proposal_permits: Semaphore,
-    query_threads: Semaphore,
+    query_pool: QueryPool,
     /// The last known leaders of the groups that have no replica on this node.
     hints: Mutex<BTreeMap<GroupId, NodeId>>,
 }
@@ -120,12 +115,7 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub(crate) fn new(core: Arc<Core>) -> Proposer {
         let proposal_permits = Semaphore::new(core.config.proposal_bytes.min(Semaphore::MAX_PERMITS));
-        Proposer {
-            core,
-            proposal_permits,
-            query_threads: Semaphore::new(QUERY_THREADS),
-            hints: Mutex::default(),
-        }
+        Proposer { core, proposal_permits, query_pool: QueryPool::new(), hints: Mutex::default() }
     }
 
     /// Bytes of the commands in progress.
@@ -250,8 +240,7 @@ impl Proposer {
                 ReadPoint { node, index: applied(&held) }
             }
         };
-        let _thread = timeout(QUERY_THREAD_TIMEOUT, self.query_threads.acquire()).await;
-        let value = offload(work).await.map_err(|_| ProposeError::Stopping)?;
+        let value = self.query_pool.run(work).await.map_err(|_| ProposeError::Stopping)?;
         // The state of a replica that is being removed may be gone already.
         if held.stop.is_cancelled() { Err(ProposeError::NoReplica) } else { Ok((value, point)) }
     }
@@ -560,8 +549,7 @@ impl Proposer {
             };
         }
         let (machine, group) = (self.core.machine.clone(), group.id);
-        let _thread = timeout(QUERY_THREAD_TIMEOUT, self.query_threads.acquire()).await;
-        match offload(move || machine.query(group, query)).await {
+        match self.query_pool.run(move || machine.query(group, query)).await {
             Ok(answer) => Attempt::Done(answer),
             Err(error) => Attempt::Failed(format!("query did not finish: {error}")),
         }
