@@ -13,7 +13,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: quorumail/templates/test.yaml
@@ -7453,7 +7453,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
@@ -7580,7 +7580,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [""]
@@ -7622,7 +7622,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -7642,7 +7642,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -7682,7 +7682,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -7719,7 +7719,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -7759,7 +7759,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -7774,7 +7774,7 @@ spec:
         app.kubernetes.io/name: quorumail
         app.kubernetes.io/component: operator
         app.kubernetes.io/instance: quorumail
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: Helm
     spec:
       serviceAccountName: quorumail-operator
@@ -7786,7 +7786,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorumail/quorumail:0.3.0
+          image: quorumail/quorumail:0.4.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/operator]
           env:
@@ -7795,7 +7795,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: MAILNODE_IMAGE
-              value: quorumail/quorumail:0.3.0
+              value: quorumail/quorumail:0.4.0
             - name: IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WATCH_NAMESPACE

@@ -1,5 +1,7 @@
 """The version lint finds what it is meant to find."""
 
+import tomllib
+
 import pytest
 
 import version
@@ -7,8 +9,10 @@ import version
 RELEASED = '"0.9.0" = { level = 3, commit = "abc" }\n'
 
 
-def problems(root, current="0.9.0", level=3, added="", chart=None, note="", tag=None):
+def problems(root, current="0.9.0", level=3, added="", chart=None, note="", tag=None, table=None):
+    rows = version.upgrade_rows(tomllib.loads(RELEASED + added))
     files = {
+        version.UPGRADE_GUIDE: "\n".join(rows) if table is None else table,
         "Cargo.toml": f'[workspace.package]\nversion = "{current}"\n',
         "releases.toml": RELEASED + added,
         "CHANGELOG.md": f"## {current} {note}\n",
@@ -23,6 +27,18 @@ def problems(root, current="0.9.0", level=3, added="", chart=None, note="", tag=
 
 def test_a_new_level_passes_with_a_new_minor_version(tmp_path):
     assert problems(tmp_path, "0.10.0", 4, '"0.10.0" = { level = 4 }', tag="v0.10.0") == []
+
+
+@pytest.mark.parametrize(("level", "table", "is_true"), [
+    (4, "| 0.9.0 | rises from 3 to 4 | until the last mailnode is updated |", True),
+    (3, "| 0.9.0 | stays at 3 | at any time |", True),
+    (4, "| 0.9.0 | stays at 3 | at any time |", False),
+    (4, "| 0.9.0 | rises from 3 to 4 | at any time |", False),
+    (4, "", False),
+])
+def test_the_upgrade_guide_promises_only_rollbacks_that_exist(tmp_path, level, table, is_true):
+    found = problems(tmp_path, "0.10.0", level, f'"0.10.0" = {{ level = {level} }}', table=table)
+    assert [version.UPGRADE_GUIDE in problem for problem in found] == ([] if is_true else [True])
 
 
 @pytest.mark.parametrize(("change", "message"), [

@@ -1,4 +1,5 @@
-"""Checks that all files name the version in Cargo.toml, and that a new format level comes with a new version."""
+"""Checks that all files name the version in Cargo.toml, that a new format level comes with a new version, and that the
+upgrade guide promises only the rollbacks that the format levels allow."""
 
 import argparse
 import itertools
@@ -7,9 +8,11 @@ import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 LEVELS = "mailnode/storage/model/src/levels.rs"
+UPGRADE_GUIDE = "docs/how-to/upgrade.md"
 # The files that repeat the version, and a pattern for the text before it.
 COPIES = ["charts/quorumail/Chart.yaml", "manifests/quorumail.yaml", "README.md", "docs/**/*.md"]
 COPY = re.compile(
@@ -40,6 +43,16 @@ def stale_copies(root: Path) -> Iterator[tuple[Path, str]]:
             yield path, corrected
 
 
+def upgrade_rows(releases: dict[str, dict[str, Any]]) -> list[str]:
+    """The rows that the table of the upgrade guide must have: one for each version before the last."""
+    *earlier, (_, current) = ((name, fields["level"]) for name, fields in releases.items())
+    return [
+        f"| {name} | stays at {level} | at any time |" if level == current
+        else f"| {name} | rises from {level} to {current} | until the last mailnode is updated |"
+        for name, level in earlier
+    ]
+
+
 def problems(root: Path, tag: str | None = None) -> Iterator[str]:
     version, level = workspace_version(root), format_level(root)
     releases = tomllib.loads((root / "releases.toml").read_text())
@@ -56,6 +69,9 @@ def problems(root: Path, tag: str | None = None) -> Iterator[str]:
             yield f"releases.toml: {newer} must be higher than {older}"
         elif releases[newer]["level"] != releases[older]["level"] and after[:2] == before[:2]:
             yield f"{newer} changes the format level of {older}; raise the minor version"
+    rows = re.findall(r"^\| \d+\.\d+\.\d+ \|.*", (root / UPGRADE_GUIDE).read_text(), re.MULTILINE)
+    if rows != (expected := upgrade_rows(releases)):
+        yield "\n".join([f"the table in {UPGRADE_GUIDE} disagrees with releases.toml; its rows must be:", *expected])
     heading = re.search(rf"^## {re.escape(version)}\b(.*)", (root / "CHANGELOG.md").read_text(), re.MULTILINE)
     if not heading:
         yield f"CHANGELOG.md needs a section for {version}"
