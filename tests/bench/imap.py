@@ -5,6 +5,7 @@ to the repeated runs. With several sizes, the last table shows how the time grow
 
 import argparse
 import json
+import re
 import statistics
 import sys
 import tempfile
@@ -61,7 +62,7 @@ def jmap_queries(dev: Dev) -> Figures:
 
 def has_reached_level(address: str) -> bool:
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=10) as response:
-        return b"\nquorumail_format_level 4" in response.read()
+        return re.search(rb"\nquorumail_format_level [4-9]", response.read()) is not None
 
 
 def quorumail(directory: Path, nodes: int, messages: int) -> Figures:

@@ -5,6 +5,7 @@ import imaplib
 import json
 import os
 import select
+import shutil
 import signal
 import smtplib
 import subprocess
@@ -144,6 +145,15 @@ class Site(Dev):
     def start_archive(self, max_lag: int = 2) -> None:
         self.bucket.run("backup", "archive", "start", "--max-lag", str(max_lag), dev=self)
 
+    def verify(self, *flags: str) -> Json:
+        """The result for each copy. The exit status must say whether all are equal."""
+        process = self.bucket.start(["verify", *flags], self)
+        output, errors = process.communicate(timeout=2 * TIMEOUT)
+        assert output, errors
+        copies = {copy["copy"]: copy for copy in json.loads(output)["copies"]}
+        assert (process.returncode == 0) == all(copy["result"] == "equal" for copy in copies.values()), output
+        return copies
+
     def wait_archived(self) -> None:
         """Waits until the repository can restore everything that was acknowledged so far."""
         now = time.time()
@@ -212,6 +222,20 @@ class Sites(contextlib.ExitStack):
     def restart(self, site: Site) -> Site:
         site.stop()
         return self.start(site.directory.name, **site.spec)
+
+    def snapshot(self, site: Site) -> Site:
+        """Stops a cluster, copies its volumes for `roll_back`, and starts it again."""
+        site.stop()
+        for volume in site.data.glob("node-*/data"):
+            subprocess.run(["cp", "-a", "--sparse=always", volume, volume.with_name("snapshot")], check=True)
+        return self.restart(site).wait_ready(TIMEOUT)
+
+    def roll_back(self, site: Site) -> Site:
+        site.stop()
+        for volume in site.data.glob("node-*/data"):
+            shutil.rmtree(volume)
+            subprocess.run(["cp", "-a", "--sparse=always", volume.with_name("snapshot"), volume], check=True)
+        return self.restart(site).wait_ready(TIMEOUT)
 
     def primary(self, accounts: str = ACCOUNTS, name: str = "primary", **spec: Json) -> Site:
         site = self.start(name, {"people.yaml": accounts}, **spec).wait_ready(TIMEOUT)

@@ -284,7 +284,7 @@ def dev(tmp_path_factory, relay):
     resources = {"people.yaml": people(USERS[:3]), "others.yaml": "\n---\n".join(others)}
     with Dev(tmp_path_factory.mktemp("quorumail"), resources, nodes=1) as running:
         metrics = f"http://{running.node(0)['http']}/metrics"
-        mail.wait_for(lambda: b"quorumail_format_level 4" in urllib.request.urlopen(metrics, timeout=10).read())
+        mail.wait_for(lambda: b"quorumail_format_level 5" in urllib.request.urlopen(metrics, timeout=10).read())
         yield running
 
 

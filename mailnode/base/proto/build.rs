@@ -38,6 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "proto/standby.proto",
             "proto/takeover.proto",
             "proto/trace.proto",
+            "proto/verification.proto",
         ],
         ["proto"],
     )?;

@@ -49,6 +49,7 @@ use quorumail_admin::{
     sso::SignOnService,
     takeover::TakeoverService,
     trace::TraceService,
+    verification::VerificationService,
 };
 use quorumail_authentication::Checker;
 use quorumail_config::{Config, Port};
@@ -288,6 +289,7 @@ impl Node {
         let backups = Arc::new(Backups::new(MailLoad::new(journal.clone())).with_mounted(mounted.clone()));
         let archiver =
             Archiver::with_keyring(groups.consensus.clone(), config.node(), Arc::clone(&groups.keyring));
+        archiver.follow_history(Arc::clone(&groups));
         metrics.sample(Sources {
             groups: Arc::clone(&groups),
             journal,
@@ -314,6 +316,7 @@ impl Node {
             metrics.moves.clone(),
             rest.clone(),
         ));
+        tokio::spawn(quorumail_maintenance::history::run(Arc::clone(&groups), rest.clone()));
         tokio::spawn(repairs.run(rest.clone()));
         tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
         tokio::spawn(sizer.follow_volume(Arc::clone(&disk), groups.consensus.clone(), rest.clone()));
@@ -373,13 +376,14 @@ impl Node {
         let access = AccessService::server(&service, Arc::clone(&passwords));
         let takeover = TakeoverService::server(&service);
         let moves = MoveService::server(&service);
+        let verification = VerificationService::server(&service);
         let service =
             channels::server().add_service(service.into_server()).add_service(traces).add_service(moves);
         let service =
             service.add_service(AccountService::server(Arc::clone(&groups), Arc::clone(&auth), passwords));
         let service =
             service.add_service(access).add_service(RemoteService::server(remote)).add_service(takeover);
-        let service = service.add_service(StandbyService::server(&standby));
+        let service = service.add_service(StandbyService::server(&standby)).add_service(verification);
         let service = service.add_service(InspectService::server(Arc::clone(&groups), Arc::clone(&auth)));
         let service = service.add_service(QuarantineService::server(Arc::clone(&groups), quarantine));
         let service = service.add_service(MailboxDataService::server(Arc::clone(&groups)));

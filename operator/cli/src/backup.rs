@@ -16,7 +16,11 @@ use quorumail_backup::{
 use quorumail_core::backup_resources::{self, StoredResources};
 use quorumail_crds::Span;
 use quorumail_restore::{
-    TakeError, TakeOptions, TakeProgress, Taken, plan::PER_NODE, restore::of_one_founding, retention::grace,
+    TakeError, TakeOptions, TakeProgress, Taken,
+    fork::{self, HistoryFork},
+    plan::PER_NODE,
+    restore::of_one_founding,
+    retention::grace,
     take,
 };
 use serde::Serialize;
@@ -247,11 +251,15 @@ struct Made {
     bytes: u64,
     uploaded_bytes: u64,
     seconds: f64,
+    /// A fork of the cluster's history that this backup has revealed, or that no earlier one has reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fork: Option<HistoryFork>,
 }
 
 impl Made {
-    fn new(taken: Taken, elapsed: Duration) -> Self {
+    fn new(taken: Taken, elapsed: Duration, fork: Option<HistoryFork>) -> Self {
         Self {
+            fork,
             id: taken.id,
             started: output::instant(taken.started.0),
             finished: output::instant(taken.finished.0),
@@ -293,7 +301,15 @@ async fn now(target: &Target, format: Format, args: &NowArgs) -> Result<(), Fail
     }
     let taken = take(&admin, &config, &options, &show).await;
     bar.clear();
-    let made = Made::new(taken?, bar.elapsed());
+    let (taken, elapsed) = (taken?, bar.elapsed());
+    let fork = fork::before(&admin, &config, &taken.id).await.unwrap_or_else(|error| {
+        eprintln!("warning: failed to ask whether the history has forked; see `quorumail status`: {error}");
+        None
+    });
+    if let Some(fork) = &fork {
+        eprintln!("warning: {fork}");
+    }
+    let made = Made::new(taken, elapsed, fork);
     output::print(format, &made, |made| {
         format!(
             "backup {}: {} mailboxes, {} messages, {}; {} uploaded in {:.1} s",

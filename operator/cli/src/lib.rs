@@ -54,6 +54,7 @@ mod ticket;
 mod trace;
 mod undelete;
 mod unused;
+mod verify;
 mod volume;
 
 use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
@@ -163,6 +164,8 @@ enum Command {
     Backup(backup::BackupCommand),
     /// Restore mail from a backup.
     Restore(Box<restore::RestoreArgs>),
+    /// Compare the replicas, the newest backup, the archive and standbys by content. Exits with 1 unless all are equal.
+    Verify(Box<verify::VerifyArgs>),
     /// Watch a standby or a recovery, and switch from a primary cluster to its standby.
     #[command(subcommand)]
     Standby(standby::StandbyCommand),
@@ -306,6 +309,7 @@ impl Cli {
             Command::Audit(args) => audit::run(target, format, &args).await,
             Command::Backup(command) => backup::run(target, format, &command).await,
             Command::Restore(args) => restore::run(target, format, &args).await,
+            Command::Verify(args) => verify::run(target, format, &args).await,
             Command::Standby(command) => standby::run(target, format, &command).await,
             Command::Node(command) => node::run(target, format, &command).await,
             Command::Partition(command) => partition::run(target, format, &command).await,

@@ -79,6 +79,22 @@ pub(super) struct FromArgs {
     access: AccessArgs,
 }
 
+/// A repository that a command can do without.
+#[derive(Debug, Clone, Args)]
+pub(super) struct OptionalFromArgs {
+    /// The repository: s3://BUCKET/PREFIX or file:///DIRECTORY.
+    #[arg(long = "from", visible_alias = "to", value_name = "REPOSITORY")]
+    place: Option<Place>,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+impl OptionalFromArgs {
+    pub(super) fn config(&self) -> Result<Option<RepositoryConfig>, Failure> {
+        self.place.as_ref().map(|place| self.access.config(place)).transpose()
+    }
+}
+
 impl ToArgs {
     pub(super) fn config(&self) -> Result<RepositoryConfig, Failure> {
         self.access.config(&self.place)

@@ -7,4 +7,5 @@ pub mod admin;
 pub mod ownership;
 pub mod pki;
 pub mod probe_mailbox;
+pub mod proofs;
 pub mod trace;

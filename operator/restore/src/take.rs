@@ -210,9 +210,16 @@ async fn within(
     meter: &Meter<'_>,
     lease: &mut Option<Lease>,
 ) -> Result<Taken, TakeError> {
-    let status = admin.cluster_status().await?;
+    let mut status = admin.cluster_status().await?;
     if status.cluster.is_empty() {
         return Err(TakeError::NoCluster);
+    }
+    replicas(&status)?;
+    match crate::fork::check(admin, config).await {
+        Ok(Some(fork)) => status.cluster = fork.cluster,
+        Ok(None) => {}
+        // Each node checks the groups that it copies, and reports its own failure.
+        Err(error) => tracing::warn!(%error, "the history was not checked before the backup"),
     }
     let left = options.deadline.saturating_sub(begun.elapsed());
     let held = repository.lease_once_free(&holder(options), left, |other| meter.waits_for(other)).await?;

@@ -17,18 +17,19 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_backup::{
-    BackupKey, BaseReader, GroupManifest, Limits, Location, Progress, Repository, RepositoryConfig,
-    RepositoryError, S3, Source, TemporaryCredentials, WebIdentity, take_group_with_base,
+    BackupKey, BaseReader, Cluster, GroupManifest, Limits, Location, Progress, Repository, RepositoryConfig,
+    RepositoryError, S3, Source, TemporaryCredentials, TipOf, WebIdentity, take_group_with_base,
 };
 use quorumail_consensus::{GroupId, applied_index};
-use quorumail_maintenance::{mail_load::MailLoad, mounted::Mounted};
+use quorumail_maintenance::{history, mail_load::MailLoad, mounted::Mounted};
 use quorumail_message::Address;
 use quorumail_proto::admin::{
     self, BackupGroupProgress, BackupGroupRequest, BackupRepository, RestoreQueueEntryRequest,
     backup_repository,
 };
 use quorumail_store::{
-    Op, Operation, QueueClass, QueueEntry, QueueOrigin, QueueRecipient, Refusal, Timestamp, tagged::Message,
+    HISTORY_LEVEL, Op, Operation, QueueClass, QueueEntry, QueueOrigin, QueueRecipient, Refusal, Timestamp,
+    tagged::Message,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -218,6 +219,8 @@ impl Job {
     ) -> Result<GroupManifest, RepositoryError> {
         let repository = Repository::open(self.config.clone()).await?;
         self.check_fence(&repository).await?;
+        let has_history = self.groups.consensus.level() >= HISTORY_LEVEL;
+        self.check_history(&repository).await?;
         if self.group == quorumail_access::groups::DIRECTORY {
             repository.keep_sealing_keys(&self.groups.keyring.keys()).await?;
         }
@@ -231,7 +234,32 @@ impl Job {
             progress.send_replace(now);
         };
         let base = self.foreign_base(&repository).await;
-        take_group_with_base(&repository, source, self.parent.as_ref(), base, tell, cancel).await
+        let manifest =
+            take_group_with_base(&repository, source, self.parent.as_ref(), base, tell, cancel).await?;
+        if has_history {
+            let (store, group) = (self.groups.store.clone(), self.group.0);
+            let tip = tokio::task::spawn_blocking(move || store.history(group)).await;
+            let tip = tip.map_err(|_| RepositoryError::Cancelled)??;
+            repository.put_tip(&self.cluster, (group, TipOf::Backup), tip).await?;
+        }
+        Ok(manifest)
+    }
+
+    /// A caller of this version has checked all groups before it began.
+    async fn check_history(&self, repository: &Repository) -> Result<(), RepositoryError> {
+        let name = Cluster::name_in(&self.cluster);
+        let checked = history::check(&self.groups, name, repository, Some(self.group.0)).await?;
+        if checked.uid != self.cluster {
+            return Err(RepositoryError::BadConfiguration(format!(
+                "the cluster's history has forked, and its UID is now {}; repeat the backup",
+                checked.uid
+            )));
+        }
+        if !checked.unchecked.is_empty() {
+            let reason = format!("the history of group {} cannot be read", self.group.0);
+            return Err(RepositoryError::Unreachable { location: repository.location().to_owned(), reason });
+        }
+        Ok(())
     }
 
     /// The reader of a base outside `target`. Without it, the backup fails only if a body is still remote.
@@ -269,7 +297,7 @@ async fn report_progress(
 
 /// What the caller is told of a failure. `DATA_LOSS` means that another replica may do better, `UNAVAILABLE` that another
 /// node or a later try may, and `FAILED_PRECONDITION` that none will.
-fn refused(error: &RepositoryError) -> Status {
+pub(crate) fn refused(error: &RepositoryError) -> Status {
     let text = error.to_string();
     match error {
         RepositoryError::StoreFailed(_) => Status::data_loss(text),

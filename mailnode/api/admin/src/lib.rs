@@ -35,6 +35,7 @@ pub mod sso;
 mod status;
 pub mod takeover;
 pub mod trace;
+pub mod verification;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 

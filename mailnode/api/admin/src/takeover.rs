@@ -89,7 +89,8 @@ impl Takeover for TakeoverService {
         let directory = self.groups.directory();
         let mailboxes = directory.mailboxes().into_iter().map(|record| (record.id.0, record.address.key()));
         let lists = directory.lists().into_iter().map(|record| (record.id.0, record.address.key()));
-        let last_inherited = succession.map_or(0, |succession| succession.last_mailbox);
+        let last_inherited = directory.fork().map(|fork| fork.last_mailbox);
+        let last_inherited = last_inherited.or(succession.map(|known| known.last_mailbox)).unwrap_or(0);
         let holders = directory.mailboxes().into_iter().filter_map(|record| {
             let holder =
                 quorumail_proto::MailboxSettings::from_extension(&directory.extension(record.id)).holder;

@@ -6,6 +6,8 @@ use crate::Timestamp;
 
 /// The record space in which desks register. No desk can have this address (RFC 2606 2).
 pub const DESK_REGISTRY: &str = "desks@quorumail.invalid";
+/// The record in a desk's space that counts the blocks of ticket numbers to skip. Takeovers and forks raise it.
+pub const SKIPPED_BLOCKS_KEY: &str = "skipped-blocks";
 /// Prefix of the keys of [`TicketRequest`]s.
 pub const TICKET_REQUESTS: &str = "ticket-request/";
 /// The detail of a closing entry whose text was mailed to the requester. The text of any other is an internal note.

@@ -72,6 +72,7 @@ pub struct Groups {
     barrier: Barrier,
     spread: AtomicU64,
     pub(crate) uploads: crate::shared_body::Uploads,
+    pub(crate) proposer: crate::proposer::Proposer,
 }
 
 /// What recipients in a queue are counted as.
@@ -103,6 +104,7 @@ impl Groups {
             barrier: Barrier::default(),
             spread: AtomicU64::new(rand::random()),
             uploads: Default::default(),
+            proposer: Default::default(),
         }
     }
 
@@ -260,7 +262,9 @@ impl Groups {
             Operation::Base(op) => at_level(op, self.consensus.level()).into(),
             other => other,
         };
-        Proposal::new(id, now(), operation, body)
+        let mut proposal = Proposal::new(id, now(), operation, body);
+        proposal.proposer = self.proposer.id();
+        proposal
     }
 
     pub(crate) async fn send(
@@ -281,7 +285,8 @@ impl Groups {
             return Err(CommandFailure::Unavailable(reason));
         }
         let Some(encoded) = command.encode_at(level) else {
-            let reason = format!("this change needs format level {ACCOUNTS_LEVEL}; finish the upgrade");
+            let needed = ACCOUNTS_LEVEL.max(level + 1);
+            let reason = format!("this change needs format level {needed}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         };
         self.send_encoded(group, encoded, within).await
@@ -295,7 +300,8 @@ impl Groups {
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
         let command = self.command(random_command(), op, Bytes::new());
-        self.send_encoded(DIRECTORY, command.encode_extended(self.consensus.level(), extension), within).await
+        let encoded = command.encode_extended(self.consensus.level(), extension);
+        self.send_encoded(DIRECTORY, Proposal::with_proposer(encoded, self.proposer.id()), within).await
     }
 
     async fn send_encoded(

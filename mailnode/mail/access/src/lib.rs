@@ -21,6 +21,7 @@ pub mod metrics;
 pub mod password;
 pub mod password_change;
 pub mod precondition;
+mod proposer;
 pub mod read_scope;
 pub mod recent_logins;
 mod removal;

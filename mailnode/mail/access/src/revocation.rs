@@ -1,11 +1,12 @@
-//! Ends the open connections of an account when it is locked or deleted, or what they logged in with is replaced.
+//! Ends the open connections of an account when it is locked or deleted, or what they logged in with is replaced. All
+//! connections end after a fork, so that clients see the new UIDVALIDITY.
 //!
 //! Every node has a replica of the directory, so each one ends its own connections when it applies the change.
 
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use quorumail_store::{Directory, MailboxId, PasswordOverride, SessionEpochs};
+use quorumail_store::{Directory, Founding, MailboxId, PasswordOverride, SessionEpochs};
 use tokio_util::sync::CancellationToken;
 
 use crate::credential::{Credential, Proof};
@@ -21,6 +22,7 @@ struct Sessions {
     password: Option<Arc<PasswordOverride>>,
     /// False for an account that may only send.
     may_log_in: bool,
+    fork: Option<Founding>,
     revoked: CancellationToken,
 }
 
@@ -35,6 +37,7 @@ impl Revocations {
             declared_hash: login.record.password_hash.clone(),
             password: login.password.clone(),
             may_log_in: login.record.permissions.login,
+            fork: renewed_fork(directory),
             revoked: CancellationToken::new(),
         };
         if !new.keep_or_end(directory, id, proof) {
@@ -58,6 +61,10 @@ impl Revocations {
     }
 }
 
+fn renewed_fork(directory: &Directory) -> Option<Founding> {
+    directory.fork().filter(|fork| fork.is_renewed).map(|fork| fork.successor)
+}
+
 impl Sessions {
     /// Ends them unless they are still valid, and returns whether they are.
     fn keep_or_end(&self, directory: &Directory, id: MailboxId, proof: Proof) -> bool {
@@ -70,7 +77,10 @@ impl Sessions {
 
     fn are_valid(&self, directory: &Directory, id: MailboxId, proof: Proof) -> bool {
         let Some(record) = directory.mailbox(id) else { return false };
-        if record.suspended || (self.may_log_in && !record.permissions.login) {
+        if record.suspended
+            || renewed_fork(directory).is_some_and(|fork| Some(fork) != self.fork)
+            || (self.may_log_in && !record.permissions.login)
+        {
             return false;
         }
         let (epochs, security) = (directory.session_epochs(id), directory.security(id));

@@ -22,13 +22,15 @@ use std::{
 use parking_lot::Mutex;
 use quorumail_access::{groups, sealing::Keyring};
 use quorumail_backup::{
-    Repository, RepositoryConfig, RepositoryError,
+    Cluster, Repository, RepositoryConfig, RepositoryError,
     archive::{MAX_LAG, RUN_BYTES, RunBuilder, Shipped},
 };
 use quorumail_consensus::{CommittedError, Consensus, GroupId};
 use quorumail_store::{Proposal, Timestamp};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
+
+use crate::history::ArchiveGuard;
 
 /// Bounds of the time within which what is committed should be shipped.
 pub const LAG: std::ops::RangeInclusive<Duration> = Duration::from_secs(2)..=MAX_LAG;
@@ -128,6 +130,8 @@ struct Inner {
     consensus: Consensus,
     node: u64,
     keyring: Arc<Keyring>,
+    /// See [`Archiver::follow_history`].
+    groups: OnceLock<Arc<groups::Groups>>,
     wanted: watch::Sender<Option<Target>>,
     /// When it is not wanted any more, unless it is asked for again; none: never.
     until: Mutex<Option<Instant>>,
@@ -183,6 +187,7 @@ impl Archiver {
     pub fn with_keyring(consensus: Consensus, node: u64, keyring: Arc<Keyring>) -> Self {
         Self(Arc::new(Inner {
             keyring,
+            groups: OnceLock::new(),
             consensus,
             node,
             wanted: watch::Sender::new(None),
@@ -193,6 +198,11 @@ impl Archiver {
             hurried_at: Mutex::new(None),
             wake: Notify::new(),
         }))
+    }
+
+    /// Makes every archive check that it continues the cluster's history, and follow the cluster's UID across a fork.
+    pub fn follow_history(&self, groups: Arc<groups::Groups>) {
+        self.0.groups.get_or_init(|| groups);
     }
 
     /// Ships to there from now on, for so long or, without a time, until it is told otherwise; what was shipped to
@@ -240,13 +250,17 @@ impl Archiver {
     pub async fn read_fence(&self) -> Result<Option<String>, RepositoryError> {
         let target = self.0.wanted.borrow().clone();
         if let Some(target) = target {
-            self.0.read_fence(&Repository::open(target.repository).await?, &target.cluster).await?;
+            let founding = self.0.groups.get().and_then(|groups| groups.directory().founding());
+            let current =
+                founding.map(|founding| Cluster::uid_of(Cluster::name_in(&target.cluster), founding.0));
+            let repository = Repository::open(target.repository).await?;
+            self.0.read_fence(&repository, &current.unwrap_or(target.cluster)).await?;
         }
         Ok(self.successor())
     }
 
-    /// Ships with the shortest lag for a while, because a planned switch waits for the archive.
-    pub(crate) fn hurry(&self) {
+    /// Ships with the shortest lag for a while, because a planned switch or a verification waits for the archive.
+    pub fn hurry(&self) {
         *self.0.hurried_at.lock() = Some(Instant::now());
         self.0.wake.notify_one();
     }
@@ -281,7 +295,8 @@ impl Archiver {
         let mut pause = *PAUSES.start();
         let mut rounds = Rounds {
             inner: &self.0,
-            cluster: &target.cluster,
+            cluster: target.cluster.clone(),
+            guard: self.0.groups.get().map(|groups| ArchiveGuard::new(Arc::clone(groups), &target.cluster)),
             max_lag: target.max_lag,
             courses: BTreeMap::new(),
             told: None,
@@ -364,7 +379,8 @@ impl Inner {
 /// What is remembered while the target is the same.
 struct Rounds<'a> {
     inner: &'a Inner,
-    cluster: &'a str,
+    cluster: String,
+    guard: Option<ArchiveGuard>,
     max_lag: Duration,
     courses: BTreeMap<u32, Course>,
     /// When the repository was last told how far the groups are.
@@ -378,6 +394,7 @@ struct Rounds<'a> {
 impl Rounds<'_> {
     async fn next(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
         self.check_fence(repository).await?;
+        self.check_history(repository).await?;
         let looked = Instant::now();
         let held: BTreeMap<u32, u64> = self
             .inner
@@ -394,7 +411,9 @@ impl Rounds<'_> {
         }
         for (group, applied) in held {
             let mut course = self.courses.remove(&group).unwrap_or_default();
-            let gone_on = if self.inner.consensus.leads(GroupId(group)) {
+            let gone_on = if self.inner.consensus.leads(GroupId(group))
+                && self.guard.as_ref().is_none_or(|guard| guard.may_ship(group))
+            {
                 self.ship_group(repository, group, &mut course, (applied, looked)).await
             } else {
                 self.follow(repository, group, &mut course).await
@@ -405,13 +424,25 @@ impl Rounds<'_> {
         self.write_progress(repository).await
     }
 
+    /// After a fork, the archive starts again under the new UID.
+    async fn check_history(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
+        let Some(guard) = &mut self.guard else { return Ok(()) };
+        let uid = guard.uid(repository).await?;
+        if uid != self.cluster {
+            uid.clone_into(&mut self.cluster);
+            (self.courses, self.told, self.claims) = Default::default();
+            self.inner.report.lock().groups.clear();
+        }
+        Ok(())
+    }
+
     /// A fence that is damaged or forbidden to these credentials must not stop the archive.
     async fn check_fence(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
         if self.fence_read_at.is_some_and(|at| at.elapsed() < self.max_lag.min(FENCE_INTERVAL)) {
             return Ok(());
         }
         self.fence_read_at = Some(Instant::now());
-        match self.inner.read_fence(repository, self.cluster).await {
+        match self.inner.read_fence(repository, &self.cluster).await {
             Err(error @ RepositoryError::Unreachable { .. }) => return Err(error),
             Err(error) => tracing::warn!(%error, "failed to check whether a standby has taken over"),
             Ok(()) => {}
@@ -429,7 +460,7 @@ impl Rounds<'_> {
         (course.next, course.waiting, course.clear, course.gap) = (None, None, None, None);
         course.announced = None;
         if course.looked.is_none_or(|at| at.elapsed() >= LOOK) {
-            course.known = repository.archive_next(self.cluster, group, course.known).await?;
+            course.known = repository.archive_next(&self.cluster, group, course.known).await?;
             course.looked = Some(Instant::now());
             self.inner.consensus.want_log(GroupId(group), course.known);
         }
@@ -451,7 +482,7 @@ impl Rounds<'_> {
         let mut next = match course.next {
             Some(next) => next,
             // What came before the first backup is of no use without it.
-            None => repository.archive_next(self.cluster, group, course.known).await?.unwrap_or(applied),
+            None => repository.archive_next(&self.cluster, group, course.known).await?.unwrap_or(applied),
         };
         self.close_gap(repository, group, course).await?;
         self.announce_partitions(repository, group, course).await?;
@@ -472,7 +503,7 @@ impl Rounds<'_> {
             if waits == 0 || (waits < SHIPPED_AT_ONCE && waited < self.max_lag / 2) {
                 return Ok(());
             }
-            let mut run = RunBuilder::new(self.cluster, group, next)?;
+            let mut run = RunBuilder::new(&self.cluster, group, next)?;
             let after = match self.fill(&mut run, group, next).await? {
                 Ok(after) => after,
                 Err(CommittedError::Purged { begins, .. }) => {
@@ -496,6 +527,9 @@ impl Rounds<'_> {
             }
             // Again, because the run may refer to partitions that were added while it was read.
             self.announce_partitions(repository, group, course).await?;
+            if let Some(guard) = &self.guard {
+                guard.before_run(repository, group).await?;
+            }
             let bytes = run.bytes() as u64;
             let info = repository.ship(run.finish(Timestamp(0))).await?;
             inner.totals.bytes.fetch_add(bytes, Relaxed);
@@ -522,14 +556,15 @@ impl Rounds<'_> {
         if group != groups::DIRECTORY.0 || course.announced == Some(count.active) {
             return Ok(());
         }
-        let newest = if count.active > count.initial { repository.newest(self.cluster).await? } else { None };
+        let newest =
+            if count.active > count.initial { repository.newest(&self.cluster).await? } else { None };
         let in_backup = newest.as_ref().map_or(count.active, |newest| newest.last_partition());
         let shipped = self.inner.report.lock().groups.get(&group).and_then(|standing| standing.through);
         for partition in course.announced.unwrap_or(in_backup) + 1..=count.active {
             // It was empty as far as the directory is archived, and when a backup without it began.
             let backed_up = newest.as_ref().filter(|_| partition > in_backup).map(|newest| newest.started);
             let empty_until = shipped.max(backed_up).unwrap_or(Timestamp(0));
-            repository.announce_partition(self.cluster, partition, empty_until).await?;
+            repository.announce_partition(&self.cluster, partition, empty_until).await?;
         }
         course.announced = Some(count.active);
         Ok(())
@@ -621,13 +656,13 @@ impl Rounds<'_> {
         let claims = match &mut self.claims {
             Some(claims) => claims,
             none => {
-                let told = repository.told_shipped(self.cluster, inner.node).await?;
+                let told = repository.told_shipped(&self.cluster, inner.node).await?;
                 none.insert(told.into_iter().map(|told| (told.group, told)).collect())
             }
         };
         claims.extend(shipped.iter().map(|told| (told.group, *told)));
         let all: Vec<Shipped> = claims.values().copied().collect();
-        repository.tell_shipped(self.cluster, inner.node, &all).await?;
+        repository.tell_shipped(&self.cluster, inner.node, &all).await?;
         self.told = Some(Instant::now());
         for told in shipped {
             inner.note(told.group, |standing| {

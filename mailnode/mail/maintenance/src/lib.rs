@@ -9,6 +9,8 @@ pub mod archiver;
 pub mod cold;
 pub mod compactor;
 pub mod demotion;
+pub mod digests;
+pub mod history;
 pub mod indexer;
 pub mod janitor;
 pub mod mail_load;

@@ -5,9 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorumail_access::groups::{self, Groups};
+use quorumail_backup::{Lineage, Origin};
 use quorumail_consensus::GroupId;
 use quorumail_mover::takeover::{self, Successor};
-use quorumail_store::{Applied, Directory, Founding, Operation};
+use quorumail_store::{Applied, Directory, Founding, HistoryStep, Operation};
+
+use crate::history;
 
 /// For each command and query.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,6 +22,24 @@ pub fn run(groups: &Groups, successor: Founding, new_uid_validity: bool) -> BoxF
             takeover::run(&LocalNode(groups), successor, new_uid_validity).await;
         }
     })
+}
+
+/// Enters the generation of `lineage` in all groups. It must succeed before [`run`] begins, unless there is no lineage.
+pub async fn begin(groups: &Groups, successor: Founding, lineage: &Lineage) -> Result<(), String> {
+    let (directory, partitions) = LocalNode(groups).current_directory().await?;
+    if directory.founding() == Some(successor) {
+        return Ok(());
+    }
+    let step = HistoryStep::Begin {
+        successor,
+        generation: lineage.generation,
+        has_sibling: lineage.has_sibling,
+        // Only a fence stops the predecessor.
+        holds_queue: lineage.origin == Origin::Recovery,
+    };
+    let steps: Vec<_> =
+        (0..=partitions).map(|group| history::propose(groups, GroupId(group), step.clone())).collect();
+    futures::future::try_join_all(steps).await.map(drop).map_err(|error| error.to_string())
 }
 
 struct LocalNode<'a>(&'a Groups);

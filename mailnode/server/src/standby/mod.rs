@@ -4,10 +4,12 @@
 //! replicas. [`open`] runs after Raft has started, and before anything else may change or serve mail. On an ordinary
 //! node, both return at once.
 
+mod forks;
 mod metrics;
 mod opening;
 mod problem;
 mod promotion;
+mod proofs;
 mod seeding;
 mod service;
 mod source;
@@ -122,7 +124,7 @@ impl Standby {
 
     /// The name under which this node pins backups until it has taken over.
     fn holder(&self) -> String {
-        format!("{}/standby-{}", self.config.cluster, self.config.node())
+        quorumail_backup::standby_holder(&self.config.cluster, self.config.node())
     }
 
     fn report(&self, problem: Option<&Problem>) {

@@ -16,6 +16,8 @@ use tokio_util::sync::DropGuard;
 use super::{Problem, Stage, Standby};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The first attempts fail while leaders are elected.
+const BEGIN_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns once the node may serve mail. `ports` is the guard of [`listen`](super::listen).
 pub(crate) fn open<'a>(
@@ -54,12 +56,29 @@ pub(crate) fn open<'a>(
 }
 
 async fn take_over(standby: &Standby, groups: &Groups, plan: &Fence) {
+    while let Err(problem) = begin(standby, groups, plan).await {
+        standby.report(Some(&problem));
+        tokio::time::sleep(BEGIN_INTERVAL).await;
+    }
+    standby.report(None);
     takeover::run(groups, Founding(plan.founding), plan.new_uid_validity).await;
     while let Err(problem) = reseal(standby, groups).await {
         standby.report(Some(&problem));
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     standby.report(None);
+}
+
+/// A rehearsal has no lineage, and neither has a plan of version 0.3.0.
+async fn begin(standby: &Standby, groups: &Groups, plan: &Fence) -> Result<(), Problem> {
+    if groups.directory().founding() == Some(Founding(plan.founding)) {
+        return Ok(());
+    }
+    let lineages = standby.mounted.source().await?.repository().lineages().await?;
+    let Some(lineage) = lineages.iter().find(|known| known.successor == plan.successor) else {
+        return Ok(());
+    };
+    takeover::begin(groups, Founding(plan.founding), lineage).await.map_err(Problem::Beginning)
 }
 
 /// The TOTP keys are encrypted with the source's sealing keys, which only the repository has.

@@ -29,6 +29,13 @@ pub(super) enum Problem {
     PartitionMismatch { initial: u32, configured: u32 },
     #[error("cluster {0} has already taken over from the source; create a new standby of that cluster")]
     AlreadyPromoted(String),
+    #[error(
+        "the source's volumes were rolled back, and it has abandoned the history {0}; take a backup of the source. If \
+         it is lost, recover that history instead of promoting"
+    )]
+    Forked(String),
+    #[error("failed to begin the takeover: {0}")]
+    Beginning(String),
     #[error("the promotion is waiting for nodes {0:?} to start and to load their groups")]
     WaitingForNodes(Vec<u64>),
     #[error("the volume is full; enlarge it")]
@@ -52,7 +59,8 @@ impl Problem {
             Self::ArchiveGap(_) => "ArchiveGap",
             Self::PartitionMismatch { .. } => "PartitionMismatch",
             Self::AlreadyPromoted(_) => "AlreadyPromoted",
-            Self::WaitingForNodes(_) | Self::Resealing(_) => "WaitingForNodes",
+            Self::Forked(_) => "Forked",
+            Self::WaitingForNodes(_) | Self::Beginning(_) | Self::Resealing(_) => "WaitingForNodes",
             Self::DiskFull => "DiskFull",
         }
     }

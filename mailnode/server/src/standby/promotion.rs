@@ -14,7 +14,7 @@ use std::{
 
 use futures::future::{BoxFuture, join_all};
 use quorumail_access::disk::Disk;
-use quorumail_backup::{Cluster, Fence};
+use quorumail_backup::{Cluster, Fence, Lineage, Origin};
 use quorumail_config::standby::{Mode, Standby as Settings};
 use quorumail_consensus::{Config, RecoveredLog, command_index};
 use quorumail_journal::Journal;
@@ -29,6 +29,7 @@ use tonic::transport::Channel;
 
 use super::{
     Problem, Stage, Standby,
+    forks::Followed,
     seeding::Replicas,
     source::{self, Source},
 };
@@ -69,7 +70,8 @@ pub(crate) fn load<'a>(
         let (compaction, guard) = (tokio::spawn(compaction.run(stop.clone())), stop.drop_guard());
         let replicas =
             Replicas { store: store.clone(), journal: journal.clone(), consensus: consensus.clone() };
-        Promotion { standby, replicas, recovered, disk, peers, source: None, waiting_since: None }
+        let followed = Followed::default();
+        Promotion { standby, replicas, recovered, disk, peers, followed, source: None, waiting_since: None }
             .run()
             .await;
         // The node starts its own compaction, and there must be only one.
@@ -84,6 +86,7 @@ struct Promotion<'a> {
     recovered: &'a mut RecoveredLog,
     disk: Arc<Disk>,
     peers: Vec<Channel>,
+    followed: Followed,
     source: Option<Source>,
     /// Since when the node has been waiting for a plan. It applies nothing meanwhile, so as not to pass the cut.
     waiting_since: Option<Instant>,
@@ -115,13 +118,20 @@ impl Promotion<'_> {
         if plan.is_some() || active.is_some() {
             return self.carry_out(plan, active).await;
         }
-        let settings = Settings::load(&standby.config.file)?.ok_or(Problem::NotConfigured)?;
-        standby.observed.lock().source.clone_from(&settings.source);
+        let mut settings = Settings::load(&standby.config.file)?.ok_or(Problem::NotConfigured)?;
+        if self.source.is_none() {
+            standby.observed.lock().source.clone_from(&settings.source);
+        }
         let request = nodes.iter().find_map(|node| node.request).map(|request| request.new_uid_validity);
         if let Some(new_uid_validity) = request.or((settings.mode != Mode::Standby).then_some(false)) {
             standby.request_promotion(new_uid_validity)?;
         }
         let repository = standby.mounted.source().await?.repository().clone();
+        let mut fork = None;
+        if settings.mode == Mode::Standby {
+            (settings.source, fork) = self.followed.resolve(&repository, &settings.source).await?;
+        }
+        standby.observed.lock().source.clone_from(&settings.source);
         if settings.mode == Mode::Standby
             && let Some(fence) = repository.fence(&settings.source).await?
         {
@@ -129,6 +139,10 @@ impl Promotion<'_> {
                 return Err(Problem::AlreadyPromoted(fence.successor));
             }
             return self.carry_out(Some(fence), None).await;
+        }
+        if let Some(fork) = fork {
+            self.waiting_since = None;
+            return Err(fork);
         }
         self.source.take_if(|source| !source.reconnect(&settings, &repository));
         let mut source = match self.source.take() {
@@ -204,6 +218,12 @@ impl Promotion<'_> {
         (plan.positions, plan.volumes) = (cut.positions, volumes);
         (plan.founding, plan.level) = (founding, consensus.levels.max);
         plan.new_uid_validity = self.standby.state().new_uid_validity == Some(true);
+        // Nobody learns the identifiers of a rehearsal.
+        if source.settings.mode != Mode::Rehearsal {
+            let origin = if is_standby { Origin::Promotion } else { Origin::Recovery };
+            let draft = Lineage::new(&plan.cluster_uid, &successor, origin);
+            source.repository.record_lineage(draft, self.replicas.store.generation(0)?).await?;
+        }
         if is_standby {
             // The next round reads the fence, which may be that of another standby.
             source.repository.put_fence(&plan).await?;

@@ -7,16 +7,17 @@ use quorumail_backup::{
     BackupId, Repository, RepositoryError,
     follow::{Cut, Follower, Reload, Timeline},
 };
-use quorumail_config::standby::Standby as Settings;
+use quorumail_config::standby::{Mode, Standby as Settings};
 use quorumail_store::{MovePhase, Timestamp};
 
-use super::{Problem, Standby, seeding::Replicas};
+use super::{Problem, Standby, proofs::Proofs, seeding::Replicas};
 
 /// The source, as one configuration describes it.
 pub(super) struct Source {
     pub(super) settings: Settings,
     pub(super) repository: Repository,
     timeline: Timeline,
+    proofs: Option<Proofs>,
 }
 
 impl Source {
@@ -27,7 +28,7 @@ impl Source {
     ) -> Result<Self, Problem> {
         let base = first_base(&settings, &repository, holder).await?;
         let timeline = Timeline::open(repository.clone(), &base, holder).await?;
-        Ok(Self { settings, repository, timeline })
+        Ok(Self { settings, repository, timeline, proofs: None })
     }
 
     /// Continues with the current credentials. Returns false if the configuration now describes another source.
@@ -62,8 +63,14 @@ impl Source {
         };
         let follower =
             Follower::new(self.repository.clone(), replicas.store.clone(), Arc::clone(&standby.progress));
-        follower.advance(&cut, &replicas.groups(partitions), reload).await?;
+        let (groups, is_standby) = (replicas.groups(partitions), self.settings.mode == Mode::Standby);
+        let proofs = is_standby.then(|| self.proofs.get_or_insert_with(|| Proofs::new(&replicas.store)));
+        follower.advance(&cut, &groups, reload).await?;
         standby.observed.lock().complete_until = cut.at.0;
+        // A promotion does not wait for digests.
+        if let Some(proofs) = proofs.filter(|_| standby.state().new_uid_validity.is_none()) {
+            proofs.publish((&self.repository, &standby.holder()), &cut, &groups).await?;
+        }
         Ok(warning)
     }
 

@@ -12,9 +12,9 @@ pub async fn wait_for_level(cluster: &Cluster, node: usize) {
     while !cluster
         .get(node, "/metrics")
         .await
-        .is_some_and(|(_, text)| text.contains("\nquorumail_format_level 4"))
+        .is_some_and(|(_, text)| text.contains("\nquorumail_format_level 5"))
     {
-        assert!(begun.elapsed() < PATIENCE, "node {node} did not reach format level 4");
+        assert!(begun.elapsed() < PATIENCE, "node {node} did not reach format level 5");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

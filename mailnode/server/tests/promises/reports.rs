@@ -72,7 +72,7 @@ async fn reports_are_sent_each_period_and_a_tls_report_causes_no_other() {
         while !cluster
             .get(0, "/metrics")
             .await
-            .is_some_and(|(_, text)| text.contains("\nquorumail_format_level 4"))
+            .is_some_and(|(_, text)| text.contains("\nquorumail_format_level 5"))
         {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -155,7 +155,7 @@ impl BaseReader {
             return Ok(table);
         }
         let plain = self.repository.read_blob(Kind::Run, &blob).await?;
-        let run: BodyRun = decode(&blob.pack.object(), &plain)?;
+        let run = BodyRun::decode(&blob.pack.object(), &plain)?;
         let bodies = run.bodies.iter().map(|body| Some((body.id, run.blob(body)?)));
         let bodies = bodies.collect::<Option<Table>>().ok_or_else(|| unknown_pack(&blob))?;
         Ok(self.caches.lock().bodies.put(blob, bodies))

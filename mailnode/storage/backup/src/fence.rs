@@ -53,7 +53,7 @@ impl Fence {
     }
 }
 
-fn object(cluster_uid: &str) -> String {
+pub(crate) fn object(cluster_uid: &str) -> String {
     format!("fences/{}", escape(cluster_uid))
 }
 

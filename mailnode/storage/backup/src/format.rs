@@ -4,7 +4,7 @@
 use std::{fmt, str::FromStr};
 
 use jiff::tz::TimeZone;
-use quorumail_store::{STATE_FORMAT, Timestamp};
+use quorumail_store::{BodyHash, STATE_FORMAT, Timestamp};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::RepositoryError;
@@ -190,7 +190,7 @@ pub(crate) struct RunEntry {
     pub(crate) range: u64,
     pub(crate) hash: Hash,
     pub(crate) at: Place,
-    /// BLAKE3 of ids and lengths in it: the same as in the parent, and it need not be read.
+    /// BLAKE3 of the ids, lengths and checked hashes in it: the same as in the parent, and it need not be read.
     pub(crate) ids: Hash,
     pub(crate) bodies: u32,
     /// Sum of the bodies' lengths.
@@ -228,9 +228,35 @@ pub(crate) struct RunBody {
     pub(crate) at: Place,
     /// Length in bytes, plain.
     pub(crate) len: u32,
+    /// The store's hash of the body, if its bytes were checked against one. A list of these follows the run's record.
+    #[serde(skip)]
+    pub(crate) checked: Option<BodyHash>,
 }
 
 impl BodyRun {
+    /// A run without any checked hash has no list, so that older versions can read it.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let hashes: Vec<_> = self.bodies.iter().map(|body| body.checked).collect();
+        if hashes.iter().all(Option::is_none) { encode(self) } else { encode(&(self, hashes)) }
+    }
+
+    pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<Self, RepositoryError> {
+        let invalid = || RepositoryError::damaged(object, "its record cannot be decoded");
+        let (mut run, rest) = postcard::take_from_bytes::<Self>(bytes).map_err(|_| invalid())?;
+        if !rest.is_empty() {
+            let hashes: Vec<Option<BodyHash>> = decode(object, rest)?;
+            if hashes.len() != run.bodies.len() {
+                return Err(invalid());
+            }
+            run.bodies.iter_mut().zip(hashes).for_each(|(body, hash)| body.checked = hash);
+        }
+        Ok(run)
+    }
+
+    pub(crate) fn find(&self, id: u64) -> Option<&RunBody> {
+        self.bodies.get(self.bodies.binary_search_by_key(&id, |body| body.id).ok()?)
+    }
+
     /// Where a body of it lies.
     pub(crate) fn blob(&self, body: &RunBody) -> Option<BlobRef> {
         let pack = *self.packs.get(body.at.pack as usize)?;

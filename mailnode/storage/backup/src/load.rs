@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use quorumail_journal::Position;
-use quorumail_store::{BodyRef, Command, LogCommand, PairKind, StateLoader, Store, Timestamp};
+use quorumail_store::{BodyHash, BodyRef, Command, LogCommand, PairKind, StateLoader, Store, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -292,7 +292,7 @@ impl Loading<'_> {
     fn read_runs<'r>(&'r self, root: &'r GroupRoot) -> impl Stream<Item = RunRead> + 'r {
         let read = move |entry: &'r RunEntry| async move {
             let (object, read) = self.read(root, Kind::Run, entry.hash, entry.at).await;
-            let read = read.and_then(|plain| decode::<BodyRun>(&object, &plain));
+            let read = read.and_then(|plain| BodyRun::decode(&object, &plain));
             RunRead { object, range: entry.range, bodies: entry.bodies, read }
         };
         stream::iter(&root.runs).map(read).buffered(WAITING)
@@ -445,7 +445,7 @@ impl Filler {
                 let (key, value) = pair?;
                 match StateLoader::kind(key, value)? {
                     PairKind::Body(id, len) => {
-                        let place = self.place(id.0, len)?;
+                        let place = self.place(id.0, len, StateLoader::body_hash(value)?)?;
                         self.loader.put_body(key, value, place)?;
                     }
                     _ => self.loader.put(key, value)?,
@@ -458,7 +458,7 @@ impl Filler {
     }
 
     /// Where a body lies. Bodies are asked for in ascending order.
-    fn place(&mut self, id: u64, len: u32) -> Result<BodyRef, RepositoryError> {
+    fn place(&mut self, id: u64, len: u32, hash: Option<BodyHash>) -> Result<BodyRef, RepositoryError> {
         let range = id / RUN_BODIES;
         while self.run.as_ref().is_none_or(|(current, _)| *current < range) {
             let Some(RunRead { object, range, bodies, read }) = self.runs.blocking_recv() else { break };
@@ -477,7 +477,7 @@ impl Filler {
         let run =
             self.run.as_ref().filter(|(current, _)| *current == range).and_then(|(_, run)| run.as_ref());
         let found = run.and_then(|run| {
-            let body = &run.bodies[run.bodies.binary_search_by_key(&id, |body| body.id).ok()?];
+            let body = run.find(id).filter(|body| body.checked.is_none() || body.checked == hash)?;
             let segment = *self.packs.get(run.packs.get(body.at.pack as usize)?)?;
             Some(Position { segment, offset: body.at.offset.into(), len: body.at.len })
         });

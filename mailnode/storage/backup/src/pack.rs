@@ -373,7 +373,7 @@ mod tests {
             prop_assert!(open_at(&keys, Kind::Body, id, 24, &bytes).is_err());
             let _ = decode::<Vec<Entry>>("x", &bytes);
             let _ = decode::<crate::format::GroupRoot>("x", &bytes);
-            let _ = decode::<crate::format::BodyRun>("x", &bytes);
+            let _ = crate::format::BodyRun::decode("x", &bytes);
         }
     }
 }

@@ -93,7 +93,7 @@ impl Parent {
     ) -> Result<Option<BodyRun>, RepositoryError> {
         let Some(blob) = self.root.blob(run.hash, run.at) else { return Ok(None) };
         let read = match repository.read_blob(Kind::Run, &blob).await {
-            Ok(plain) => decode(&blob.pack.object(), &plain),
+            Ok(plain) => BodyRun::decode(&blob.pack.object(), &plain),
             Err(error) => Err(error),
         };
         match read {

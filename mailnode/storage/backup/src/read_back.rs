@@ -11,7 +11,7 @@ use quorumail_store::{Base, BodyId};
 
 use crate::{
     BackupId, BaseReader, BlobRef, GroupManifest, PackId, Repository, RepositoryError,
-    format::{BodyRun, RUN_BODIES, decode},
+    format::{BodyRun, RUN_BODIES},
     seal::Kind,
     take_remote::BATCH_BYTES,
 };
@@ -82,7 +82,7 @@ impl ReadBack<'_> {
             self.fail(blob.pack);
             return Ok(());
         };
-        let run: BodyRun = decode(&blob.pack.object(), &plain)?;
+        let run = BodyRun::decode(&blob.pack.object(), &plain)?;
         let mut before = HashMap::<u64, BlobRef>::new();
         if let Some(old) = old
             && let Some(table) = unless_damaged(self.reader.bodies(old).await)?

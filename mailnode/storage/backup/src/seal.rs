@@ -45,6 +45,9 @@ pub(crate) enum Kind {
     Pin = 10,
     Fence = 11,
     Repack = 12,
+    Lineage = 13,
+    Tip = 14,
+    Proof = 15,
 }
 
 impl Kind {

@@ -1,4 +1,5 @@
-//! Taking the backup of one group from a replica: what the backup before holds already is not read again.
+//! Taking the backup of one group from a replica: a body is read again unless the previous backup holds it under
+//! the same hash. Its id proves nothing, because ids repeat after the volumes were rolled back.
 
 use std::{
     collections::HashMap,
@@ -12,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorumail_store::{BackupReader, BodyId, PairKind, Store, StoreError, StoredBody};
+use quorumail_store::{BackupReader, BodyHash, BodyId, PairKind, Store, StoreError, StoredBody, hash_body};
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -39,6 +40,9 @@ const PACKS: usize = 3;
 const PACE_BYTES: usize = 128 << 10;
 /// Works for so long before it looks whether others come first.
 const STRETCH: Duration = Duration::from_millis(1);
+
+/// Bytes of remote bodies that one backup of a group downloads only to check them against a new hash.
+const RECHECKED_BYTES: u64 = 16 << 30;
 
 /// A replica of a group.
 #[derive(Clone)]
@@ -337,6 +341,9 @@ impl Packer {
     }
 }
 
+/// A body's blob, and the hash that its bytes were checked against.
+type Stored = (BlobRef, Option<BodyHash>);
+
 struct Taker<'a, P> {
     io: Io,
     reader: BackupReader,
@@ -344,6 +351,8 @@ struct Taker<'a, P> {
     base: Option<Arc<GroupBase>>,
     /// Remote bodies that were fetched and are stored next.
     fetched: HashMap<BodyId, RemoteBody>,
+    /// Counts towards [`RECHECKED_BYTES`].
+    rechecked_bytes: u64,
     /// The lengths of the base's packs with unreadable bodies.
     damaged_packs: HashMap<PackId, u64>,
     /// No backup of the group was given as its parent, not even one that is of no use.
@@ -375,6 +384,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             parent: parent.map(Arc::new),
             base: base.map(Arc::new),
             fetched: HashMap::new(),
+            rechecked_bytes: 0,
             damaged_packs: HashMap::new(),
             is_first,
             shared,
@@ -486,15 +496,16 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     fn add_run(&mut self, bodies: &[StoredBody]) -> Result<(), RepositoryError> {
         self.check_wanted()?;
         let range = bodies[0].id.0 / RUN_BODIES;
-        let ids = hash_of_ids(bodies);
+        let ids = hash_of_ids(bodies.iter().map(|body| (body.id.0, body.len, body.hash())));
+        let is_identified = bodies.iter().all(|body| body.hash().is_some() || body.is_remote());
         let bytes: u64 = bodies.iter().map(|body| u64::from(body.len)).sum();
         let count = u32::try_from(bodies.len()).expect("a range has few ids");
-        let entry = match self.share_run(range, &ids) {
+        let entry = match is_identified.then(|| self.share_run(range, &ids)).flatten() {
             Some(entry) => {
                 self.advance(bodies.len() as u64, bytes);
                 entry
             }
-            None => self.store_run(range, ids, bodies)?,
+            None => self.store_run(range, bodies)?,
         };
         self.counts.bodies += u64::from(count);
         self.counts.body_bytes += bytes;
@@ -515,12 +526,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         Some(RunEntry { at, uses, ..run.clone() })
     }
 
-    fn store_run(
-        &mut self,
-        range: u64,
-        ids: Hash,
-        bodies: &[StoredBody],
-    ) -> Result<RunEntry, RepositoryError> {
+    fn store_run(&mut self, range: u64, bodies: &[StoredBody]) -> Result<RunEntry, RepositoryError> {
         let run =
             self.parent.as_ref().and_then(|parent| Some((Arc::clone(parent), parent.run(range)?.clone())));
         let before = match run {
@@ -532,26 +538,22 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         let mut run = BodyRun::default();
         let mut table = PackTable::default();
         for (number, body) in bodies.iter().enumerate() {
-            let blob = match self.known_body(before.as_ref(), body) {
+            let stored = match self.known_body(before.as_ref(), body) {
                 None if body.is_remote() => self.store_remote(before.as_ref(), &bodies[number..])?,
                 None => {
                     let bytes = self.reader.read(body)?;
-                    Some(self.store_body(&bytes)?)
+                    Some((self.store_again(before.as_ref(), body, &bytes)?, body.hash()))
                 }
                 known => known,
             };
-            if let Some(blob) = blob {
-                run.bodies.push(RunBody {
-                    id: body.id.0,
-                    hash: blob.hash,
-                    at: table.place(&blob),
-                    len: body.len,
-                });
+            if let Some((blob, checked)) = stored {
+                let (id, at) = (body.id.0, table.place(&blob));
+                run.bodies.push(RunBody { id, hash: blob.hash, at, len: body.len, checked });
             }
             self.advance(1, body.len.into());
         }
         run.packs = table.iter().map(|(pack, _)| pack).collect();
-        let encoded = encode(&run);
+        let encoded = run.encode();
         let hash = self.io.keys().hash(&encoded);
         let same = self.parent.as_ref().and_then(|parent| {
             parent.run(range).filter(|run| run.hash == hash).and_then(|run| parent.run_blob(run))
@@ -563,6 +565,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         let at = self.table.place_twice(&blob);
         let uses = table.iter().map(|(pack, live)| (self.table.add(pack, live), live)).collect();
         let count = u32::try_from(bodies.len()).expect("a range has few ids");
+        let ids = hash_of_ids(run.bodies.iter().map(|body| (body.id, body.len, body.checked)));
         Ok(RunEntry {
             range,
             hash,
@@ -574,12 +577,35 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         })
     }
 
-    /// Where the parent keeps a body, when it may be used again.
-    fn known_body(&self, before: Option<&BodyRun>, body: &StoredBody) -> Option<BlobRef> {
-        let before = before?;
-        let found = before.bodies.binary_search_by_key(&body.id.0, |known| known.id).ok()?;
-        let known = before.bodies.get(found).filter(|known| known.len == body.len)?;
-        self.parent.as_ref()?.usable(before.blob(known)?)
+    /// The parent's body of the same id and length, if its pack may be used again.
+    fn namesake(&self, before: Option<&BodyRun>, body: &StoredBody) -> Option<Stored> {
+        let known = before?.find(body.id.0).filter(|known| known.len == body.len)?;
+        Some((self.parent.as_ref()?.usable(before?.blob(known)?)?, known.checked))
+    }
+
+    /// The parent's copy of a body, if the body need not be read.
+    fn known_body(&self, before: Option<&BodyRun>, body: &StoredBody) -> Option<Stored> {
+        self.namesake(before, body).filter(|(_, checked)| match checked {
+            Some(_) => *checked == body.hash(),
+            // It stays unchecked, and a verification reads it.
+            None => body.is_remote() && (body.hash().is_none() || self.rechecked_bytes >= RECHECKED_BYTES),
+        })
+    }
+
+    /// Stores a body that has been read, unless the parent's turns out to have the same bytes.
+    fn store_again(
+        &mut self,
+        before: Option<&BodyRun>,
+        body: &StoredBody,
+        bytes: &[u8],
+    ) -> Result<BlobRef, RepositoryError> {
+        self.check_wanted()?;
+        self.io.make_way()?;
+        let hash = self.io.keys().hash(bytes);
+        match self.namesake(before, body) {
+            Some((blob, _)) if blob.hash == hash => Ok(blob),
+            _ => self.store_body(hash, bytes),
+        }
     }
 
     /// Copies the first of `bodies` from the base, and fetches the next remote ones with it. Returns `None` if the
@@ -588,29 +614,34 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         &mut self,
         before: Option<&BodyRun>,
         bodies: &[StoredBody],
-    ) -> Result<Option<BlobRef>, RepositoryError> {
-        let id = bodies[0].id;
+    ) -> Result<Option<Stored>, RepositoryError> {
+        let (body, id) = (&bodies[0], bodies[0].id);
+        if self.namesake(before, body).is_some() {
+            self.rechecked_bytes += u64::from(body.len);
+        }
         if !self.fetched.contains_key(&id) {
             let base =
                 self.base.clone().ok_or(StoreError::Damaged("a group with remote bodies has no base"))?;
-            let wanted =
-                bodies.iter().filter(|body| body.is_remote() && self.known_body(before, body).is_none());
-            let ids = take_remote::batch(wanted);
+            let others =
+                bodies[1..].iter().filter(|body| body.is_remote() && self.known_body(before, body).is_none());
+            let ids = take_remote::batch([body].into_iter().chain(others));
             self.fetched = self.io.ask(move |_| async move { base.fetch(ids).await })?;
         }
         match self.fetched.remove(&id).expect("a batch includes its first body") {
-            RemoteBody::Read(bytes) => self.store_body(&bytes).map(Some),
+            RemoteBody::Read(bytes) if body.hash().is_some_and(|hash| hash != hash_body(&bytes)) => {
+                tracing::error!(body = id.0, "the base holds other bytes than the body was accepted with");
+                Ok(None)
+            }
+            RemoteBody::Read(bytes) => Ok(Some((self.store_again(before, body, &bytes)?, body.hash()))),
             RemoteBody::Damaged(blob, pack_bytes) => {
                 self.damaged_packs.insert(blob.pack, pack_bytes);
-                Ok(Some(blob))
+                Ok(Some((blob, None)))
             }
             RemoteBody::Omitted => Ok(None),
         }
     }
 
-    fn store_body(&mut self, bytes: &[u8]) -> Result<BlobRef, RepositoryError> {
-        self.check_wanted()?;
-        self.io.make_way()?;
+    fn store_body(&mut self, hash: Hash, bytes: &[u8]) -> Result<BlobRef, RepositoryError> {
         if self.left.is_none() {
             if let Some(parent) = self.parent.clone() {
                 let mut known = mem::take(&mut self.known);
@@ -623,7 +654,6 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             let left = self.io.ask(async move |repository| Leftovers::list(&repository, is_first).await)?;
             self.left = Some(Arc::new(left));
         }
-        let hash = self.io.keys().hash(bytes);
         if let Some(blob) = self.known.get(&hash) {
             return Ok(blob);
         }
@@ -686,10 +716,13 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     }
 }
 
-fn hash_of_ids(bodies: &[StoredBody]) -> Hash {
+fn hash_of_ids(bodies: impl Iterator<Item = (u64, u32, Option<BodyHash>)>) -> Hash {
     let mut hasher = blake3::Hasher::new();
-    for body in bodies {
-        hasher.update(&body.id.0.to_le_bytes()).update(&body.len.to_le_bytes());
+    for (id, len, hash) in bodies {
+        hasher.update(&id.to_le_bytes()).update(&len.to_le_bytes());
+        if let Some(hash) = hash {
+            hasher.update(&hash.0);
+        }
     }
     *hasher.finalize().as_bytes()
 }

@@ -411,7 +411,7 @@ impl Verifying<'_> {
             return Ok(());
         }
         let run = self.read(Kind::Run, &blob).await?.and_then(|plain| {
-            decode::<BodyRun>(&blob.pack.object(), &plain).map_err(|error| error.to_string())
+            BodyRun::decode(&blob.pack.object(), &plain).map_err(|error| error.to_string())
         });
         match run {
             Ok(run) => {

@@ -19,5 +19,7 @@ pub const TAGGED_LEVEL: u32 = 3;
 pub const MAILBOX_DATA_LEVEL: u32 = TAGGED_LEVEL;
 /// From this level on, a command may carry any [`Operation`](crate::Operation), and references to accounts are ids.
 pub const ACCOUNTS_LEVEL: u32 = 4;
+/// From this level on, bodies have hashes, and each group records the identity of its history.
+pub const HISTORY_LEVEL: u32 = 5;
 /// The levels that this version reads and writes.
-pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=ACCOUNTS_LEVEL;
+pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=HISTORY_LEVEL;

@@ -15,6 +15,7 @@ mod flag_table;
 mod folder_marks;
 mod greylist;
 mod held;
+mod history;
 pub mod legacy;
 mod legacy_route;
 mod levels;
@@ -65,11 +66,12 @@ pub use flag_table::{FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges, UidRange}
 pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
+pub use history::{BodyHash, HashedBody, HistoryStep, MAX_HASHED_BODIES};
 pub use legacy::COMMAND_FORMAT;
 pub use legacy_route::LegacyRoute;
 pub use levels::{
-    ACCOUNTS_LEVEL, FORWARDING_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL, RETIRING_LEVEL,
-    TAGGED_LEVEL,
+    ACCOUNTS_LEVEL, FORWARDING_LEVEL, HISTORY_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL,
+    RETIRING_LEVEL, TAGGED_LEVEL,
 };
 pub use limits::{
     BOUNCE_MEMORY_MILLIS, MAX_APPENDED, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO,

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quorumail_message::{Address, Domain};
 
 use crate::{
-    ACCOUNTS_LEVEL, Command, CommandError, CommandId, FolderId, MailboxId, MessageEdit, Op, Precondition,
-    Quota, ReplyLink, Timestamp, Uid, UidValidity, UploadId, command, tagged,
+    ACCOUNTS_LEVEL, Command, CommandError, CommandId, FolderId, HISTORY_LEVEL, HistoryStep, MailboxId,
+    MessageEdit, Op, Precondition, Quota, ReplyLink, Timestamp, Uid, UidValidity, UploadId, command, tagged,
 };
 
 /// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
@@ -216,6 +216,8 @@ pub enum Operation {
         /// A free name, or one of the domain's aliases.
         to: Domain,
     },
+    /// Needs [`HISTORY_LEVEL`].
+    History(HistoryStep),
 }
 
 /// A field of a resource that names accounts by address.
@@ -238,7 +240,8 @@ impl Operation {
     /// The mailbox whose keys it changes in a partition. Such an operation follows the mailbox when it moves.
     pub fn mailbox(&self) -> Option<MailboxId> {
         match self {
-            Self::WithOrigin { .. } => None,
+            Self::History(HistoryStep::Renew { mailbox, .. }) => Some(*mailbox),
+            Self::WithOrigin { .. } | Self::History(_) => None,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => None,
             Self::CountRedirects { mailbox, .. } | Self::ForwardFromQuarantine { mailbox, .. } => {
                 Some(*mailbox)
@@ -269,6 +272,7 @@ impl Operation {
                 Vec::new()
             }
             Self::Base(op) => op.uploads(),
+            Self::History(_) => Vec::new(),
             Self::SetLegalHold { .. }
             | Self::RestoreDeletedMailbox { .. }
             | Self::RestoreDeletedMessage { .. } => Vec::new(),
@@ -294,6 +298,7 @@ impl Operation {
                 false
             }
             Self::Base(op) => op.is_directory(),
+            Self::History(step) => matches!(step, HistoryStep::Fork { .. } | HistoryStep::Renewed { .. }),
             Self::SetLegalHold { .. } | Self::RestoreDeletedMessage { .. } => false,
             Self::RestoreDeletedMailbox { .. } => true,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
@@ -331,7 +336,7 @@ impl Operation {
             Self::ForwardFromQuarantine { .. } => true,
             Self::SetLegalHold { .. } | Self::RestoreDeletedMailbox { .. } => false,
             Self::RestoreDeletedMessage { .. } => true,
-            Self::Base(_) | Self::WithUpload { .. } => false,
+            Self::Base(_) | Self::WithUpload { .. } | Self::History(_) => false,
         }
     }
 
@@ -365,22 +370,42 @@ pub struct Proposal {
     pub body: Bytes,
     /// The replies among the messages that it adds to its mailbox. Not encoded below [`ACCOUNTS_LEVEL`].
     pub replies: Vec<ReplyLink>,
+    /// A random number of the proposing process; 0 if unknown. Not encoded below [`HISTORY_LEVEL`].
+    pub proposer: u64,
 }
 
 impl Proposal {
     /// A proposal from its parts.
     pub fn new(id: CommandId, at: Timestamp, operation: Operation, body: Bytes) -> Self {
-        Self { id, at, operation, body, replies: Vec::new() }
+        Self { id, at, operation, body, replies: Vec::new(), proposer: 0 }
     }
 
     /// The bytes to propose to a cluster at this format level. `None` if the operation needs a higher one.
     pub fn encode_at(&self, level: u32) -> Option<Bytes> {
+        if level < HISTORY_LEVEL && matches!(self.operation, Operation::History(_)) {
+            return None;
+        }
         if level >= ACCOUNTS_LEVEL {
-            let head = tagged::encode_proposal(self);
+            let mut head = tagged::encode_proposal(self);
+            if level >= HISTORY_LEVEL {
+                tagged::append_proposer(&mut head, self.proposer);
+            }
             return Some(command::frame(command::tagged_format(level), &head, &self.body));
         }
         let Operation::Base(op) = &self.operation else { return None };
         Some(Command { id: self.id, at: self.at, op: op.clone(), body: self.body.clone() }.encode_at(level))
+    }
+
+    /// Adds a [proposer](Proposal::proposer) to an encoded [`Command`], if its level has one.
+    pub fn with_proposer(command: Bytes, proposer: u64) -> Bytes {
+        match command::head(&command) {
+            Ok(head) if Command::level(&command) >= HISTORY_LEVEL => {
+                let (mut extended, body) = (head.to_vec(), &command[command::PREFIX_BYTES + head.len()..]);
+                tagged::append_proposer(&mut extended, proposer);
+                command::frame(command[0], &extended, body)
+            }
+            _ => command,
+        }
     }
 
     /// Like [`Command::decode`], for every operation.
@@ -412,6 +437,18 @@ mod tests {
             assert_eq!(Proposal::decode(&bytes).unwrap(), proposal);
             assert_eq!(Command::level(&bytes), if level < TAGGED_LEVEL { 1 } else { level });
         }
+    }
+
+    #[test]
+    fn the_proposer_is_encoded_only_from_its_level_on() {
+        let plain = proposal(Op::OpenMailbox(MailboxId(3)).into());
+        let stamped = Proposal { proposer: 7, ..plain.clone() };
+        for (level, proposer) in [(TAGGED_LEVEL, 0), (ACCOUNTS_LEVEL, 0), (HISTORY_LEVEL, 7)] {
+            let bytes = stamped.encode_at(level).unwrap();
+            assert_eq!(Proposal::decode(&bytes).unwrap().proposer, proposer);
+            assert_eq!(Proposal::with_proposer(plain.encode_at(level).unwrap(), 7), bytes);
+        }
+        assert_eq!(proposal(Operation::History(HistoryStep::Mark { id: 1 })).encode_at(ACCOUNTS_LEVEL), None);
     }
 
     #[test]

@@ -206,7 +206,7 @@ impl<C: Cluster> Driver<'_, C> {
             self.pace.admit(total_bytes(batch) + batch.len() as u64 * COMMAND_COST).await;
         }
         let source = self.record.from.0;
-        let reads = batch.iter().map(|&(body, len)| BodyQuery::Read(body, 0..len).encode()).collect();
+        let reads = batch.iter().map(|&(body, len)| BodyQuery::Read(body, 0..len).encode_checked()).collect();
         let replies = self.cluster.query_all(source, reads, STEP_TIMEOUT).await;
         let replies = replies.map_err(|error| unavailable(source, &error))?;
         let mut writes = Vec::with_capacity(batch.len());
@@ -249,7 +249,7 @@ impl<C: Cluster> Driver<'_, C> {
 
     async fn read_body(&self, body: BodyId, range: Range<u32>) -> Result<Bytes, Failure> {
         let len = range.len();
-        let reply = self.query_bytes(self.record.from, BodyQuery::Read(body, range).encode()).await?;
+        let reply = self.query_bytes(self.record.from, BodyQuery::Read(body, range).encode_checked()).await?;
         content_of(&reply, len)
     }
 

@@ -116,6 +116,12 @@ impl Mender {
     fn look(&self, lost: LostBody) -> Result<(LostBody, bool), Mended> {
         match self.store.place_of(lost.group, lost.body) {
             Ok(Some(place)) => match self.bodies.read(place, None) {
+                // The record is intact, so the log may keep its segment.
+                Ok(bytes)
+                    if matches!(self.store.matches_hash(lost.group, lost.body, &bytes), Ok(Some(false))) =>
+                {
+                    Ok((LostBody { place, ..lost }, false))
+                }
                 Ok(bytes) => Err(Mended::Well(bytes)),
                 Err(_) => Ok((LostBody { place, ..lost }, self.bodies.leave(place.record.segment))),
             },
@@ -130,8 +136,12 @@ impl Mender {
             return Err(format!("it sent {} bytes instead of {}", body.len(), lost.place.len));
         }
         let (lost, body) = (*lost, body.clone());
-        match self.blocking(move |this| this.bodies.would_mend(&lost, &body)).await? {
-            Some(false) => Err("the data it sent does not match the checksum of the lost record".to_owned()),
+        let check = move |this: Self| {
+            let by_hash = this.store.matches_hash(lost.group, lost.body, &body);
+            by_hash.map(|known| known.or_else(|| this.bodies.would_mend(&lost, &body)))
+        };
+        match self.blocking(check).await?.map_err(|error| error.to_string())? {
+            Some(false) => Err("the data it sent does not match the checksum of the lost body".to_owned()),
             Some(true) => Ok(true),
             None => Ok(false),
         }

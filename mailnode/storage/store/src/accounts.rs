@@ -350,6 +350,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }
+    all.extend(crate::generations::fork(view)?.map(DirectoryChange::Fork));
     all.push(DirectoryChange::Demotion(crate::demotion::get(view)?));
     if let Some(value) = view.get(&[keys::EXPECTED])? {
         all.push(DirectoryChange::Expected(Some(records::decode(&value)?)));

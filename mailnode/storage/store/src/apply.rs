@@ -35,6 +35,15 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         }
     };
     let (index, id, uploads) = (log.index, command.id, command.operation.uploads());
+    let has_history = txn.level >= crate::HISTORY_LEVEL;
+    if has_history {
+        crate::history::advance(txn, index, command.at, command.proposer)?;
+    }
+    txn.body = has_history.then(|| command.body.clone());
+    if let Operation::History(crate::HistoryStep::Mark { id }) = command.operation {
+        txn.mark_id = Some(id);
+        return Ok(encode_outcome(&Ok(Applied::Done)));
+    }
     let admission = Admission::of(txn, command.operation.mailbox())?;
     if let Some(refusal) = admission.refusal() {
         // Not remembered, and its uploads stay: the command is repeated here or in the mailbox's new partition.
@@ -158,6 +167,18 @@ pub(crate) fn outcome_in_slot(
     }
     let Some(value) = view.get(&keys::remembered(id))? else { return Ok(None) };
     Ok(Some((id, Bytes::copy_from_slice(split_index(&value)?.1))))
+}
+
+/// The index of the last remembered command before `index`, if it is among the `within` entries before it.
+pub(crate) fn previous_index(view: &impl View, index: u64, within: u64) -> Result<Option<u64>, StoreError> {
+    for earlier in (index.saturating_sub(within)..index).rev() {
+        if let Some(slot) = view.get(&keys::recent(earlier % REMEMBERED_COMMANDS))?
+            && split_index(&slot)?.0 == earlier
+        {
+            return Ok(Some(earlier));
+        }
+    }
+    Ok(None)
 }
 
 fn split_slot(value: &[u8]) -> Result<(u64, CommandId, Option<MailboxId>), StoreError> {

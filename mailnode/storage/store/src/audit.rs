@@ -43,7 +43,7 @@ struct Counted {
 }
 
 fn is_before_takeover(mod_seq: u64, folder: &FolderState) -> bool {
-    mod_seq + crate::takeover::SKIPPED_MOD_SEQS <= folder.vanished_floor.0
+    mod_seq + crate::generations::SKIPPED_MOD_SEQS <= folder.vanished_floor.0
 }
 
 impl Store {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::{
-    Base, BodyId, BodyRef, Store, StoreError,
+    Base, BodyHash, BodyId, BodyRef, Store, StoreError,
     body_table::{BodyEntry, BodyState},
     derived::{DerivedExport, DerivedRecord},
     index::{Batch, Iter},
@@ -49,9 +49,15 @@ pub struct StoredBody {
     /// Length in bytes.
     pub len: u32,
     place: Option<BodyRef>,
+    hash: Option<BodyHash>,
 }
 
 impl StoredBody {
+    /// The hash that it was accepted with, if it has one.
+    pub fn hash(&self) -> Option<BodyHash> {
+        self.hash
+    }
+
     /// Whether it must be read from the [base](BackupReader::base).
     pub fn is_remote(&self) -> bool {
         self.place.is_none()
@@ -163,7 +169,12 @@ impl BackupReader {
             let (key, value) = pair?;
             let BodyEntry { state, place } = BodyEntry::decode(&value)?;
             if state.parts.is_empty() {
-                return Ok(Some(StoredBody { id: body_of(&key[4..])?, len: state.len, place }));
+                return Ok(Some(StoredBody {
+                    id: body_of(&key[4..])?,
+                    len: state.len,
+                    place,
+                    hash: state.hash,
+                }));
             }
         }
         Ok(None)
@@ -172,7 +183,7 @@ impl BackupReader {
     /// The bytes of a body that this reader answered; gets it back from another replica when this one has lost it.
     pub fn read(&self, body: &StoredBody) -> Result<Bytes, StoreError> {
         let place = body.place.ok_or_else(|| StoreError::remote_miss("it has no local place"))?;
-        let read = self.store.reads(self.group).read(body.id, place, None);
+        let read = self.store.checked_reads(self.group).read_hashed(body.id, place, body.hash, None);
         let bytes = read.map_err(StoreError::Bodies)?;
         if bytes.len() != body.len as usize {
             let reason = format!("a body has {} bytes instead of {}", bytes.len(), body.len);
@@ -198,6 +209,11 @@ impl StateLoader {
             Some(tag) if !keys::is_known(*tag) => Err(StoreError::UnknownKind(*tag)),
             _ => Ok(PairKind::Other),
         }
+    }
+
+    /// The hash in the value of a pair of kind [`PairKind::Body`].
+    pub fn body_hash(value: &[u8]) -> Result<Option<BodyHash>, StoreError> {
+        Ok(BodyState::split(value)?.0.hash)
     }
 
     /// Puts a pair, of any kind but [`PairKind::Body`].

@@ -17,6 +17,8 @@ use crate::{
 
 /// First byte of these queries and their replies; far above the formats of `Query` and `Reply`.
 const FORMAT: u8 = 128;
+/// Follows a query whose read checks hashes.
+const CHECKED: &[u8] = &[1];
 const LOCATED: u8 = 0;
 const RANGE: u8 = 1;
 const GONE: u8 = 2;
@@ -57,8 +59,15 @@ impl BodyQuery {
         postcard::to_extend(self, vec![FORMAT]).expect("numbers can always be encoded").into()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+    /// Like [`BodyQuery::encode`], for a read that must check the body's hash. Older versions ignore the request.
+    pub fn encode_checked(&self) -> Bytes {
+        [&self.encode()[..], CHECKED].concat().into()
+    }
+
+    /// The query, and whether it checks hashes.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, bool)> {
+        let (query, rest) = postcard::take_from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()?;
+        Some((query, rest == CHECKED))
     }
 }
 
@@ -85,7 +94,12 @@ fn reply(kind: u8, content: &[u8]) -> Vec<u8> {
 
 impl Store {
     /// The encoded reply, or a remote miss. Blocks on disk.
-    pub(crate) fn query_body(&self, group: u32, query: &BodyQuery) -> Result<Bytes, StoreError> {
+    pub(crate) fn query_body(
+        &self,
+        group: u32,
+        query: &BodyQuery,
+        is_checked: bool,
+    ) -> Result<Bytes, StoreError> {
         let _reading = self.0.readers.enter();
         let answer = || {
             let Some(view) = self.view(group)? else { return Ok(None) };
@@ -102,7 +116,7 @@ impl Store {
                 BodyQuery::LocateStaged(upload) => {
                     Ok(chunks::staged_body(&view, *upload)?.map(|body| reply(LOCATED, &body.0.to_le_bytes())))
                 }
-                BodyQuery::Read(body, range) => self.read_range(&view, group, *body, range),
+                BodyQuery::Read(body, range) => self.read_range(&view, group, *body, range, is_checked),
             }
         };
         match answer() {
@@ -122,6 +136,7 @@ impl Store {
         group: u32,
         body: BodyId,
         range: &Range<u32>,
+        is_checked: bool,
     ) -> Result<Option<Vec<u8>>, StoreError> {
         let Some(entry) = body_table::find(view, body)? else { return Ok(None) };
         let end = range.end.min(entry.state.len);
@@ -130,6 +145,10 @@ impl Store {
         let (reads, pieces) = (self.reads(group), body_table::pieces(view, body, entry, range.start..end)?);
         for piece in &pieces {
             let read = match piece.place {
+                Some(place) if is_checked => self
+                    .checked_reads(group)
+                    .read_hashed(piece.id, place, piece.hash, Some(piece.range.end))
+                    .map(|prefix| prefix.slice(prefix.len().min(piece.range.start as usize)..)),
                 Some(place) => reads.read_range(piece.id, place, piece.range.clone()),
                 None => reads.read_remote(view, piece, &pieces)?,
             };
@@ -147,7 +166,8 @@ mod tests {
     #[test]
     fn a_node_without_body_queries_is_recognised_by_its_reply() {
         let query = BodyQuery::Read(BodyId(7), 1..2);
-        assert_eq!(BodyQuery::decode(&query.encode()).as_ref(), Some(&query));
+        assert_eq!(BodyQuery::decode(&query.encode()), Some((query.clone(), false)));
+        assert_eq!(BodyQuery::decode(&query.encode_checked()), Some((query.clone(), true)));
         let refusal = Reply::Unreadable(Query::decode(&query.encode()).unwrap_err().to_string());
         assert_eq!(BodyReply::decode(&refusal.encode()), None);
         assert_eq!(BodyQuery::decode(&Query::QueueCounts.encode()), None);

@@ -1,8 +1,8 @@
 //! The bodies of a group: how often each is used, and where this replica keeps it.
 //!
 //! Messages and queue entries name a body by [`BodyId`], which is the same on all replicas; one entry of this table
-//! tells where it lies, so that compaction moves a body by changing one value. The number of references, the length and
-//! the parts are replicated; where the bytes lie is this replica's own affair.
+//! tells where it lies, so that compaction moves a body by changing one value. The number of references, the length, the
+//! hash and the parts are replicated; where the bytes lie is this replica's own affair.
 
 use std::ops::Range;
 
@@ -10,13 +10,16 @@ use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BodyId, BodyRef, StoreError,
+    BodyHash, BodyId, BodyRef, StoreError, body_hashes,
     error::Stop,
     keys,
     live::LiveChange,
     repair::Reads,
     txn::{Txn, View},
 };
+
+/// The first byte of a value that starts with a hash. Without one, it starts with the references, which are never zero.
+const HASHED: u8 = 0;
 
 /// What replicas agree on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +30,9 @@ pub(crate) struct BodyState {
     pub(crate) len: u32,
     /// The bodies that it consists of, in order; empty when it lies in a record itself.
     pub(crate) parts: Vec<BodyId>,
+    /// `None` if it has parts, or was stored below [`HISTORY_LEVEL`](crate::HISTORY_LEVEL) and has not been hashed yet.
+    #[serde(skip)]
+    pub(crate) hash: Option<BodyHash>,
 }
 
 /// An entry of the table.
@@ -72,13 +78,19 @@ impl Arrived {
 
 impl BodyState {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("the state of a body holds no type that postcard refuses")
+        let prefix = self.hash.map_or_else(Vec::new, |hash| [&[HASHED][..], &hash.0].concat());
+        postcard::to_extend(self, prefix).expect("the state of a body holds no type that postcard refuses")
     }
 
     /// The state in front of a value, and the rest.
     pub(crate) fn split(value: &[u8]) -> Result<(Self, &[u8]), StoreError> {
-        postcard::take_from_bytes(value)
-            .map_err(|_| StoreError::Damaged("an entry of a body cannot be decoded"))
+        let (hash, value) = match value.strip_prefix(&[HASHED]).and_then(<[u8]>::split_first_chunk) {
+            Some((hash, rest)) => (Some(BodyHash(*hash)), rest),
+            None => (None, value),
+        };
+        let (state, rest) = postcard::take_from_bytes(value)
+            .map_err(|_| StoreError::Damaged("an entry of a body cannot be decoded"))?;
+        Ok((Self { hash, ..state }, rest))
     }
 }
 
@@ -127,7 +139,8 @@ pub(crate) fn add(txn: &mut Txn<'_>, arrived: &Arrived) {
     if let Some(place) = place {
         txn.effects.bodies.push(LiveChange { record: place.record, came: true });
     }
-    let state = BodyState { references: 1, len: arrived.len, parts };
+    let hash = place.and(txn.body.as_deref()).map(body_hashes::hash_body);
+    let state = BodyState { references: 1, len: arrived.len, parts, hash };
     txn.put(keys::body(arrived.id), BodyEntry { state, place }.encode());
 }
 
@@ -149,6 +162,7 @@ pub(crate) struct Piece {
     /// `None` if it is remote.
     pub(crate) place: Option<BodyRef>,
     pub(crate) range: Range<u32>,
+    pub(crate) hash: Option<BodyHash>,
 }
 
 /// The pieces that make up a range of a body, as far as it reaches. None of them is empty.
@@ -170,7 +184,7 @@ pub(crate) fn pieces<V: View>(
         }
         let range = range.start.saturating_sub(offset)..(range.end - offset).min(state.len);
         if !range.is_empty() {
-            found.push(Piece { id, len: state.len, place, range });
+            found.push(Piece { id, len: state.len, place, range, hash: state.hash });
         }
         offset += state.len;
     }
@@ -194,14 +208,14 @@ pub(crate) fn read<V: View>(
 ) -> Result<Result<Bytes, String>, StoreError> {
     let entry = named(view, id)?;
     if let Some(place) = entry.place {
-        return Ok(bodies.read(id, place, prefix));
+        return Ok(bodies.read_hashed(id, place, entry.state.hash, prefix));
     }
     let wanted = prefix.unwrap_or(u32::MAX).min(entry.state.len);
     let pieces = pieces(view, id, entry, 0..wanted)?;
     let mut whole = BytesMut::with_capacity(wanted as usize);
     for piece in &pieces {
         let read = match piece.place {
-            Some(place) => bodies.read(piece.id, place, Some(piece.range.end)),
+            Some(place) => bodies.read_hashed(piece.id, place, piece.hash, Some(piece.range.end)),
             None => bodies.read_remote(view, piece, &pieces)?,
         };
         match read {
@@ -247,13 +261,15 @@ mod tests {
     #[test]
     fn an_entry_comes_back_as_written_and_its_state_stands_in_front() {
         let record = Position { segment: 7, offset: 1 << 33, len: 9000 };
-        let entry = BodyEntry {
-            state: BodyState { references: 300, len: 8192, parts: Vec::new() },
-            place: Some(BodyRef { record, offset: 100, len: 8192 }),
-        };
-        let value = entry.encode();
-        assert_eq!(BodyEntry::decode(&value).unwrap(), entry);
-        assert_eq!(value[..entry.state.encode().len()], entry.state.encode());
-        assert!(BodyEntry::decode(&value[..value.len() - 1]).is_err() && BodyEntry::decode(b"").is_err());
+        for hash in [None, Some(BodyHash([0; 16])), Some(BodyHash([7; 16]))] {
+            let entry = BodyEntry {
+                state: BodyState { references: 300, len: 8192, parts: Vec::new(), hash },
+                place: Some(BodyRef { record, offset: 100, len: 8192 }),
+            };
+            let value = entry.encode();
+            assert_eq!(BodyEntry::decode(&value).unwrap(), entry);
+            assert_eq!(value[..entry.state.encode().len()], entry.state.encode());
+            assert!(BodyEntry::decode(&value[..value.len() - 1]).is_err() && BodyEntry::decode(b"").is_err());
+        }
     }
 }

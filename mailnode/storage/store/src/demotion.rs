@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Applied, Operation, StoreError, Timestamp, accounts,
+    Applied, HistoryStep, Operation, StoreError, Timestamp, accounts,
     directory::DirectoryChange,
     error::Stop,
     keys, records,
@@ -39,7 +39,10 @@ pub(crate) fn is_sealed(txn: &mut Txn<'_>) -> Result<bool, StoreError> {
 
 /// Whether a seal refuses the operation.
 pub(crate) fn refuses(txn: &mut Txn<'_>, operation: &Operation) -> Result<bool, StoreError> {
-    let is_exempt = matches!(operation, Operation::Demote { .. } | Operation::TakeOver { .. });
+    let is_exempt = matches!(
+        operation,
+        Operation::Demote { .. } | Operation::TakeOver { .. } | Operation::History(HistoryStep::Begin { .. })
+    );
     Ok(!is_exempt && is_sealed(txn)?)
 }
 

@@ -95,6 +95,7 @@ pub(crate) enum DirectoryChange {
     /// Until when accounts may come that the cluster had before it was lost.
     Expected(Option<Timestamp>),
     Demotion(Option<crate::Demotion>),
+    Fork(crate::Fork),
 }
 
 #[derive(Debug, Default)]
@@ -141,6 +142,7 @@ struct Maps {
     founding: Option<Founding>,
     expected: Option<Timestamp>,
     demotion: Option<crate::Demotion>,
+    fork: Option<crate::Fork>,
 }
 
 impl Directory {
@@ -521,6 +523,12 @@ impl Directory {
         self.0.read().founding
     }
 
+    /// The fork that gave the cluster its current identity, if one did.
+    pub fn fork(&self) -> Option<crate::Fork> {
+        let maps = self.0.read();
+        maps.fork.clone().filter(|fork| Some(fork.successor) == maps.founding)
+    }
+
     /// Until when accounts may come that the cluster had before it was lost; none: all are there.
     pub fn expected(&self) -> Option<Timestamp> {
         self.0.read().expected
@@ -542,7 +550,10 @@ impl Directory {
         let has_passwords = changes.iter().any(|change| {
             matches!(
                 change,
-                DirectoryChange::Password(..) | DirectoryChange::Security(..) | DirectoryChange::Epochs(..)
+                DirectoryChange::Password(..)
+                    | DirectoryChange::Security(..)
+                    | DirectoryChange::Epochs(..)
+                    | DirectoryChange::Fork(..)
             )
         });
         let has_grants = changes.iter().any(|change| {
@@ -692,6 +703,7 @@ impl Maps {
             DirectoryChange::Archive(id, false) => drop(self.archives.remove(&id)),
             DirectoryChange::Names(change) => self.previous_names.apply(change),
             DirectoryChange::Founding(founding) => self.founding = Some(founding),
+            DirectoryChange::Fork(fork) => self.fork = Some(fork),
             DirectoryChange::Expected(until) => self.expected = until,
             DirectoryChange::Demotion(demotion) => self.demotion = demotion,
         }

@@ -234,7 +234,7 @@ impl ExportedBody<'_> {
     /// # Errors
     /// [`StoreError::Bodies`] tells people what could not be read.
     pub fn read(&self) -> Result<Bytes, StoreError> {
-        let reads = self.export.store.reads(self.export.group);
+        let reads = self.export.store.checked_reads(self.export.group);
         body_table::read(&self.export.view, &reads, self.id, None).map_err(lost)?.map_err(StoreError::Bodies)
     }
 
@@ -270,7 +270,7 @@ impl ExportedBody<'_> {
             parts if parts.is_empty() => vec![self.id],
             parts => parts,
         };
-        let reads = self.export.store.reads(self.export.group);
+        let reads = self.export.store.checked_reads(self.export.group);
         for part in parts {
             let piece =
                 body_table::read(view, &reads, part, None).map_err(lost)?.map_err(StoreError::Bodies)?;

@@ -189,6 +189,17 @@ pub(crate) const SUCCESSION: u8 = 234;
 /// In any group: whether it is sealed (`demotion.rs`).
 pub(crate) const DEMOTION: u8 = 235;
 
+/// In any group: the index and time of its last command (`history.rs`).
+pub(crate) const LAST_COMMAND: u8 = 250;
+/// In any group: the epochs of its history.
+pub(crate) const HISTORY_EPOCHS: u8 = 251;
+/// In any group: a process that has opened one of these epochs.
+pub(crate) const PROPOSER: u8 = 252;
+/// In any group: its generation (`generations.rs`).
+pub(crate) const GENERATION: u8 = 253;
+/// In the directory: the latest fork of the cluster's history.
+pub(crate) const FORK: u8 = 254;
+
 /// Mailbox: its legal hold, in its partition (`legal_hold.rs`).
 pub(crate) const LEGAL_HOLD: u8 = 242;
 /// Directory: the id of a deleted mailbox that was restored, by its identity (`lifecycle.rs`).
@@ -251,6 +262,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | REPORT
             | BASE
             | SUCCESSION..=DEMOTION
+            | LAST_COMMAND..=FORK
             | LEGAL_HOLD..=LAST_HOLD_CHANGE
             | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use crate::{
-    Applied, Operation, Refusal, Timestamp, apply, body_table::Arrived, chunks, error::Stop, txn::Txn,
+    Applied, HistoryStep, Operation, Refusal, Timestamp, apply, body_table::Arrived, chunks, error::Stop,
+    txn::Txn,
 };
 
 /// Applies the operation of the command `encoded`. The caller rolls a refused one back.
@@ -15,8 +16,14 @@ pub(crate) fn execute(
     operation: Operation,
     arrived: Arrived,
 ) -> Result<Applied, Stop> {
-    if !matches!(operation, Operation::SetBase { .. } | Operation::TakeOver { .. } | Operation::Demote { .. })
-    {
+    let suits_any_group = matches!(
+        operation,
+        Operation::SetBase { .. }
+            | Operation::TakeOver { .. }
+            | Operation::Demote { .. }
+            | Operation::History(HistoryStep::Begin { .. } | HistoryStep::HashBodies { .. })
+    );
+    if !suits_any_group {
         apply::require_group(group, operation.is_directory())?;
     }
     match operation {
@@ -116,6 +123,8 @@ pub(crate) fn execute(
         }
         Operation::RenameMailbox { from, to } => crate::renames::rename_mailbox(txn, &from, &to, at),
         Operation::RenameDomain { from, to } => crate::renames::rename_domain(txn, &from, &to, at),
+        Operation::History(HistoryStep::HashBodies { bodies }) => crate::body_hashes::record(txn, bodies),
+        Operation::History(step) => crate::generations::step(txn, group, at, step),
         _ => unreachable!("the store applies every operation that the model decodes"),
     }
 }

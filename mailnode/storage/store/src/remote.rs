@@ -16,7 +16,7 @@ use quorumail_opaque::Opaque;
 use tokio::runtime::Handle;
 
 use crate::{
-    Base, BodyId, Store, StoreError, base,
+    Base, BodyId, Store, StoreError, base, body_hashes,
     body_table::{self, Piece},
     remote_cache::{Key, RemoteCache},
     repair::Reads,
@@ -86,6 +86,11 @@ impl FetchedBodies {
             ((wanted.group, id), body)
         });
         Self { bodies: checked.collect(), _reservation: Some(Box::new(reservation)) }
+    }
+
+    /// Each body, or why the base lacks it. They have not been checked against their hashes.
+    pub fn into_bodies(self) -> Vec<(BodyId, Result<Bytes, String>)> {
+        self.bodies.into_iter().map(|((_, id), body)| (id, body)).collect()
     }
 }
 
@@ -221,6 +226,15 @@ impl Reads<'_> {
                 }
             },
         };
+        if let Err(reason) = body_hashes::check(piece.id, piece.hash, &whole) {
+            if self.skips_lost {
+                return Ok(Err(reason));
+            }
+            if let Some(wanted) = self.store.wanted() {
+                *wanted.lock() = None;
+            }
+            return Err(StoreError::remote_miss(reason));
+        }
         let range = whole.get(piece.range.start as usize..piece.range.end as usize);
         let range = range.ok_or(StoreError::Damaged("the length of a body has changed"))?;
         Ok(Ok(whole.slice_ref(range)))

@@ -64,10 +64,15 @@ impl Store {
     }
 
     /// Writes fetched bodies to the journal, and points the table to those that are still remote. A crash before the
-    /// next checkpoint may leave them remote.
+    /// next checkpoint may leave them remote. Fails if one does not [match its hash](Store::matches_hash).
     pub fn keep_remote(&self, group: u32, bodies: Vec<(BodyId, Bytes)>) -> Result<(), StoreError> {
         if bodies.is_empty() {
             return Ok(());
+        }
+        for (id, bytes) in &bodies {
+            if self.matches_hash(group, *id, bytes)? == Some(false) {
+                return Err(StoreError::Bodies(format!("body {id} has other bytes in the base")));
+            }
         }
         let ids: Vec<BodyId> = bodies.iter().map(|(id, _)| *id).collect();
         let mut pinned = BTreeSet::new();

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::{
-    Bodies, BodyId, BodyRef, Store, StoreError,
+    Bodies, BodyHash, BodyId, BodyRef, Store, StoreError, body_hashes,
     body_table::{self, BodyEntry},
     compaction::Live,
 };
@@ -40,9 +40,33 @@ pub(crate) struct Reads<'a> {
     pub(crate) store: &'a Store,
     /// Whether a body that the base has lost counts as corrupt, so that an index is built without it.
     pub(crate) skips_lost: bool,
+    /// Whether local bodies are compared with their hashes. Remote ones always are.
+    pub(crate) checks_hashes: bool,
 }
 
 impl Reads<'_> {
+    /// Like [`Reads::read`]. With [`Reads::checks_hashes`], a body that does not match its hash is repaired as well.
+    pub(crate) fn read_hashed(
+        &self,
+        body: BodyId,
+        place: BodyRef,
+        hash: Option<BodyHash>,
+        prefix: Option<u32>,
+    ) -> Result<Bytes, String> {
+        if !self.checks_hashes || hash.is_none() {
+            return self.read(body, place, prefix);
+        }
+        let mut whole = self.read(body, place, None)?;
+        if let Err(reason) = body_hashes::check(body, hash, &whole) {
+            let Some(repair) = self.repair else { return Err(reason) };
+            let lost = LostBody { group: self.group, body, place };
+            whole = repair.body(lost).map_err(|error| format!("{reason}; {error}"))?;
+            body_hashes::check(body, hash, &whole)?;
+        }
+        whole.truncate(prefix.unwrap_or(u32::MAX) as usize);
+        Ok(whole)
+    }
+
     /// The body, or its first `prefix` bytes. The error tells people what could not be read.
     pub(crate) fn read(&self, body: BodyId, place: BodyRef, prefix: Option<u32>) -> Result<Bytes, String> {
         let reason = match self.bodies.read(place, prefix) {
@@ -86,7 +110,19 @@ impl Store {
     /// Reads bodies of a group as they are now, and has them repaired.
     pub(crate) fn reads(&self, group: u32) -> Reads<'_> {
         let repair = self.0.repair.get().map(AsRef::as_ref);
-        Reads { group, bodies: self.0.bodies.as_ref(), repair, store: self, skips_lost: false }
+        Reads {
+            group,
+            bodies: self.0.bodies.as_ref(),
+            repair,
+            store: self,
+            skips_lost: false,
+            checks_hashes: false,
+        }
+    }
+
+    /// Like [`Store::reads`], for bodies that are about to be copied.
+    pub(crate) fn checked_reads(&self, group: u32) -> Reads<'_> {
+        Reads { checks_hashes: true, ..self.reads(group) }
     }
 
     /// A body that lies in a record of its own, for another replica; none when nothing here refers to it. Nothing is
@@ -112,11 +148,14 @@ impl Store {
     /// Keeps a lost body anew, durably, and points the table to it if that still points to where it was lost.
     ///
     /// # Errors
-    /// When the bytes have not the length of the body, or cannot be kept. All is as before then.
+    /// When the bytes do not have the length and the hash of the body, or cannot be kept. All is as before then.
     pub fn restore(&self, lost: &LostBody, bytes: Bytes) -> Result<(), StoreError> {
         let (wanted, found) = (lost.place.len, bytes.len());
         if found != wanted as usize {
             return Err(StoreError::Bodies(format!("a body of {wanted} bytes was returned with {found}")));
+        }
+        if self.matches_hash(lost.group, lost.body, &bytes)? == Some(false) {
+            return Err(StoreError::Bodies(format!("the replacement of body {} has other bytes", lost.body)));
         }
         let live = Live { group: lost.group, body: lost.body, place: lost.place };
         self.move_bodies(lost.group, vec![(live, bytes)])

@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering};
 use bytes::{Buf, Bytes};
 
 use crate::{
-    BodyId, Store, StoreError, accounts,
+    BodyId, Store, StoreError, accounts, body_hashes,
     body_table::{BodyEntry, BodyState},
     derived::{self, DerivedExport, DerivedImport},
     index::Batch,
@@ -205,7 +205,8 @@ impl SnapshotReader {
             return Ok(());
         };
         let name = body_of(key)?;
-        let bytes = self.store.reads(self.group).read(name, place, None).map_err(StoreError::Bodies)?;
+        let bytes = self.store.checked_reads(self.group).read_hashed(name, place, state.hash, None);
+        let bytes = bytes.map_err(StoreError::Bodies)?;
         if bytes.len() != state.len as usize {
             return Err(StoreError::Bodies(format!(
                 "a body has {} bytes instead of {}",
@@ -248,8 +249,10 @@ impl SnapshotWriter {
                     let (key_len, state_len) = (take_length(&mut rest)?, take_length(&mut rest)?);
                     let body_len = take_length(&mut rest)?;
                     let (key, state) = (take(&mut rest, key_len)?, take(&mut rest, state_len)?);
-                    states.push(state_of(&key, &state, body_len)?);
-                    bodies.push((states[states.len() - 1].0, take(&mut rest, body_len)?));
+                    let ((id, state), body) = (state_of(&key, &state, body_len)?, take(&mut rest, body_len)?);
+                    body_hashes::check(id, state.hash, &body).map_err(StoreError::Bodies)?;
+                    states.push((id, state));
+                    bodies.push((id, body));
                 }
                 END => {
                     self.check_end(&mut rest)?;

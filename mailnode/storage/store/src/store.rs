@@ -115,6 +115,7 @@ pub(crate) struct Inner {
     pub(crate) remote: crate::remote::RemoteState,
     pub(crate) search: crate::search::SearchState,
     pub(crate) emails: crate::emails::EmailLocks,
+    pub(crate) marks: crate::capture::Watches,
     /// See [`Store::take_dropped_early`].
     pub(crate) dropped_early: Mutex<BTreeMap<(u32, MailboxId), u64>>,
     groups: RwLock<HashMap<u32, Arc<Group>>>,
@@ -170,6 +171,7 @@ impl Store {
             remote: Default::default(),
             search: Default::default(),
             emails: Default::default(),
+            marks: Default::default(),
             dropped_early: Mutex::default(),
             groups: RwLock::default(),
             last_space: Mutex::new(keys::ROOT),
@@ -225,6 +227,9 @@ impl Store {
                 _ => level.min(crate::TAGGED_LEVEL),
             };
             outcomes.push(apply::one(&mut txn, group.number, command)?);
+            if let Some(id) = txn.mark_id.take() {
+                self.0.marks.capture(&txn, group.number, id);
+            }
         }
         txn.mark();
         txn.put(vec![keys::POSITION], position.to_vec());
@@ -341,8 +346,8 @@ impl Store {
 
     /// As [`Store::query_bytes`], but a [`StoreError::remote_miss`] is returned as an error. Other failures may be.
     pub fn try_query_bytes(&self, group: u32, query: Bytes) -> Result<Bytes, StoreError> {
-        if let Some(query) = crate::BodyQuery::decode(&query) {
-            let answer = || self.query_body(group, &query);
+        if let Some((query, is_checked)) = crate::BodyQuery::decode(&query) {
+            let answer = || self.query_body(group, &query, is_checked);
             return match query {
                 crate::BodyQuery::Locate(mailbox, ..) => self.answer_if_served(group, mailbox, answer),
                 _ => answer(),
@@ -365,6 +370,9 @@ impl Store {
         }
         if query == crate::Base::QUERY {
             return Ok([crate::Base::QUERY, &records::encode(&self.base(group)?)[..]].concat().into());
+        }
+        if query == crate::GroupHistory::QUERY {
+            return Ok(self.history(group)?.encode().into());
         }
         if query == crate::TakeoverState::QUERY {
             return Ok(self.answer_takeover(group));

@@ -10,23 +10,19 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Applied, BodyId, Demotion, FolderId, Founding, ListPost, MailboxId, ModSeq, QuarantineState, QueueClass,
-    Residence, Store, StoreError, TakeOverStep, Timestamp, Uid, accounts, apply, chunks, demotion,
-    directory::DirectoryChange,
+    Applied, BodyId, Demotion, FolderId, Founding, ListPost, MailboxId, QueueClass, Residence, Store,
+    StoreError, TakeOverStep, Timestamp, accounts, apply, chunks, demotion,
     error::Stop,
     folders::Mailbox,
+    generations::{self, Generation},
     keys, lists, moves, queue,
-    records::{self, Counters, Queued},
+    records::{self, Queued},
     txn::{Txn, View},
 };
 
 // These values decide the replicated state, so they must not change within a format level.
 
-/// Skipped UIDs, mailbox ids, folder ids and quarantine numbers. The key of a shared folder has only 30 bits for the
-/// mailbox and 32 for the folder.
-const SKIPPED_IDS: u32 = 1 << 16;
-pub(crate) const SKIPPED_MOD_SEQS: u64 = 1 << 32;
-/// Keys that one command visits. A folder takes 18 writes.
+/// Keys that one command visits if it skips one block. A folder takes 18 writes for each block.
 const STEP_KEYS: usize = 250;
 /// Ascending, so a mailbox's counters are raised before its folders read them.
 const VISITED_TAGS: [u8; 6] =
@@ -115,7 +111,8 @@ pub(crate) fn step(
     step: TakeOverStep,
 ) -> Result<Applied, Stop> {
     let begun = succession(txn)?.filter(|known| known.successor == successor);
-    let (is_begun, is_lossless) = (begun.is_some(), demotion::is_sealed(txn)?);
+    let generation = generations::of(txn, successor)?;
+    let (is_begun, is_lossless) = (begun.is_some(), demotion::is_sealed(txn)? && !generation.has_sibling);
     let mut state = begun.unwrap_or(Succession {
         successor,
         at,
@@ -139,16 +136,11 @@ pub(crate) fn step(
             if !is_begun {
                 state.staged = chunks::staged_bodies(&*txn)?;
             }
-            state.is_done = Walk { txn, group, state: &mut state, new_uid_validity }.advance()?;
+            state.is_done = Walk { txn, group, state: &mut state, generation, new_uid_validity }.advance()?;
         }
         TakeOverStep::Directory { is_lossless } => {
             apply::require_group(group, true)?;
-            let mut counters: Counters = accounts::read(txn, &[keys::COUNTERS])?.unwrap_or_default();
-            state.last_mailbox = counters.last_mailbox;
-            counters.last_mailbox += u64::from(SKIPPED_IDS);
-            accounts::write(txn, vec![keys::COUNTERS], &counters);
-            accounts::write(txn, vec![keys::FOUNDING], &successor);
-            accounts::tell(txn, DirectoryChange::Founding(successor));
+            state.last_mailbox = generations::succeed(txn, successor, generation.skipped)?;
             state.is_lossless &= is_lossless;
             state.is_done = true;
         }
@@ -167,6 +159,7 @@ struct Walk<'w, 'a> {
     txn: &'w mut Txn<'a>,
     group: u32,
     state: &'w mut Succession,
+    generation: Generation,
     new_uid_validity: bool,
 }
 
@@ -174,9 +167,10 @@ impl Walk<'_, '_> {
     /// Returns whether the pass has ended.
     fn advance(mut self) -> Result<bool, Stop> {
         let (prefixes, mut found) = (VISITED_TAGS.map(|tag| vec![tag]).into(), Vec::new());
+        let limit = STEP_KEYS.div_ceil(generations::uid_blocks(self.generation.skipped) as usize);
         let is_last = moves::walk(&*self.txn, prefixes, &self.state.cursor, &mut |key, value| {
             found.push((key.to_vec(), value.to_vec()));
-            Ok(if found.len() < STEP_KEYS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+            Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
         for (key, value) in found {
             if self.visit(&key, &value)? == Applied::More {
@@ -195,19 +189,14 @@ impl Walk<'_, '_> {
         };
         let mailbox = MailboxId(number(1)?);
         match key[0] {
-            keys::QUEUE | keys::LIST_POST if self.state.is_lossless => {}
+            keys::QUEUE | keys::LIST_POST if self.state.is_lossless && !self.generation.holds_queue => {}
             keys::QUEUE => self.hold_queued(records::decode(value)?)?,
             keys::LIST_POST => lists::hold(self.txn, records::decode(value)?, HOLD_REASON, self.state.at)?,
             keys::RESIDENCE => return moves::clean_settled(self.txn, mailbox),
             _ if !moves::serves(&*self.txn, mailbox)? => {}
             keys::HEAD => self.skip_in_mailbox(mailbox)?,
             keys::FOLDER => self.skip_in_folder(mailbox, FolderId(number(9)?))?,
-            _ => {
-                // A release link names its message by this number.
-                let mut quarantine: QuarantineState = records::decode(value)?;
-                quarantine.last += u64::from(SKIPPED_IDS);
-                accounts::write(self.txn, key.to_vec(), &quarantine);
-            }
+            _ => generations::skip_in_quarantine(self.txn, mailbox, self.generation.skipped)?,
         }
         Ok(Applied::Done)
     }
@@ -221,11 +210,7 @@ impl Walk<'_, '_> {
     fn skip_in_mailbox(&mut self, id: MailboxId) -> Result<(), Stop> {
         let ends_history = self.ends_history();
         let mut mailbox = Mailbox::open(self.txn, self.group, id, self.state.at)?;
-        mailbox.head.mod_seq += SKIPPED_MOD_SEQS;
-        mailbox.head.last_folder += u64::from(SKIPPED_IDS);
-        if ends_history {
-            mailbox.forget_email_history()?;
-        }
+        mailbox.skip_identifiers(self.generation.skipped, ends_history)?;
         mailbox.save();
         Ok(())
     }
@@ -234,19 +219,9 @@ impl Walk<'_, '_> {
         let ends_history = self.ends_history();
         let mut mailbox = Mailbox::open(self.txn, self.group, id, self.state.at)?;
         let mut folder = mailbox.folder(folder)?;
-        let Uid(next) = folder.state.uid_next;
-        mailbox.leave_out(&mut folder, Uid(next + SKIPPED_IDS.min((u32::MAX - next) / 2)))?;
+        mailbox.skip_uids(&mut folder, self.generation.skipped)?;
         if ends_history {
-            folder.state.highest_mod_seq = ModSeq(mailbox.head.mod_seq);
-            // RFC 7162 5.3: for an older MODSEQ, all absent UIDs are reported. The expunges below the floor are never
-            // read again and go with the folder; removing up to 10,000 of them here would delay the service.
-            (folder.state.vanished_floor, folder.state.vanished) = (folder.state.highest_mod_seq, 0);
-        }
-        // A mailbox that has none left must not stop the takeover.
-        if self.new_uid_validity
-            && let Ok(uid_validity) = mailbox.next_uid_validity()
-        {
-            folder.state.uid_validity = uid_validity;
+            mailbox.end_folder_history(&mut folder, self.new_uid_validity);
         }
         mailbox.save_folder(&folder);
         mailbox.save();
@@ -256,7 +231,8 @@ impl Walk<'_, '_> {
     /// Local recipients need no hold: their deliveries are deduplicated.
     fn hold_queued(&mut self, Queued { entry, .. }: Queued) -> Result<(), Stop> {
         let mut due = entry.recipients;
-        due.retain(|to| to.class == QueueClass::Remote && to.next_attempt <= self.state.at);
+        let holds_all = self.generation.holds_queue;
+        due.retain(|to| to.class == QueueClass::Remote && (holds_all || to.next_attempt <= self.state.at));
         for recipient in &mut due {
             (recipient.class, recipient.last_error) = (QueueClass::Held, HOLD_REASON.to_owned());
         }

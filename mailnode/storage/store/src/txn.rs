@@ -6,6 +6,8 @@ use std::{
     ops::{ControlFlow, RangeInclusive},
 };
 
+use bytes::Bytes;
+
 use crate::{
     KNOWN_LEVELS, MailboxId, StoreError,
     columns::{self, VisitUid, uid_of},
@@ -150,6 +152,12 @@ pub(crate) struct Txn<'a> {
     space: u32,
     /// The format level at which the current command was committed.
     pub(crate) level: u32,
+    /// The body of the current command, if its level has hashes.
+    pub(crate) body: Option<Bytes>,
+    /// Caches the proposers that have an [epoch](crate::history::Epoch).
+    pub(crate) proposers: Vec<u64>,
+    /// The id of the mark that the current command is.
+    pub(crate) mark_id: Option<u128>,
     /// Caches [`is_sealed`](crate::demotion::is_sealed).
     pub(crate) is_sealed: Option<bool>,
     writes: BTreeMap<Vec<u8>, Option<Value>>,
@@ -164,6 +172,9 @@ impl<'a> Txn<'a> {
             index,
             space,
             level: *KNOWN_LEVELS.start(),
+            body: None,
+            proposers: Vec::new(),
+            mark_id: None,
             is_sealed: None,
             writes: BTreeMap::new(),
             effects: Effects::default(),
@@ -210,6 +221,14 @@ impl<'a> Txn<'a> {
     fn write(&mut self, key: Vec<u8>, value: Option<Value>) {
         let before = self.writes.insert(key.clone(), value);
         self.undo.push((key, before));
+    }
+
+    /// The state as it is now, for a reader that outlives the batch.
+    pub(crate) fn freeze(&self) -> (SnapshotView<'static>, BTreeMap<Vec<u8>, Option<Value>>) {
+        (
+            SnapshotView { snapshot: self.index.snapshot().into_owned(), space: self.space },
+            self.writes.clone(),
+        )
     }
 
     /// The written values, instead of committing them.

@@ -24,6 +24,7 @@ mod sso;
 mod standby;
 mod takeover;
 mod trace;
+mod verification;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,6 +54,7 @@ use crate::{
 
 pub use self::accounts::{Login, OneTimePassword};
 pub use self::backup::GroupFailure;
+pub use self::verification::PendingDigest;
 pub use self::{
     backup::streaming_failure,
     import::{ImportFailure, source_of},

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use quorumail_types::support;
 
 use super::{Event, Parties, Ticket, index, keys, notices::News, totals::Totals};
 use crate::{
@@ -57,8 +58,8 @@ impl<'a> Edit<'a> {
 
     /// Gives a new ticket its number.
     pub(super) async fn create(desk: &'a Desk, ticket: Ticket) -> Result<Self, DeskError> {
-        let number = next_number(desk).await?;
         let mut batch = Batch::new();
+        let number = next_number(desk, &mut batch).await?;
         batch.expect(keys::ticket(number), None);
         Ok(Self {
             desk,
@@ -156,9 +157,20 @@ pub(super) fn write(batch: &mut Batch, old: Option<&Ticket>, ticket: &Ticket) {
 }
 
 /// One more than the highest number. A counter could fall behind the tickets that a restore brings back.
-pub(super) async fn next_number(desk: &Desk) -> Result<u64, DeskError> {
+///
+/// After a takeover or a fork, the numbers skip those that the abandoned history may have given. `batch` records that.
+pub(super) async fn next_number(desk: &Desk, batch: &mut Batch) -> Result<u64, DeskError> {
+    const BLOCK: u64 = 10_000;
+    let keys = [support::SKIPPED_BLOCKS_KEY.to_owned(), keys::SKIPPED.to_owned()];
+    let counts = desk.records().get_many::<u64>(&keys).await?;
+    let [wanted, skipped] = [0, 1].map(|at| counts[at].as_ref().map_or(0, |count| count.value));
+    if wanted > skipped {
+        batch
+            .expect(keys::SKIPPED, counts[1].as_ref().map(|count| count.version))
+            .put(keys::SKIPPED, &wanted);
+    }
     let last = desk.records().scan::<Ticket>(Scan::prefix(keys::TICKETS).limit(1).reverse()).await?;
-    Ok(last.first().map_or(0, |(_, last)| last.value.number) + 1)
+    Ok(last.first().map_or(0, |(_, last)| last.value.number) + 1 + wanted.saturating_sub(skipped) * BLOCK)
 }
 
 /// The ticket that a message or form with this [`keys::applied`] was applied to.

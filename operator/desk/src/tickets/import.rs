@@ -122,9 +122,10 @@ async fn import_batch(desk: &Desk, actor: &str, tickets: &[(Ticket, Event)]) -> 
     };
     let markers: Vec<String> = tickets.iter().map(marker).collect();
     // Read first: any import that commits after this read takes the number, and makes this batch conflict.
-    let first = edit::next_number(desk).await?;
+    let mut batch = Batch::new();
+    let first = edit::next_number(desk, &mut batch).await?;
     let known = desk.records().get_many::<u64>(&markers).await?;
-    let (mut batch, mut totals, mut created) = (Batch::new(), Totals::default(), 0);
+    let (mut totals, mut created) = (Totals::default(), 0);
     for (at, (ticket, request)) in tickets.iter().enumerate() {
         if known[at].is_some() || markers[..at].contains(&markers[at]) {
             continue;

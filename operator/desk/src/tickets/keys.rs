@@ -11,6 +11,8 @@ pub(super) const WARNINGS: &str = "ticket-warning/";
 pub(super) const HOURS: &str = "ticket-hour/";
 /// The [`Counts`](super::Counts).
 pub(super) const COUNTS: &str = "ticket-counts";
+/// How many of the blocks in [`support::SKIPPED_BLOCKS_KEY`] the ticket numbers have skipped.
+pub(super) const SKIPPED: &str = "ticket-skipped-blocks";
 /// The latest mail that opened no ticket.
 pub(super) const IGNORED: &str = "ticket-ignored";
 

@@ -93,6 +93,9 @@ pub async fn salvage(
 
 /// The fence that names this cluster as the successor.
 async fn predecessor(repository: &Repository, uid: &str) -> Result<Fence, RestoreError> {
+    if let Some(fork) = repository.fork_as_fence(uid).await? {
+        return Ok(fork);
+    }
     let backups = repository.list().await?.backups;
     for cluster in backups.into_iter().map(|backup| backup.cluster.uid).collect::<BTreeSet<_>>() {
         if let Some(fence) = repository.fence(&cluster).await?.filter(|fence| fence.successor == uid) {

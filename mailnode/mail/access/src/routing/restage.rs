@@ -85,6 +85,7 @@ impl Groups {
         if let (false, Ok(runtime)) = (uploads.is_empty(), tokio::runtime::Handle::try_current()) {
             let command = self.command(groups::random_command(), Op::DropUploads(uploads), Bytes::new());
             let (command, consensus) = (command.encode_at(self.consensus.level()), self.consensus.clone());
+            let command = quorumail_store::Proposal::with_proposer(command, self.proposer.id());
             runtime.spawn(async move { drop(consensus.propose(group, command, DROP_TIMEOUT).await) });
         }
     }

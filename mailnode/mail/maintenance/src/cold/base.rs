@@ -66,6 +66,11 @@ impl Upkeep {
         if let Some(backup) = self.watch.newest(repository, &uid).await? {
             let newest = Some((repository.id().to_owned(), backup.clone()));
             if self.offered != newest {
+                // A backup of an abandoned history may lack mail that this one has left to its base.
+                let checked = crate::history::check(&context.groups, cluster, repository, None).await?;
+                if checked.uid != uid || !checked.unchecked.is_empty() {
+                    return Ok(());
+                }
                 advance(context, repository, &backup, &uid).await?;
                 (self.offered, self.released) = (newest, None);
             }

@@ -8,7 +8,7 @@ mod derived;
 mod dropping;
 mod indexing;
 mod pass;
-mod throttle;
+pub(crate) mod throttle;
 
 use std::{sync::Arc, time::Duration};
 

@@ -14,29 +14,29 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The length of a pause, as a multiple of the work before it.
 #[derive(Clone, Copy)]
-pub(super) struct Pauses {
-    pub(super) busy: u32,
-    pub(super) idle: u32,
+pub(crate) struct Pauses {
+    pub(crate) busy: u32,
+    pub(crate) idle: u32,
 }
 
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     changes: Receiver<Change>,
     busy_until: Instant,
     working_since: Instant,
 }
 
 impl Throttle {
-    pub(super) fn new(changes: Receiver<Change>) -> Self {
+    pub(crate) fn new(changes: Receiver<Change>) -> Self {
         Self { changes, busy_until: Instant::now(), working_since: Instant::now() }
     }
 
     /// To be called when work resumes after a wait.
-    pub(super) fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.working_since = Instant::now();
     }
 
     /// To be called after each step.
-    pub(super) async fn pause(&mut self, pauses: Pauses) {
+    pub(crate) async fn pause(&mut self, pauses: Pauses) {
         let worked = self.working_since.elapsed().min(MAX_WORK);
         if worked < MIN_WORK {
             return;

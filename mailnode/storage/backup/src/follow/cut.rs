@@ -25,20 +25,15 @@ impl Cut {
     /// The cut that a fence records. `base` is the manifest of its backup.
     pub fn of_fence(fence: &Fence, base: Manifest) -> Self {
         let mut base = base.without_packs();
-        for (group, _) in fence.positions.range(base.last_partition() + 1..) {
-            base.groups.push(GroupManifest {
-                group: *group,
-                cluster_uid: fence.cluster_uid.clone(),
-                position: Vec::new(),
-                log_index: 0,
-                applied_at: fence.cut,
-                root: None,
-                counts: Counts::default(),
-                packs: Vec::new(),
-                uploaded_bytes: 0,
-            });
-        }
+        add_empty_groups(&mut base, fence.positions.keys().copied(), fence.cut);
         Self { base, positions: fence.positions.clone(), at: fence.cut }
+    }
+
+    /// The backup without its list of packs, and with an empty group for each later partition up to `partitions`.
+    pub(super) fn with_partitions(base: Manifest, partitions: u32) -> Manifest {
+        let (started, mut base) = (base.started, base.without_packs());
+        add_empty_groups(&mut base, 1..=partitions, started);
+        base
     }
 
     /// The backup alone.
@@ -82,6 +77,24 @@ impl Cut {
             }
         }
         Ok(())
+    }
+}
+
+/// Adds those of the ascending `groups` that follow the backup's last partition.
+fn add_empty_groups(base: &mut Manifest, groups: impl Iterator<Item = u32>, applied_at: Timestamp) {
+    let last = base.last_partition();
+    for group in groups.filter(|group| *group > last) {
+        base.groups.push(GroupManifest {
+            group,
+            cluster_uid: base.cluster.uid.clone(),
+            position: Vec::new(),
+            log_index: 0,
+            applied_at,
+            root: None,
+            counts: Counts::default(),
+            packs: Vec::new(),
+            uploaded_bytes: 0,
+        });
     }
 }
 

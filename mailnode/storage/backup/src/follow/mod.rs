@@ -5,6 +5,7 @@
 //! that have loaded different backups become replicas of each other.
 
 mod cut;
+mod examination;
 mod follower;
 mod releases;
 mod runs;
@@ -12,5 +13,6 @@ mod state;
 mod timeline;
 
 pub use cut::Cut;
+pub use examination::{BodyFindings, Examination, Shipment};
 pub use follower::{Follower, LoadProgress, Reload};
 pub use timeline::Timeline;

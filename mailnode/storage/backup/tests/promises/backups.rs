@@ -53,7 +53,7 @@ async fn bodies_are_read_without_a_runtime_too() {
 
 #[tokio::test]
 async fn the_second_backup_of_unchanged_mail_uploads_its_manifest_alone() {
-    let (place, mut node) = (Place::new(), Node::with_mail());
+    let (place, mut node) = (Place::new(), Node::with_mail_at(quorumail_store::HISTORY_LEVEL));
     let repository = place.open().await;
     let first = node.back_up(&repository, None).await;
     assert!(first.info().uploaded_bytes > 900_000, "the long message does not compress");

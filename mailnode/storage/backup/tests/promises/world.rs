@@ -72,7 +72,12 @@ impl Node {
 
     /// A node with mailboxes, mail, a long message, copies, a queue and a directory.
     pub fn with_mail() -> Self {
-        let mut node = Self::new();
+        Self::with_mail_at(2)
+    }
+
+    /// The same at a format level.
+    pub fn with_mail_at(level: u32) -> Self {
+        let mut node = Self { level, ..Self::new() };
         node.run(0, domain("example.org"), b"");
         node.run(0, mailbox("alice@example.org"), b"");
         for number in 0..50 {

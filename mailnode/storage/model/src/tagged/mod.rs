@@ -13,7 +13,7 @@ mod wire;
 
 pub(crate) use lossless::extend_head;
 pub use lossless::{Lossless, RecordSource};
-pub(crate) use schema::{decode_head, decode_proposal, encode_head, encode_proposal};
+pub(crate) use schema::{append_proposer, decode_head, decode_proposal, encode_head, encode_proposal};
 
 use crate::CommandError;
 

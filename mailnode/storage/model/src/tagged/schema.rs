@@ -12,6 +12,7 @@ use super::{
     macros::{ascending, enums, messages, newtypes, oneofs},
     wire::{Fields, WireType, write_field},
 };
+use crate::history::{BodyHash, HashedBody, HistoryStep};
 use crate::queue_origin::{OriginField, OriginKind, QueueOrigin};
 use crate::takeover::TakeOverStep;
 use crate::{
@@ -35,6 +36,7 @@ pub(super) const OP: u32 = 3;
 /// Replaces [`OP`] for all operations but [`Operation::Base`].
 const OPERATION: u32 = 4;
 const REPLIES: u32 = 5;
+const PROPOSER: u32 = 6;
 
 // Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as
 // well.
@@ -190,6 +192,7 @@ messages! {
     MovedRecord { 1 => key, 2 => value }
     UidRange { 1 => first, 2 => last }
     MessageKey { 1 => folder, 2 => uid }
+    HashedBody { 1 => id, 2 => hash }
     ReplyLink { 1 => own, 2 => ancestor }
     SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
@@ -258,6 +261,15 @@ oneofs! {
             7 => internal_date,
             8 => flags,
         },
+        250 => History(step),
+    }
+    HistoryStep {
+        1 => Mark { 1 => id },
+        2 => HashBodies { 1 => bodies },
+        3 => Begin { 1 => successor, 2 => generation, 3 => has_sibling, 4 => holds_queue },
+        4 => Fork { 1 => predecessor, 2 => successor, 3 => generation, 4 => cut },
+        5 => Renew { 1 => mailbox, 2 => successor, 3 => generations },
+        6 => Renewed { 1 => successor },
     }
     Op {
         1 => PutDomain(record),
@@ -440,6 +452,7 @@ enums! {
 }
 
 newtypes! {
+    BodyHash([u8; 16]),
     BodyId(u64),
     CommandId(u128),
     ContentHash([u8; 32]),
@@ -504,7 +517,9 @@ pub(crate) fn decode_head(head: &[u8], body: Bytes) -> Result<Command, CommandEr
 }
 
 /// Like [`encode_head`], and the same bytes for an [`Operation::Base`] without replies.
-pub(crate) fn encode_proposal(Proposal { id, at, operation, body: _, replies }: &Proposal) -> Vec<u8> {
+pub(crate) fn encode_proposal(
+    Proposal { id, at, operation, body: _, replies, proposer: _ }: &Proposal,
+) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     id.put(ID, &mut out);
     at.put(AT, &mut out);
@@ -516,6 +531,11 @@ pub(crate) fn encode_proposal(Proposal { id, at, operation, body: _, replies }: 
     out
 }
 
+/// Adds the last field of a head.
+pub(crate) fn append_proposer(head: &mut Vec<u8>, proposer: u64) {
+    proposer.put(PROPOSER, head);
+}
+
 /// Reads what [`encode_proposal`] wrote.
 pub(crate) fn decode_proposal(head: &[u8], body: Bytes) -> Result<Proposal, CommandError> {
     let fields = Fields::parse(head)?;
@@ -523,8 +543,15 @@ pub(crate) fn decode_proposal(head: &[u8], body: Bytes) -> Result<Proposal, Comm
         Some(operation) => operation,
         None => Operation::Base(Field::get(&fields, OP)?),
     };
-    let replies = Field::get(&fields, REPLIES)?;
-    Ok(Proposal { id: Field::get(&fields, ID)?, at: Field::get(&fields, AT)?, operation, body, replies })
+    let (replies, proposer) = (Field::get(&fields, REPLIES)?, Field::get(&fields, PROPOSER)?);
+    Ok(Proposal {
+        id: Field::get(&fields, ID)?,
+        at: Field::get(&fields, AT)?,
+        operation,
+        body,
+        replies,
+        proposer,
+    })
 }
 
 /// The fields of the operation in a command's head.

@@ -188,6 +188,7 @@ mod tests {
                         | REPORT
                         | BASE
                         | SUCCESSION..=DEMOTION
+                        | LAST_COMMAND..=FORK
                         | RESTORED_MAILBOX..=LAST_HOLD_CHANGE
                         | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS

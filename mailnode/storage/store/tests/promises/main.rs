@@ -18,6 +18,7 @@ mod email_model;
 mod emails;
 mod flag_ranges;
 mod formats;
+mod histories;
 mod legal_hold;
 mod levels;
 mod lifecycle;

@@ -67,6 +67,15 @@ impl MemoryBodies {
         found.len()
     }
 
+    /// Replaces bytes in all records, as a fault would that no checksum notices.
+    pub fn swap(&self, old: &[u8], new: &[u8]) {
+        for (_, _, payload) in self.records.lock().unwrap().by_position.values_mut() {
+            if let Some(at) = payload.windows(old.len()).position(|window| window == old) {
+                *payload = [&payload[..at], new, &payload[at + old.len()..]].concat().into();
+            }
+        }
+    }
+
     /// Whether bodies can be kept.
     pub fn set_full(&self, full: bool) {
         self.records.lock().unwrap().full = full;

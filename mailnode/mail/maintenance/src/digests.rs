@@ -1,0 +1,88 @@
+//! Computes the digest of a replica for a verification, at a pace that leaves the processor and the disk to mail. ADR 54.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use quorumail_store::{BodyCheck, BodyId, Capture, Change, StateDigest, Store, StoreError};
+use tokio::sync::broadcast::Receiver;
+use tokio_util::sync::CancellationToken;
+
+/// The time that is worked at once while mail changes.
+const STRETCH: Duration = Duration::from_millis(1);
+/// The pause after it, as a multiple of the work.
+const BUSY_PAUSE_FACTOR: u32 = 9;
+/// A step that took longer has waited for the disk or another replica.
+const MAX_WORK: Duration = Duration::from_millis(50);
+/// Bad bodies that are reported by id.
+const MAX_BAD_BODIES: usize = 10_000;
+
+/// What a replica has found.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ReplicaReport {
+    /// Of its records.
+    pub digest: StateDigest,
+    /// Local bodies that were bad and have been replaced from another replica.
+    pub repaired: u64,
+    /// Local bodies that stay bad.
+    pub bad: BTreeSet<BodyId>,
+}
+
+struct Pace {
+    changes: Receiver<Change>,
+    since: Instant,
+    cancel: CancellationToken,
+}
+
+impl Pace {
+    /// Returns whether the work is still wanted.
+    fn step(&mut self) -> bool {
+        let worked = self.since.elapsed();
+        if worked >= STRETCH {
+            if !self.changes.is_empty() {
+                self.changes = self.changes.resubscribe();
+                std::thread::sleep(worked.min(MAX_WORK) * BUSY_PAUSE_FACTOR);
+            }
+            self.since = Instant::now();
+        }
+        !self.cancel.is_cancelled()
+    }
+}
+
+/// Digests a captured state and, with `reads_bodies`, compares the group's local bodies with their hashes. The work ends
+/// when the future is dropped.
+pub async fn examine(
+    store: &Store,
+    group: u32,
+    capture: Capture,
+    reads_bodies: bool,
+) -> Result<ReplicaReport, String> {
+    let (store, cancel) = (store.clone(), CancellationToken::new());
+    let _guard = cancel.clone().drop_guard();
+    let work = tokio::task::spawn_blocking(move || -> Result<_, StoreError> {
+        let mut pace = Pace { changes: store.subscribe(), since: Instant::now(), cancel };
+        let Some(digest) = capture.digest(&mut || pace.step())? else { return Ok(None) };
+        drop(capture);
+        let (mut report, mut next) =
+            (ReplicaReport { digest, ..Default::default() }, reads_bodies.then_some(BodyId(0)));
+        while let Some(from) = next {
+            let page = store.body_hashes(group, from)?;
+            next = page.next;
+            for (id, ..) in page.bodies {
+                match store.check_body(group, id)? {
+                    BodyCheck::Repaired => report.repaired += 1,
+                    BodyCheck::Bad if report.bad.len() < MAX_BAD_BODIES => drop(report.bad.insert(id)),
+                    _ => {}
+                }
+                if !pace.step() {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(report))
+    });
+    let report = work.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    report.ok_or_else(|| "the verification was cancelled".to_owned())
+}

@@ -1,0 +1,113 @@
+//! `quorumail verify`.
+
+use std::{fmt::Write as _, time::Duration};
+
+use clap::Args;
+use quorumail_client::proofs::{CopyKind, CopyProof, Verdict};
+use quorumail_restore::verification::{Verified, VerifyOptions, verify};
+
+use crate::{
+    Failure,
+    connect::Target,
+    output::{self, Format},
+    progress::Bar,
+    repository::OptionalFromArgs,
+};
+
+#[derive(Debug, Args)]
+pub(super) struct VerifyArgs {
+    #[command(flatten)]
+    from: OptionalFromArgs,
+    /// Also read every message on the replicas and in the backup [default: only the backup's new messages].
+    #[arg(long)]
+    full: bool,
+    /// Compare this backup instead of the newest, without the archive and standbys. The result is not recorded.
+    #[arg(long, value_name = "ID", requires = "place")]
+    backup: Option<String>,
+    /// Seconds to wait for the archive, and then for standbys, to catch up.
+    #[arg(long, value_name = "SECONDS", default_value_t = 180)]
+    wait: u32,
+}
+
+pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> Result<(), Failure> {
+    let mut options = VerifyOptions::default();
+    (options.repository, options.backup) = (args.from.config()?, args.backup.clone());
+    (options.full, options.wait) = (args.full, Duration::from_secs(args.wait.into()));
+    let unknown = |reason: String| Failure::Failed(format!("the result is unknown: {reason}"));
+    let admin = target.connect().await?;
+    let bar = Bar::counting();
+    let show =
+        |copy: CopyKind, done: u32, total: u32| bar.set(done.into(), total.into(), copy.name().to_owned());
+    let verified = tokio::select! {
+        verified = verify(&admin, &options, &show) => verified.map_err(|error| error.to_string()),
+        _ = tokio::signal::ctrl_c() => Err("the verification was interrupted".to_owned()),
+    };
+    bar.clear();
+    let verified = verified.map_err(unknown)?;
+    output::print(format, &verified, |verified| describe(verified, options.repository.is_some()))?;
+    if let Some(reason) = &verified.not_recorded {
+        eprintln!("warning: the result was not recorded, so the cluster's status does not show it: {reason}");
+    }
+    let with = |result: Verdict| {
+        let copies = verified.copies.iter().filter(|copy| copy.result == result);
+        copies.map(|copy| copy.copy.name()).collect::<Vec<_>>().join(", ")
+    };
+    match verified.result {
+        Verdict::Equal => Ok(()),
+        Verdict::Differs => Err(Failure::Failed(format!("these copies differ: {}", with(Verdict::Differs)))),
+        _ => {
+            Err(unknown(format!("these copies could not be compared completely: {}", with(Verdict::Unknown))))
+        }
+    }
+}
+
+/// One row for each copy.
+pub(super) fn table(copies: &[CopyProof]) -> String {
+    let instant =
+        |at: Option<jiff::Timestamp>| at.map_or_else(|| "never".to_owned(), |at| format!("{at:.0}"));
+    let rows = copies.iter().map(|proof| {
+        let has_bodies = matches!(proof.copy, CopyKind::Replicas | CopyKind::Backup);
+        [
+            proof.copy.name().to_owned(),
+            proof.result.name().to_owned(),
+            instant(proof.proven_until),
+            if has_bodies { instant(proof.fully_read_at) } else { "-".to_owned() },
+        ]
+    });
+    output::table(["COPY", "RESULT", "PROVEN UNTIL", "FULLY READ"], rows)
+}
+
+fn describe(verified: &Verified, has_repository: bool) -> String {
+    let mut text = table(&verified.copies);
+    // Writing to a string cannot fail.
+    for proof in &verified.copies {
+        for finding in &proof.findings {
+            let _ = writeln!(text, "{}: {finding}", proof.copy.name());
+        }
+        if !proof.mailboxes.is_empty() {
+            let _ = writeln!(
+                text,
+                "{}: these mailboxes differ: {}",
+                proof.copy.name(),
+                proof.mailboxes.join(", ")
+            );
+        }
+    }
+    let _ = write!(text, "compared {} records", verified.records);
+    if let Some(backup) = &verified.backup {
+        let _ =
+            write!(text, ", and read {} of mail from backup {backup}", output::bytes(verified.read_bytes));
+    }
+    let is_absent = |copy: &CopyKind| verified.copies.iter().all(|proof| proof.copy != *copy);
+    let absent: Vec<_> =
+        [CopyKind::Archive, CopyKind::Standby].into_iter().filter(is_absent).map(CopyKind::name).collect();
+    if !has_repository {
+        text += "\nbackups, the archive and standbys were not compared; add --from";
+    } else if !absent.is_empty() {
+        let _ = write!(text, "\nthere is no {} to compare", absent.join(" and no "));
+    }
+    if let Some(fork) = &verified.fork {
+        let _ = write!(text, "\nnote: {fork}");
+    }
+    text
+}

@@ -1,0 +1,139 @@
+//! The results of verifications. They are kept in the cluster, so that every tool reports the same instants.
+
+use jiff::Timestamp;
+use quorumail_proto::admin::{
+    commit_records_request::Write,
+    read_records_request::{Query, Scan},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::admin::{AdminClient, AdminError};
+
+/// The record space. No desk can have this address (RFC 2606 2).
+pub const SPACE: &str = "verification@quorumail.invalid";
+/// Results that are read; there are three for each repository.
+const MAX_PROOFS: u32 = 100;
+
+/// A copy of the mail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum CopyKind {
+    /// The replicas, compared with each other.
+    Replicas,
+    /// The newest backup.
+    Backup,
+    /// That backup with the archive replayed onto it.
+    Archive,
+    /// All standbys that follow the repository.
+    Standby,
+}
+
+impl CopyKind {
+    /// As in JSON and in the label of the metric.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Replicas => "replicas",
+            Self::Backup => "backup",
+            Self::Archive => "archive",
+            Self::Standby => "standby",
+        }
+    }
+}
+
+/// The result of a comparison, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum Verdict {
+    /// All of the copy was compared, and is equal.
+    Equal,
+    /// A part could not be compared.
+    Unknown,
+    /// A part is missing or different.
+    Differs,
+}
+
+impl Verdict {
+    /// As in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Equal => "equal",
+            Self::Unknown => "unknown",
+            Self::Differs => "differs",
+        }
+    }
+}
+
+/// What the last verification found about one copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CopyProof {
+    /// The copy.
+    pub copy: CopyKind,
+    /// The UID of the cluster. A result does not carry over to a successor.
+    pub cluster: String,
+    /// The location of the repository; empty for the replicas.
+    pub repository: String,
+    /// The result.
+    pub result: Verdict,
+    /// When the verification began.
+    pub checked_at: Timestamp,
+    /// The copy is proven to hold everything up to this instant. An unknown result keeps that of the previous
+    /// verification, and a difference removes it.
+    pub proven_until: Option<Timestamp>,
+    /// When all its message bodies were last read and found right.
+    pub fully_read_at: Option<Timestamp>,
+    /// For a backup: the packs that were written before this instant, by the object store's clock, have been read once.
+    pub packs_read_until: Option<Timestamp>,
+    /// What differs or could not be compared, and what to do.
+    pub findings: Vec<String>,
+    /// The addresses of the mailboxes that differ.
+    pub mailboxes: Vec<String>,
+}
+
+impl CopyProof {
+    /// A copy in which nothing has been found so far, and of which nothing is proven.
+    pub fn new(copy: CopyKind, cluster: &str, repository: &str, checked_at: Timestamp) -> Self {
+        Self {
+            copy,
+            cluster: cluster.to_owned(),
+            repository: repository.to_owned(),
+            result: Verdict::Equal,
+            checked_at,
+            proven_until: None,
+            fully_read_at: None,
+            packs_read_until: None,
+            findings: Vec::new(),
+            mailboxes: Vec::new(),
+        }
+    }
+
+    fn key(&self) -> String {
+        format!("{}/{}", self.copy.name(), &blake3::hash(self.repository.as_bytes()).to_hex()[..16])
+    }
+}
+
+impl AdminClient {
+    /// The last result for each copy of the cluster with this UID, by kind of copy.
+    pub async fn proofs(&self, cluster: &str) -> Result<Vec<CopyProof>, AdminError> {
+        let page =
+            self.read_records(SPACE, Query::Scan(Scan { limit: MAX_PROOFS, ..Scan::default() })).await?;
+        // A record that a later version wrote and this one cannot read proves nothing to it.
+        let proofs =
+            page.records.iter().filter_map(|record| serde_json::from_slice::<CopyProof>(&record.value).ok());
+        let mut proofs: Vec<CopyProof> = proofs.filter(|proof| proof.cluster == cluster).collect();
+        proofs.sort_by_key(|proof| proof.copy);
+        Ok(proofs)
+    }
+
+    /// Stores results, and removes those of copies that no longer exist.
+    pub async fn record_proofs(&self, proofs: &[CopyProof], gone: &[CopyProof]) -> Result<(), AdminError> {
+        let encode = |proof: &CopyProof| serde_json::to_vec(proof).expect("a result can always be encoded");
+        let puts =
+            proofs.iter().map(|proof| Write { key: proof.key(), value: Some(encode(proof)), version: 0 });
+        let deletions = gone.iter().map(|proof| Write { key: proof.key(), value: None, version: 0 });
+        self.commit_records(SPACE, Vec::new(), puts.chain(deletions).collect()).await.map(drop)
+    }
+}

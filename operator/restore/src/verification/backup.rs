@@ -1,0 +1,345 @@
+//! Compares the newest backup, and the archive after it, with the cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use quorumail_backup::{
+    Repository, RepositoryError,
+    follow::{BodyFindings, Examination, Shipment},
+};
+use quorumail_client::{
+    admin::AdminError,
+    proofs::{CopyKind, CopyProof, Verdict},
+};
+use quorumail_store::{Ancestry, BodyId, GroupHistory, StateDigest, Store, StoreError};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Evidence, Reference, References, Run,
+    replicas::{Hashes, name_owners},
+};
+use crate::archive::{Wish, archive};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const NEW_BACKUP: &str = "Take a new backup, and verify again.";
+
+/// Why a group was not compared.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Repository(#[from] RepositoryError),
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Failure {
+    /// Damage is a difference. Any other failure leaves the result open.
+    fn record(self, group: u32, evidence: &mut Evidence) {
+        match self {
+            Self::Repository(error) if error.is_damage() => {
+                evidence.add(Verdict::Differs, Some(group), format!("{error}. {NEW_BACKUP}"));
+            }
+            other => evidence.add(Verdict::Unknown, Some(group), other),
+        }
+    }
+}
+
+pub(super) struct Backups<'a> {
+    run: &'a Run<'a>,
+    examination: Option<Examination>,
+    backup: Evidence,
+    /// `None` if there is no archive.
+    archive: Option<Evidence>,
+    /// Packs that were written before this have been read by an earlier verification.
+    read_from: Option<Timestamp>,
+    /// Shrinks by the time spent waiting for the archive.
+    wait: Duration,
+    /// The state of each group in the backup, for a standby that has no archive to follow.
+    pub(super) digests: BTreeMap<u32, StateDigest>,
+    pub(super) read_bytes: u64,
+}
+
+impl<'a> Backups<'a> {
+    pub(super) fn new(run: &'a Run<'a>, previous: &[CopyProof]) -> Self {
+        let old = |copy| previous.iter().find(|proof| proof.copy == copy);
+        let is_routine = !run.options.full && run.options.backup.is_none();
+        let has_archive = run.options.expects_archive || old(CopyKind::Archive).is_some();
+        Self {
+            run,
+            examination: None,
+            backup: Evidence::new(CopyKind::Backup),
+            archive: has_archive.then(|| Evidence::new(CopyKind::Archive)),
+            read_from: old(CopyKind::Backup).and_then(|proof| proof.packs_read_until).filter(|_| is_routine),
+            wait: run.options.wait,
+            digests: BTreeMap::new(),
+            read_bytes: 0,
+        }
+    }
+
+    pub(super) fn id(&self) -> Option<String> {
+        self.examination.as_ref().map(|examination| examination.backup().id.to_string())
+    }
+
+    /// The instant up to which the backup holds everything.
+    pub(super) fn until(&self) -> Option<Timestamp> {
+        self.backup.until
+    }
+
+    pub(super) fn has_archive(&self) -> bool {
+        self.archive.is_some()
+    }
+
+    pub(super) fn is_proven(&self) -> bool {
+        self.backup.is_clean()
+    }
+
+    pub(super) fn evidence(&self) -> Vec<Evidence> {
+        [self.backup.clone()].into_iter().chain(self.archive.clone()).collect()
+    }
+
+    /// Neither the backup nor the archive can be compared.
+    pub(super) fn fail(&mut self, reason: &str) {
+        self.backup.unknown(reason);
+        self.archive.iter_mut().for_each(|archive| archive.unknown(reason));
+    }
+
+    pub(super) async fn choose(&mut self, repository: &Repository) {
+        let options = self.run.options;
+        match archive(self.run.admin, Wish::Tell).await {
+            _ if options.backup.is_some() => self.archive = None,
+            Ok(state) if state.running > 0 => self.archive = Some(Evidence::new(CopyKind::Archive)),
+            Ok(state) if state.troubles.is_empty() && !options.expects_archive => self.archive = None,
+            _ => {
+                // Each group is tried once, and reports that its mark has not arrived.
+                self.wait = Duration::ZERO;
+                self.archive
+                    .iter_mut()
+                    .for_each(|archive| archive.unknown("no mailnode that responds runs the archive"));
+            }
+        }
+        match self.open(repository).await {
+            Ok(examination) => {
+                self.backup.until = Timestamp::from_millisecond(examination.backup().started.0).ok();
+                self.backup.packs_read_until = Timestamp::from_millisecond(examination.newest_pack().0).ok();
+                self.backup.is_fully_read = self.read_from.is_none();
+                self.examination = Some(examination);
+            }
+            Err(failure) => self.fail(&failure.to_string()),
+        }
+    }
+
+    async fn open(&mut self, repository: &Repository) -> Result<Examination, Failure> {
+        let cluster = &self.run.cluster;
+        let manifest = match &self.run.options.backup {
+            Some(id) => Some(repository.manifest(&id.parse()?).await?),
+            None => repository.newest(cluster).await?,
+        };
+        let manifest = manifest
+            .ok_or_else(|| Failure::Other(format!("the repository has no backup of {cluster}; take one")))?;
+        if manifest.cluster.uid != *cluster {
+            return Err(Failure::Other(format!(
+                "backup {} is of {}, not of {cluster}",
+                manifest.id, manifest.cluster.uid
+            )));
+        }
+        Ok(repository.examine(manifest, self.run.partitions).await?)
+    }
+
+    pub(super) async fn compare(&mut self, references: &References) {
+        let Some(examination) = self.examination.take() else { return };
+        for group in 0..=self.run.partitions {
+            let result = match references.get(&group) {
+                Some(reference) => self.compare_group(&examination, group, reference).await,
+                None => {
+                    Err(Failure::Other("the replicas could not provide a state to compare with".to_owned()))
+                }
+            };
+            if let Err(failure) = result {
+                failure.record(group, &mut self.backup);
+            }
+            self.run.report(CopyKind::Backup, group + 1);
+        }
+        self.examination = Some(examination);
+    }
+
+    async fn compare_group(
+        &mut self,
+        examination: &Examination,
+        group: u32,
+        reference: &Reference,
+    ) -> Result<(), Failure> {
+        let scratch = self.run.options.scratch.as_ref().map_or_else(tempfile::tempdir, tempfile::tempdir_in);
+        let dir = scratch
+            .map_err(|error| Failure::Other(format!("failed to create a temporary directory: {error}")))?;
+        let store = examination.load(group, dir.path().join("index")).await?;
+        let bad = self.compare_bodies(examination, &store, (group, reference.node)).await?;
+        let history = blocking(&store, move |store| store.history(group)).await?;
+        let current =
+            GroupHistory::decode(&self.run.admin.group_history(group).await?).map_err(Failure::Other)?;
+        let is_empty = examination.backup().group(group).is_none_or(|copy| copy.counts.bodies == 0);
+        let mut is_ancestor = match current.ancestry(&history) {
+            Ancestry::Ancestor => true,
+            Ancestry::Forked(_) => {
+                let text =
+                    format!("the backup belongs to a history that the cluster has abandoned. {NEW_BACKUP}");
+                self.backup.add(Verdict::Differs, Some(group), text);
+                return Ok(());
+            }
+            // A group that has had no command since the upgrade has no identity, and without mail it needs none.
+            _ => is_empty,
+        };
+        self.digests.insert(group, digest(&store, group).await?);
+        if let Some(mut evidence) = self.archive.take() {
+            if !bad.is_empty() {
+                evidence.add(Verdict::Differs, Some(group), "the backup that it continues differs");
+            }
+            if let Err(failure) = self.replay(examination, &store, (group, reference), &mut evidence).await {
+                failure.record(group, &mut evidence);
+            }
+            // Replaying it leads to the cluster's state, which proves the ancestry as well.
+            is_ancestor |= evidence.equal.contains(&group);
+            self.archive = Some(evidence);
+        }
+        if is_ancestor {
+            self.backup.equal.insert(group);
+        } else {
+            let text =
+                format!("the backup has no history identity, so its ancestry cannot be proven. {NEW_BACKUP}");
+            self.backup.add(Verdict::Unknown, Some(group), text);
+        }
+        // Closing the index and deleting its files blocks.
+        drop(tokio::task::spawn_blocking(move || drop((store, dir))).await);
+        Ok(())
+    }
+
+    /// Checks every body in the backup's state against the cluster's hash, or its own if the cluster has deleted it.
+    async fn compare_bodies(
+        &mut self,
+        examination: &Examination,
+        store: &Store,
+        (group, node): (u32, usize),
+    ) -> Result<BTreeSet<BodyId>, Failure> {
+        let read_from =
+            quorumail_store::Timestamp(self.read_from.map_or(i64::MIN, Timestamp::as_millisecond));
+        let (mut current, mut findings, mut next) =
+            (Hashes::new(self.run, group, node), BodyFindings::default(), Some(BodyId(0)));
+        while let Some(from) = next {
+            let mut page = blocking(store, move |store| store.body_hashes(group, from)).await?;
+            next = page.next;
+            let Some(last) = page.bodies.last() else { continue };
+            let hashes = current.up_to(last.0).await?;
+            for (id, _, hash) in &mut page.bodies {
+                *hash = hashes.get(id).copied().or(*hash);
+            }
+            examination.check_bodies(group, &page.bodies, read_from, &mut findings).await?;
+        }
+        self.read_bytes += findings.read_bytes;
+        if findings.unproven > 0 {
+            let text = format!(
+                "an older version wrote mail into the backup that has no hash to compare with. {NEW_BACKUP}"
+            );
+            self.backup.add(Verdict::Unknown, Some(group), text);
+        }
+        if let Some(reason) = &findings.reason {
+            let text = format!(
+                "{} message bodies are wrong or missing; of the first, {reason}. {NEW_BACKUP}",
+                findings.bad.len()
+            );
+            self.backup.add(Verdict::Differs, Some(group), text);
+            let bad = findings.bad.clone();
+            let owners = blocking(store, move |store| store.body_owners(group, &bad)).await?;
+            self.backup.mailboxes.extend(owners.into_iter().map(|mailbox| mailbox.0));
+        }
+        Ok(findings.bad)
+    }
+
+    async fn replay(
+        &mut self,
+        examination: &Examination,
+        store: &Store,
+        (group, reference): (u32, &Reference),
+        evidence: &mut Evidence,
+    ) -> Result<(), Failure> {
+        let (mark, began) = (reference.digest.last.index, Instant::now());
+        let mut shipment = examination.shipment(group, mark).await?;
+        while shipment == Shipment::Pending && began.elapsed() < self.wait {
+            sleep(POLL_INTERVAL).await;
+            shipment = examination.shipment(group, mark).await?;
+        }
+        self.wait = self.wait.saturating_sub(began.elapsed());
+        match shipment {
+            Shipment::Complete => examination.replay(store, group, mark).await?,
+            Shipment::Gap(first) => {
+                evidence.add(
+                    Verdict::Differs,
+                    Some(group),
+                    format!("the archive lacks log entry {first}. {NEW_BACKUP}"),
+                );
+                return Ok(());
+            }
+            _ => {
+                let text = "the latest changes did not arrive in this repository in time; see `quorumail backup archive status`";
+                return Err(Failure::Other(text.to_owned()));
+            }
+        }
+        let Some(difference) = reference.digest.difference(&digest(store, group).await?) else {
+            if reference.digest.unhashed > 0 {
+                return Err(Failure::Other(
+                    "some stored mail is still being hashed; try again later".to_owned(),
+                ));
+            }
+            evidence.equal.insert(group);
+            return Ok(());
+        };
+        evidence.differs(group, "the backup with its archive", &difference, NEW_BACKUP);
+        if difference.has_bodies {
+            let bodies = self.differing_bodies(store, (group, reference.node)).await?;
+            name_owners(self.run, (group, reference.node), &bodies, evidence).await;
+        }
+        Ok(())
+    }
+
+    /// The bodies that the replayed state and the cluster both have, with different hashes.
+    async fn differing_bodies(
+        &self,
+        store: &Store,
+        (group, node): (u32, usize),
+    ) -> Result<BTreeSet<BodyId>, Failure> {
+        let (mut current, mut found, mut next) =
+            (Hashes::new(self.run, group, node), BTreeSet::new(), Some(BodyId(0)));
+        while let Some(from) = next {
+            let page = blocking(store, move |store| store.body_hashes(group, from)).await?;
+            next = page.next;
+            let Some(last) = page.bodies.last() else { continue };
+            let hashes = current.up_to(last.0).await?;
+            let differs = |(id, _, hash): &(BodyId, u32, Option<_>)| {
+                hashes.get(id).is_some_and(|ours| Some(*ours) != *hash)
+            };
+            found.extend(page.bodies.into_iter().filter(differs).map(|body| body.0));
+        }
+        Ok(found)
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    store: &Store,
+    work: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, Failure> {
+    let store = store.clone();
+    Ok(tokio::task::spawn_blocking(move || work(&store))
+        .await
+        .map_err(|error| Failure::Other(error.to_string()))??)
+}
+
+async fn digest(store: &Store, group: u32) -> Result<StateDigest, Failure> {
+    let work =
+        move |store: &Store| store.capture(group)?.map_or(Ok(None), |capture| capture.digest(&mut || true));
+    Ok(blocking(store, work).await?.unwrap_or_default())
+}

@@ -1,0 +1,165 @@
+//! Collects what is found about one copy, and turns it into its result.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
+
+use jiff::Timestamp;
+use quorumail_client::proofs::{CopyKind, CopyProof, Verdict};
+use quorumail_store::StateDifference;
+
+use super::{Run, group_name};
+
+/// A result is one record of the store, which has a limited size.
+const MAX_FINDINGS: usize = 50;
+const MAX_FINDING_CHARS: usize = 600;
+const MAX_MAILBOXES: usize = 300;
+
+#[derive(Clone)]
+pub(super) struct Evidence {
+    copy: CopyKind,
+    verdict: Verdict,
+    /// Each text with the groups to which it applies; none for the whole copy.
+    findings: Vec<(String, Vec<u32>)>,
+    pub(super) mailboxes: BTreeSet<u64>,
+    /// The groups that were compared and are equal.
+    pub(super) equal: BTreeSet<u32>,
+    /// The instant that an equal result proves; by default the start of the verification.
+    pub(super) until: Option<Timestamp>,
+    pub(super) is_fully_read: bool,
+    pub(super) packs_read_until: Option<Timestamp>,
+}
+
+impl Evidence {
+    pub(super) fn new(copy: CopyKind) -> Self {
+        Self {
+            copy,
+            verdict: Verdict::Equal,
+            findings: Vec::new(),
+            mailboxes: BTreeSet::new(),
+            equal: BTreeSet::new(),
+            until: None,
+            is_fully_read: false,
+            packs_read_until: None,
+        }
+    }
+
+    /// Adds a finding about a group, or about the whole copy.
+    pub(super) fn add(&mut self, verdict: Verdict, group: Option<u32>, text: impl Display) {
+        self.verdict = self.verdict.max(verdict);
+        let text: String = text.to_string().chars().take(MAX_FINDING_CHARS).collect();
+        match self.findings.iter_mut().find(|(known, _)| *known == text) {
+            Some((_, groups)) => groups.extend(group.filter(|group| !groups.contains(group))),
+            None => self.findings.push((text, Vec::from_iter(group))),
+        }
+    }
+
+    /// Whether nothing is known to be wrong or open.
+    pub(super) fn is_clean(&self) -> bool {
+        self.verdict == Verdict::Equal
+    }
+
+    pub(super) fn unknown(&mut self, text: impl Display) {
+        self.add(Verdict::Unknown, None, text);
+    }
+
+    /// `subject` differs from the cluster in a group. `advice` says what to do.
+    pub(super) fn differs(&mut self, group: u32, subject: &str, difference: &StateDifference, advice: &str) {
+        let kinds = Vec::from_iter(difference.kinds.iter().copied()).join("; ");
+        self.add(Verdict::Differs, Some(group), format!("{subject} differs in: {kinds}. {advice}"));
+        self.mailboxes.extend(difference.mailboxes.iter().map(|mailbox| mailbox.0));
+    }
+
+    pub(super) fn conclude(
+        self,
+        run: &Run<'_>,
+        repository: &str,
+        names: &BTreeMap<u64, String>,
+        previous: &[CopyProof],
+    ) -> CopyProof {
+        let repository = if self.copy == CopyKind::Replicas { "" } else { repository };
+        let proof = CopyProof::new(self.copy, &run.cluster, repository, run.started);
+        let previous = previous.iter().find(|old| old.copy == self.copy && run.options.backup.is_none());
+        self.fill(proof, run.partitions, names, previous)
+    }
+
+    fn fill(
+        mut self,
+        mut proof: CopyProof,
+        partitions: u32,
+        names: &BTreeMap<u64, String>,
+        previous: Option<&CopyProof>,
+    ) -> CopyProof {
+        // A group for which nothing was found has not been compared.
+        if self.verdict == Verdict::Equal {
+            for group in 0..=partitions {
+                if !self.equal.contains(&group) {
+                    self.add(Verdict::Unknown, Some(group), "not compared");
+                }
+            }
+        }
+        proof.result = self.verdict;
+        if let Some(old) = previous.filter(|_| self.verdict != Verdict::Differs) {
+            (proof.proven_until, proof.fully_read_at) = (old.proven_until, old.fully_read_at);
+            proof.packs_read_until = old.packs_read_until;
+        }
+        if self.verdict == Verdict::Equal {
+            proof.proven_until = self.until.or(Some(proof.checked_at));
+            proof.fully_read_at = self.is_fully_read.then_some(proof.checked_at).or(proof.fully_read_at);
+            proof.packs_read_until = self.packs_read_until;
+        }
+        let findings = self.findings.into_iter().map(|(text, groups)| match groups[..] {
+            [] => text,
+            [group] => format!("{}: {text}", group_name(group)),
+            [group, ref others @ ..] => format!("{} and {} more: {text}", group_name(group), others.len()),
+        });
+        proof.findings = limited(findings.collect(), MAX_FINDINGS);
+        let name =
+            |id: &u64| names.get(id).cloned().unwrap_or_else(|| format!("the deleted mailbox with id {id}"));
+        proof.mailboxes = limited(self.mailboxes.iter().map(name).collect(), MAX_MAILBOXES);
+        proof
+    }
+}
+
+fn limited(mut items: Vec<String>, limit: usize) -> Vec<String> {
+    if items.len() > limit {
+        let more = items.split_off(limit).len();
+        items.push(format!("and {more} more"));
+    }
+    items
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn conclude(equal: &[u32], finding: Option<Verdict>) -> CopyProof {
+        let mut previous = CopyProof::new(CopyKind::Backup, "c", "r", at(1));
+        previous.proven_until = Some(at(1));
+        let mut evidence = Evidence::new(CopyKind::Backup);
+        evidence.equal.extend(equal);
+        if let Some(verdict) = finding {
+            evidence.add(verdict, Some(1), "a finding");
+        }
+        evidence.fill(CopyProof::new(CopyKind::Backup, "c", "r", at(2)), 1, &BTreeMap::new(), Some(&previous))
+    }
+
+    #[test]
+    fn only_a_comparison_of_every_group_advances_the_proven_instant() {
+        for (equal, finding, result, until) in [
+            (&[0, 1][..], None, Verdict::Equal, Some(at(2))),
+            (&[0], None, Verdict::Unknown, Some(at(1))),
+            (&[0, 1], Some(Verdict::Unknown), Verdict::Unknown, Some(at(1))),
+            (&[0], Some(Verdict::Differs), Verdict::Differs, None),
+        ] {
+            let proof = conclude(equal, finding);
+            assert_eq!((proof.result, proof.proven_until), (result, until), "{equal:?} {finding:?}");
+            assert_eq!(proof.findings.is_empty(), result == Verdict::Equal);
+        }
+    }
+}

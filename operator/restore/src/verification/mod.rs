@@ -1,0 +1,202 @@
+//! Compares the copies of a cluster's mail by their content. ADR 54.
+//!
+//! A mark is appended to the log of each group, and each replica digests its state at that mark. The newest backup is
+//! loaded here, and the archive replayed onto it up to the same mark. Standbys publish their digests in the repository.
+//! A copy is equal only if every group was compared; each failure to compare is a finding.
+
+mod backup;
+mod evidence;
+mod replicas;
+mod standby;
+
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use quorumail_backup::{Repository, RepositoryConfig};
+use quorumail_client::{
+    admin::{AdminClient, AdminError},
+    proofs::{CopyKind, CopyProof, Verdict},
+};
+use quorumail_store::StateDigest;
+use serde::Serialize;
+
+use self::evidence::Evidence;
+use crate::fork::{self, HistoryFork};
+
+/// What to verify.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct VerifyOptions {
+    /// Without one, only the replicas are compared.
+    pub repository: Option<RepositoryConfig>,
+    /// The id of an older backup to compare instead of the newest. The result is not recorded.
+    pub backup: Option<String>,
+    /// Reads every message body of the replicas and the backup, not only those in new packs.
+    pub full: bool,
+    /// Whether an archive that does not run is a finding.
+    pub expects_archive: bool,
+    /// How long the archive, and then each standby, may take to reach the marks.
+    pub wait: Duration,
+    /// Where the index of one group is kept meanwhile; by default the system's temporary directory.
+    pub scratch: Option<PathBuf>,
+}
+
+impl Default for VerifyOptions {
+    fn default() -> Self {
+        let wait = Duration::from_secs(180);
+        Self { repository: None, backup: None, full: false, expects_archive: false, wait, scratch: None }
+    }
+}
+
+/// The result of [`verify`].
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Verified {
+    /// The worst result of all copies.
+    pub result: Verdict,
+    /// The cluster's UID.
+    pub cluster: String,
+    /// The backup that was compared.
+    pub backup: Option<String>,
+    /// One for each copy that exists.
+    pub copies: Vec<CopyProof>,
+    /// The fork that gave the cluster its UID.
+    pub fork: Option<HistoryFork>,
+    /// The records of one replica of each group.
+    pub records: u64,
+    /// Bytes of message bodies that were read from the backup.
+    pub read_bytes: u64,
+    /// Why the result was not stored in the cluster, so that its status does not show it.
+    pub not_recorded: Option<String>,
+}
+
+/// Called with a copy, the groups of it that are done, and all groups.
+pub type VerifyProgress<'a> = &'a (dyn Fn(CopyKind, u32, u32) + Send + Sync);
+
+/// What the steps of a verification share.
+struct Run<'a> {
+    admin: &'a AdminClient,
+    options: &'a VerifyOptions,
+    progress: VerifyProgress<'a>,
+    cluster: String,
+    partitions: u32,
+    started: Timestamp,
+}
+
+/// The state of a group at its mark, on which a majority of its replicas agrees.
+struct Reference {
+    digest: StateDigest,
+    /// One of those replicas.
+    node: usize,
+}
+
+type References = BTreeMap<u32, Reference>;
+
+/// Verifies the cluster, and records the result in it.
+///
+/// # Errors
+/// When no mailnode responds. Any later failure makes the result of a copy unknown.
+pub fn verify<'a>(
+    admin: &'a AdminClient,
+    options: &'a VerifyOptions,
+    progress: VerifyProgress<'a>,
+) -> BoxFuture<'a, Result<Verified, AdminError>> {
+    Box::pin(async move {
+        let started = Timestamp::now();
+        let repository = match &options.repository {
+            Some(config) => Some(open(admin, config).await),
+            None => None,
+        };
+        let status = admin.cluster_status().await?;
+        let run = Run {
+            admin,
+            options,
+            progress,
+            cluster: status.cluster.clone(),
+            partitions: status.partitions,
+            started,
+        };
+        // Without it, all packs are read.
+        let previous = admin.proofs(&run.cluster).await.unwrap_or_default();
+        let location =
+            options.repository.as_ref().map(|config| config.location.to_string()).unwrap_or_default();
+        let is_examined =
+            |proof: &&CopyProof| proof.copy == CopyKind::Replicas || proof.repository == location;
+        let previous: Vec<CopyProof> = previous.iter().filter(is_examined).cloned().collect();
+        let mut backups = backup::Backups::new(&run, &previous);
+        // Before the marks, so that the backup precedes them.
+        match &repository {
+            Some(Ok(repository)) => backups.choose(repository).await,
+            Some(Err(reason)) => backups.fail(reason),
+            None => {}
+        }
+        let (replicas, references) = replicas::compare(&run, &status).await;
+        let mut found = vec![replicas];
+        if let Some(repository) = &repository {
+            backups.compare(&references).await;
+            found.extend(backups.evidence());
+            match repository {
+                Ok(repository) => {
+                    found.extend(standby::compare(&run, repository, &references, &backups).await)
+                }
+                Err(reason) => found.extend(unreadable_standby(&previous, reason)),
+            }
+        }
+        let names = run.names(&found).await;
+        let copies: Vec<CopyProof> =
+            found.into_iter().map(|copy| copy.conclude(&run, &location, &names, &previous)).collect();
+        let mut gone = previous;
+        gone.retain(|old| copies.iter().all(|new| new.copy != old.copy));
+        let recorded =
+            if options.backup.is_none() { admin.record_proofs(&copies, &gone).await } else { Ok(()) };
+        Ok(Verified {
+            result: copies.iter().map(|copy| copy.result).max().unwrap_or(Verdict::Unknown),
+            cluster: run.cluster.clone(),
+            backup: backups.id(),
+            copies,
+            fork: HistoryFork::of(admin.history(None).await.unwrap_or_default()),
+            records: references.values().map(|reference| reference.digest.records).sum(),
+            read_bytes: backups.read_bytes,
+            not_recorded: recorded.err().map(|error| error.to_string()),
+        })
+    })
+}
+
+/// Opens the repository, and lets the cluster find a fork first, because that changes its UID.
+async fn open(admin: &AdminClient, config: &RepositoryConfig) -> Result<Repository, String> {
+    let repository = Repository::open(config.clone()).await.map_err(|error| error.to_string())?;
+    if let Err(error) = fork::check(admin, config).await {
+        // The comparison of each group's history with the backup's finds it as well.
+        tracing::warn!(%error, "the history was not checked before the verification");
+    }
+    Ok(repository)
+}
+
+/// A standby that was known must not disappear from the results because the repository cannot be read.
+fn unreadable_standby(previous: &[CopyProof], reason: &str) -> Option<Evidence> {
+    previous.iter().any(|proof| proof.copy == CopyKind::Standby).then(|| {
+        let mut evidence = Evidence::new(CopyKind::Standby);
+        evidence.unknown(reason);
+        evidence
+    })
+}
+
+impl Run<'_> {
+    fn report(&self, copy: CopyKind, done: u32) {
+        (self.progress)(copy, done, self.partitions + 1);
+    }
+
+    /// The addresses of the mailboxes by id, if any differs. Those that cannot be looked up are named by their id.
+    async fn names(&self, found: &[Evidence]) -> BTreeMap<u64, String> {
+        if found.iter().all(|evidence| evidence.mailboxes.is_empty()) {
+            return BTreeMap::new();
+        }
+        self.admin.account_ids().await.map(|ids| ids.addresses.into_iter().collect()).unwrap_or_default()
+    }
+}
+
+fn group_name(group: u32) -> String {
+    if group == 0 { "the directory".to_owned() } else { format!("partition {group}") }
+}

@@ -1,0 +1,226 @@
+//! Compares the replicas of each group with each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt as _, future::join_all, stream};
+use quorumail_client::{
+    admin::AdminError,
+    proofs::{CopyKind, Verdict},
+};
+use quorumail_proto::admin::{ClusterStatus, DigestGroupProgress, DigestGroupRequest};
+use quorumail_store::{BodyHash, BodyId, StateDigest};
+
+use super::{Evidence, Reference, References, Run};
+
+/// A node digests at most four replicas at a time, so a second verification can run beside this one.
+const GROUPS_AT_ONCE: usize = 2;
+/// A replica misses a mark if it receives a snapshot instead, or restarts.
+const ATTEMPTS: usize = 2;
+/// Bodies whose mailboxes are looked up.
+const MAX_BODIES: usize = 10_000;
+const REBUILD: &str = "Replace that mailnode's volume, so that it is refilled from the others.";
+
+/// What each voter of a group has reported.
+type Reports = Vec<(usize, Result<(StateDigest, DigestGroupProgress), String>)>;
+
+pub(super) async fn compare(run: &Run<'_>, status: &ClusterStatus) -> (Evidence, References) {
+    let (mut evidence, mut references) = (Evidence::new(CopyKind::Replicas), References::new());
+    evidence.is_fully_read = run.options.full;
+    let digests: Vec<_> =
+        (0..=run.partitions).map(|group| digest_all(run, group, voters(status, group))).collect();
+    let (mut digests, mut done) = (stream::iter(digests).buffer_unordered(GROUPS_AT_ONCE), 0);
+    while let Some((group, reports)) = digests.next().await {
+        match reports {
+            Ok(reports) => {
+                references.extend(judge(run, group, reports, &mut evidence).await.map(|found| (group, found)))
+            }
+            Err(reason) => evidence.add(Verdict::Unknown, Some(group), reason),
+        }
+        done += 1;
+        run.report(CopyKind::Replicas, done);
+    }
+    (evidence, references)
+}
+
+fn voters(status: &ClusterStatus, group: u32) -> Vec<usize> {
+    let voters = status.groups.iter().filter(|known| known.group == group).flat_map(|known| &known.voters);
+    voters.map(|node| usize::try_from(*node).unwrap_or(usize::MAX)).collect()
+}
+
+async fn digest_all(run: &Run<'_>, group: u32, voters: Vec<usize>) -> (u32, Result<Reports, String>) {
+    let mut reports = Err("no mailnode reports its replicas".to_owned());
+    for _ in 0..if voters.is_empty() { 0 } else { ATTEMPTS } {
+        reports = digest_once(run, group, &voters).await.map_err(|error| error.to_string());
+        if reports.as_ref().is_ok_and(|reports| reports.iter().all(|(_, report)| report.is_ok())) {
+            break;
+        }
+    }
+    (group, reports)
+}
+
+async fn digest_once(run: &Run<'_>, group: u32, voters: &[usize]) -> Result<Reports, AdminError> {
+    let request = DigestGroupRequest {
+        group,
+        mark: rand::random::<[u8; 16]>().to_vec(),
+        read_bodies: run.options.full,
+    };
+    let watches: Vec<_> = voters.iter().map(|node| run.admin.digest_group(*node, request.clone())).collect();
+    let watches = join_all(watches).await;
+    run.admin.mark_group(group, &request.mark).await?;
+    let results: Vec<_> = watches
+        .into_iter()
+        .map(|watch| async move {
+            let result = watch
+                .map_err(|error| error.to_string())?
+                .result()
+                .await
+                .map_err(|error| error.to_string())?;
+            Ok((StateDigest::decode(&result.digest).map_err(|error| error.to_string())?, result))
+        })
+        .collect();
+    Ok(voters.iter().copied().zip(join_all(results).await).collect())
+}
+
+/// Returns the state that a majority of the voters has.
+async fn judge(run: &Run<'_>, group: u32, reports: Reports, evidence: &mut Evidence) -> Option<Reference> {
+    let (voters, mut digests) = (reports.len(), Vec::new());
+    for (node, report) in reports {
+        match report {
+            Ok((digest, found)) => {
+                judge_bodies(run, (group, node), found, evidence).await;
+                digests.push((node, digest));
+            }
+            Err(reason) => evidence.add(
+                Verdict::Unknown,
+                Some(group),
+                format!("mailnode {node} was not compared: {reason}"),
+            ),
+        }
+    }
+    let votes = |digest: &StateDigest| digests.iter().filter(|(_, other)| other == digest).count();
+    let (node, digest) = digests.iter().max_by_key(|(_, digest)| votes(digest))?.clone();
+    let has_majority = votes(&digest) > voters / 2;
+    for (other, theirs) in &digests {
+        if theirs.last != digest.last {
+            evidence.add(
+                Verdict::Unknown,
+                Some(group),
+                format!("mailnode {other} digested another position; try again"),
+            );
+        } else if let Some(difference) = digest.difference(theirs) {
+            let advice = if has_majority {
+                REBUILD
+            } else {
+                "No majority agrees; compare the mailboxes with a backup."
+            };
+            evidence.differs(group, &format!("mailnode {other}"), &difference, advice);
+            if difference.has_bodies {
+                let bodies = differing_bodies(run, group, [node, *other]).await.unwrap_or_default();
+                name_owners(run, (group, node), &bodies, evidence).await;
+            }
+        }
+    }
+    if digest.unhashed > 0 {
+        evidence.add(
+            Verdict::Unknown,
+            Some(group),
+            "some stored mail is still being hashed; try again later",
+        );
+    }
+    evidence.equal.insert(group);
+    has_majority.then_some(Reference { digest, node })
+}
+
+async fn judge_bodies(
+    run: &Run<'_>,
+    (group, node): (u32, usize),
+    found: DigestGroupProgress,
+    evidence: &mut Evidence,
+) {
+    if found.repaired_bodies > 0 {
+        let text = format!(
+            "{} corrupt message bodies on mailnode {node} were repaired; check its disk",
+            found.repaired_bodies
+        );
+        evidence.add(Verdict::Equal, Some(group), text);
+    }
+    if !found.bad_bodies.is_empty() {
+        let text = format!(
+            "{} message bodies on mailnode {node} are corrupt, and no replica could replace them; restore them from a backup",
+            found.bad_bodies.len()
+        );
+        evidence.add(Verdict::Differs, Some(group), text);
+        name_owners(run, (group, node), &found.bad_bodies.into_iter().map(BodyId).collect(), evidence).await;
+    }
+}
+
+/// Adds the mailboxes that use these bodies on a node.
+pub(super) async fn name_owners(
+    run: &Run<'_>,
+    (group, node): (u32, usize),
+    bodies: &BTreeSet<BodyId>,
+    evidence: &mut Evidence,
+) {
+    let ids = bodies.iter().take(MAX_BODIES).map(|body| body.0).collect();
+    match run.admin.body_owners(node, group, ids).await {
+        Ok(owners) => evidence.mailboxes.extend(owners),
+        Err(error) => {
+            evidence.add(Verdict::Unknown, Some(group), format!("the mailboxes could not be named: {error}"))
+        }
+    }
+}
+
+/// The bodies that two replicas both have, with different hashes.
+async fn differing_bodies(
+    run: &Run<'_>,
+    group: u32,
+    nodes: [usize; 2],
+) -> Result<BTreeSet<BodyId>, AdminError> {
+    let [mut some, mut others] = nodes.map(|node| Hashes::new(run, group, node));
+    let mut found = BTreeSet::new();
+    while found.len() < MAX_BODIES
+        && let Some(page) = some.next_page().await?
+    {
+        let Some(last) = page.keys().next_back() else { continue };
+        let theirs = others.up_to(*last).await?;
+        found.extend(
+            page.iter()
+                .filter(|(id, hash)| theirs.get(id).is_some_and(|other| other != *hash))
+                .map(|(id, _)| *id),
+        );
+    }
+    Ok(found)
+}
+
+/// Reads the hashes of a replica in ascending order of ids.
+pub(super) struct Hashes<'a> {
+    run: &'a Run<'a>,
+    group: u32,
+    node: usize,
+    next: Option<u64>,
+    pending: BTreeMap<BodyId, BodyHash>,
+}
+
+impl<'a> Hashes<'a> {
+    pub(super) fn new(run: &'a Run<'a>, group: u32, node: usize) -> Self {
+        Self { run, group, node, next: Some(0), pending: BTreeMap::new() }
+    }
+
+    async fn next_page(&mut self) -> Result<Option<BTreeMap<BodyId, BodyHash>>, AdminError> {
+        let Some(from) = self.next else { return Ok(None) };
+        let page = self.run.admin.body_hashes(self.node, self.group, from).await?;
+        self.next = page.next;
+        let hashes = page.hashes.as_chunks().0.iter().copied().map(BodyHash);
+        Ok(Some(page.bodies.into_iter().map(BodyId).zip(hashes).collect()))
+    }
+
+    /// The hashes after those of the previous call, up to the id `last`.
+    pub(super) async fn up_to(&mut self, last: BodyId) -> Result<BTreeMap<BodyId, BodyHash>, AdminError> {
+        while self.next.is_some_and(|next| next <= last.0) {
+            let page = self.next_page().await?;
+            self.pending.extend(page.into_iter().flatten());
+        }
+        let later = self.pending.split_off(&BodyId(last.0.saturating_add(1)));
+        Ok(std::mem::replace(&mut self.pending, later))
+    }
+}
