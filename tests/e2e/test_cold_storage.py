@@ -9,7 +9,7 @@ import pytest
 import jmap
 import mail
 from imap_wire import PASSWORD, Wire
-from sites import ALICE, COLD, TIMEOUT, damaged_packs
+from sites import ALICE, COLD, TIMEOUT, damaged_packs, objects
 
 pytestmark = pytest.mark.long
 
@@ -97,6 +97,24 @@ def test_mail_in_a_lost_pack_never_looks_deleted_and_returns_with_the_pack(sites
     with damaged_packs(sites.bucket, how):
         check_temporary_errors(site)
         site.wait_for_reason("Damaged", "remoteBodies")
+    assert site.contents() == expected
+
+
+def test_a_lost_pack_fails_the_backup_and_is_a_problem_although_nobody_reads_its_mail(sites):
+    site, expected = cold_site(sites)
+    pack = max(objects(sites.bucket, "packs/*/*"), key=lambda path: path.stat().st_size)
+    content = pack.read_bytes()
+    pack.unlink()
+
+    refusal = sites.bucket.backup(site, fails=True)
+    assert "lacks 3 message bodies" in refusal and pack.name in refusal, refusal
+    assert len(sites.bucket.list()) == 2
+    site.wait_for_reason("Damaged", "remoteBodies")
+    assert not site.status()["well"] and site.metrics("remote_damaged_bodies_total")[0] >= 3
+
+    pack.write_bytes(content)
+    site.wait_for_reason(None, "remoteBodies")
+    sites.bucket.backup(site)
     assert site.contents() == expected
 
 

@@ -100,10 +100,13 @@ def test_a_standby_takes_over_from_a_primary_that_is_destroyed_under_load(sites)
     standby.deliver("new")
     assert max(standby.contents()["INBOX"][1]) > UID_GAP
 
-    # The old primary returns, and accepts mail until it reads its fence.
+    # The old primary returns, and accepts mail while it cannot read its fence.
+    standby.wait_until("copied")
+    sites.bucket.kill()
     primary = sites.restart(primary).wait_ready(TIMEOUT)
     primary.deliver("stray")
     mail.wait_for(lambda: primary.command("queue", "list") == [], TIMEOUT, what="an empty queue")
+    sites.bucket.serve()
     primary.start_archive()
     mail.wait_for(primary.is_closed, TIMEOUT, 0.5, "the fence")
     sites.bucket.backup(primary, fails=True)
@@ -152,6 +155,8 @@ def test_a_broken_archive_is_reported_and_the_next_backup_bridges_it(sites, how,
     primary.wait_archived()
     primary.deliver("after")
     primary.wait_archived()
+    # A running archive would ship a missing run again.
+    primary.command("backup", "archive", "stop")
     damage(max(objects(sites.bucket, "archive/*/*/*"), key=lambda run: run.stat().st_size), how)
 
     standby = sites.standby()
@@ -159,6 +164,7 @@ def test_a_broken_archive_is_reported_and_the_next_backup_bridges_it(sites, how,
     assert standby.is_closed() and seconds(standby.progress()["completeUntil"]) < acknowledged
 
     sites.bucket.backup(primary)
+    primary.start_archive()
     standby.catch_up()
     standby.wait_for_reason(None)
     expected = primary.contents()

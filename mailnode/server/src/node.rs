@@ -61,7 +61,7 @@ use quorumail_lists::Lists;
 use quorumail_maintenance::{
     archiver::Archiver, cold, compactor::Compaction, demotion, janitor, mail_load::MailLoad,
     mounted::Mounted, quota, remote::RemoteBodies, repairer::Repairer, retention, scrubber::Scrubbing,
-    welcome,
+    startup, welcome,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -411,6 +411,13 @@ impl Node {
         spawn("admin", service.serve_with_incoming_shutdown(admins, rest.clone().cancelled_owned()));
 
         let mail_is_served = Arc::new(AtomicBool::new(false));
+        let may_serve = startup::may_serve(
+            Arc::clone(&config),
+            Arc::clone(&groups),
+            mounted,
+            archiver.clone(),
+            rest.clone(),
+        );
         let parts = Mail {
             config,
             groups: Arc::clone(&groups),
@@ -437,7 +444,7 @@ impl Node {
             clients.cancel();
             JoinSet::new()
         } else {
-            parts.start(mail, Arc::clone(&mail_is_served), &clients)
+            parts.start_if(may_serve, mail, Arc::clone(&mail_is_served), clients.clone())
         };
         Ok(Self { groups, ready, mail_is_served, archiver, clients, client_tasks, rest, trace, _data: data })
     }
@@ -604,6 +611,24 @@ struct Mail {
 }
 
 impl Mail {
+    /// Calls [`Mail::start`] if the check at start-up permits it. Aborting the returned task aborts all of them.
+    fn start_if(
+        self,
+        may_serve: BoxFuture<'static, bool>,
+        sockets: Vec<(Port, TcpListener)>,
+        served: Arc<AtomicBool>,
+        stop: CancellationToken,
+    ) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            if stop.run_until_cancelled(may_serve).await == Some(true) {
+                let mut tasks = self.start(sockets, served, &stop);
+                while tasks.join_next().await.is_some() {}
+            }
+        });
+        task
+    }
+
     /// Starts delivery, the janitor, and the listeners once the directory is current.
     fn start(
         self,

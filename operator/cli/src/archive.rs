@@ -1,9 +1,10 @@
 //! `quorumail backup archive`: the continuous archive of the mailnodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use clap::{Args, Subcommand};
-use quorumail_backup::{BackupInfo, Repository, archive::Window};
+use quorumail_backup::{ArchiveGap, BackupInfo, Repository, RepositoryConfig};
+use quorumail_dev::state::StateError;
 use quorumail_restore::archive::{Archiving, Wish, archive};
 use serde::Serialize;
 
@@ -11,7 +12,7 @@ use crate::{
     Failure,
     connect::Target,
     output::{self, Format},
-    repository::{FromArgs, ToArgs},
+    repository::{FromArgs, ToArgs, dev_entry},
 };
 
 /// The continuous archive.
@@ -45,7 +46,10 @@ pub(super) struct StartArgs {
 pub(super) async fn run(target: &Target, format: Format, command: &ArchiveCommand) -> Result<(), Failure> {
     match command {
         ArchiveCommand::Start(args) => start(target, format, args).await,
-        ArchiveCommand::Stop => tell(target, format, Wish::Stop { policy: "" }).await,
+        ArchiveCommand::Stop => {
+            tell(target, format, Wish::Stop { policy: "" }).await?;
+            target.dev.as_deref().map_or(Ok(()), quorumail_dev::archive::unmount).map_err(in_state)
+        }
         ArchiveCommand::Status => tell(target, format, Wish::Tell).await,
         ArchiveCommand::Window { from } => window(format, from).await,
     }
@@ -62,6 +66,21 @@ async fn start(target: &Target, format: Format, args: &StartArgs) -> Result<(), 
         policy: "",
     };
     tell(target, format, wish).await
+}
+
+/// Lets the nodes of `quorumail dev` read their fence after a restart.
+fn mount_in_dev(dir: &Path, config: &RepositoryConfig) -> Result<(), StateError> {
+    if !quorumail_dev::archive::mount(dir, &dev_entry(dir, config)?)? {
+        eprintln!(
+            "the resources mount another repository, so a restarted mailnode notices a promotion from this one only \
+             when the archive is started again"
+        );
+    }
+    Ok(())
+}
+
+fn in_state(error: StateError) -> Failure {
+    Failure::Failed(error.to_string())
 }
 
 #[derive(Debug, Serialize)]
@@ -93,6 +112,9 @@ impl From<Archiving> for Shown {
 
 async fn tell(target: &Target, format: Format, wish: Wish<'_>) -> Result<(), Failure> {
     let admin = target.connect().await?;
+    if let (Some(dir), Wish::Start { to, .. }) = (&target.dev, wish) {
+        mount_in_dev(dir, to).map_err(in_state)?;
+    }
     let told = archive(&admin, wish).await.map_err(|error| Failure::Failed(error.to_string()))?;
     let wanted = !matches!(wish, Wish::Stop { .. }) && told.running > 0;
     let shown = Shown::from(told);
@@ -114,11 +136,16 @@ async fn tell(target: &Target, format: Format, wish: Wish<'_>) -> Result<(), Fai
     }
 }
 
+/// What can be restored of a cluster.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ClusterWindows {
+pub(super) struct ClusterWindows {
     cluster: String,
     windows: Vec<Instants>,
+    pub(super) gaps: Vec<Gap>,
+    /// Why the latest state cannot be restored.
+    #[serde(skip)]
+    problem: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -128,50 +155,91 @@ struct Instants {
     latest: Option<jiff::Timestamp>,
 }
 
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Gap {
+    cluster_uid: String,
+    group: u32,
+    first_index: u64,
+    last_index: Option<u64>,
+    from: Option<jiff::Timestamp>,
+    to: Option<jiff::Timestamp>,
+    /// Whether a later backup holds the missing changes.
+    covered: bool,
+    description: String,
+}
+
+impl Gap {
+    fn new(cluster_uid: &str, gap: &ArchiveGap, covered: bool) -> Self {
+        Self {
+            cluster_uid: cluster_uid.to_owned(),
+            group: gap.group,
+            first_index: gap.first,
+            last_index: gap.last,
+            from: output::instant(gap.from.0),
+            to: gap.to.and_then(|at| output::instant(at.0)),
+            covered,
+            description: gap.to_string(),
+        }
+    }
+
+    /// A line for a covered gap. The others are reported as failures.
+    pub(super) fn note(&self) -> Option<String> {
+        self.covered
+            .then(|| format!("{}: {}; a later backup covers this\n", self.cluster_uid, self.description))
+    }
+}
+
+impl ClusterWindows {
+    pub(super) fn text(&self) -> String {
+        let at = |at: Option<jiff::Timestamp>| at.map_or_else(|| "-".to_owned(), |at| at.to_string());
+        let span = |window: &Instants| match window.earliest == window.latest {
+            true => at(window.earliest),
+            false => format!("{} to {}", at(window.earliest), at(window.latest)),
+        };
+        let spans: Vec<String> = self.windows.iter().map(span).collect();
+        let notes: String = self.gaps.iter().filter_map(Gap::note).collect();
+        format!("{} can be restored as of: {}\n{notes}", self.cluster, spans.join(", "))
+    }
+
+    /// Names the gaps that hide the latest state.
+    pub(super) fn problem(&self) -> Option<String> {
+        let problem = self.problem.as_ref()?;
+        Some(format!("the latest state of {} cannot be restored: {problem}", self.cluster))
+    }
+}
+
 async fn window(format: Format, from: &FromArgs) -> Result<(), Failure> {
     let repository = Repository::open(from.config()?).await?;
     let listing = repository.list().await?;
     let all = windows(&repository, &listing.backups).await?;
-    let instants = |window: &Window| Instants {
-        earliest: output::instant(window.earliest.0),
-        latest: output::instant(window.latest.0),
-    };
-    let shown: Vec<ClusterWindows> = all
-        .iter()
-        .map(|(cluster, windows)| ClusterWindows {
-            cluster: cluster.clone(),
-            windows: windows.iter().map(instants).collect(),
-        })
-        .collect();
-    output::print(format, &shown, |_| {
-        all.iter().map(|(cluster, windows)| window_line(cluster, windows)).collect()
-    })
+    output::print(format, &all, |all| all.iter().map(ClusterWindows::text).collect())?;
+    let problems: Vec<String> = all.iter().filter_map(ClusterWindows::problem).collect();
+    if problems.is_empty() { Ok(()) } else { Err(Failure::Failed(problems.join("\n"))) }
 }
 
 /// What can be restored of each cluster.
 pub(super) async fn windows(
     repository: &Repository,
     backups: &[BackupInfo],
-) -> Result<Vec<(String, Vec<Window>)>, Failure> {
+) -> Result<Vec<ClusterWindows>, Failure> {
     let names: BTreeMap<&str, &str> =
         backups.iter().map(|backup| (backup.cluster.uid.as_str(), backup.cluster.name.as_str())).collect();
     let mut all = Vec::new();
     for (uid, name) in names {
-        let shown = if name.is_empty() { uid } else { name };
-        all.push((shown.to_owned(), repository.window(uid).await?));
+        let inventory = repository.inventory(uid).await?;
+        let windows = inventory.windows().into_iter().map(|window| Instants {
+            earliest: output::instant(window.earliest.0),
+            latest: output::instant(window.latest.0),
+        });
+        let (end, covered) = (inventory.latest(), inventory.covered_gaps());
+        let open = end.iter().flat_map(|end| &end.gaps).map(|gap| Gap::new(uid, gap, false));
+        all.push(ClusterWindows {
+            cluster: if name.is_empty() { uid } else { name }.to_owned(),
+            windows: windows.collect(),
+            gaps: covered.iter().map(|gap| Gap::new(uid, gap, true)).chain(open).collect(),
+            problem: end.and_then(|end| end.problem()),
+        });
     }
     Ok(all)
-}
-
-/// A line for people about a cluster's windows.
-pub(super) fn window_line(cluster: &str, windows: &[Window]) -> String {
-    let at = |at: i64| output::instant(at).map_or_else(|| "-".to_owned(), |at| at.to_string());
-    let spans: Vec<String> = windows
-        .iter()
-        .map(|window| match window.latest.0 - window.earliest.0 {
-            0 => at(window.earliest.0),
-            _ => format!("{} to {}", at(window.earliest.0), at(window.latest.0)),
-        })
-        .collect();
-    format!("{cluster} can be restored as of: {}\n", spans.join(", "))
 }

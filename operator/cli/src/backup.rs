@@ -27,7 +27,7 @@ use serde::Serialize;
 
 use crate::{
     Failure,
-    archive::{self, ArchiveCommand},
+    archive::{self, ArchiveCommand, ClusterWindows, Gap},
     connect::Target,
     erase::{self, EraseArgs},
     manifest,
@@ -373,10 +373,7 @@ impl From<&BackupInfo> for Listed {
 async fn list(format: Format, from: &FromArgs) -> Result<(), Failure> {
     let repository = Repository::open(from.config()?).await?;
     let listing = repository.list().await?;
-    let windows = match format {
-        Format::Table => archive::windows(&repository, &listing.backups).await?,
-        Format::Json | Format::Yaml => Vec::new(),
-    };
+    let windows = archive::windows(&repository, &listing.backups).await?;
     let mut backups: Vec<Listed> = listing.backups.iter().map(Listed::from).collect();
     backups.reverse();
     output::print(format, &backups, |backups| {
@@ -397,18 +394,15 @@ async fn list(format: Format, from: &FromArgs) -> Result<(), Failure> {
             ["BACKUP", "CLUSTER", "TRIGGER", "MAILBOXES", "MESSAGES", "SIZE", "UPLOADED", "DURATION"],
             rows,
         );
-        for (cluster, windows) in &windows {
-            text += &archive::window_line(cluster, windows);
-        }
+        text.extend(windows.iter().map(ClusterWindows::text));
         text
     })?;
-    match listing.unreadable.as_slice() {
-        [] => Ok(()),
-        some => {
-            let lines: Vec<String> = some.iter().map(|bad| format!("{}: {}", bad.id, bad.reason)).collect();
-            Err(Failure::Failed(format!("some backups cannot be read:\n{}", lines.join("\n"))))
-        }
+    let mut problems: Vec<String> = windows.iter().filter_map(ClusterWindows::problem).collect();
+    if !listing.unreadable.is_empty() {
+        problems.push("some backups cannot be read:".to_owned());
+        problems.extend(listing.unreadable.iter().map(|bad| format!("{}: {}", bad.id, bad.reason)));
     }
+    if problems.is_empty() { Ok(()) } else { Err(Failure::Failed(problems.join("\n"))) }
 }
 
 fn took(backup: &Listed) -> String {
@@ -560,6 +554,8 @@ struct Verified {
     bytes: u64,
     seconds: f64,
     damage: Vec<Damaged>,
+    /// Of the archive. Those that no backup covers are also damage.
+    gaps: Vec<Gap>,
 }
 
 #[derive(Debug, Serialize)]
@@ -584,7 +580,11 @@ async fn verify(format: Format, args: &VerifyArgs) -> Result<(), Failure> {
     };
     let findings = repository.verify(which, depth, show).await;
     bar.clear();
-    let verified = verified(findings?, bar.elapsed());
+    let mut verified = verified(findings?, bar.elapsed());
+    if args.id.is_none() {
+        let clusters = archive::windows(&repository, &repository.list().await?.backups).await?;
+        verified.gaps.extend(clusters.into_iter().flat_map(|cluster| cluster.gaps));
+    }
     output::print(format, &verified, verify_text)?;
     match verified.damage.len() {
         0 => Ok(()),
@@ -613,6 +613,7 @@ fn verified(findings: Findings, elapsed: Duration) -> Verified {
         bytes: findings.read_bytes,
         seconds: elapsed.as_secs_f64(),
         damage: damage.collect(),
+        gaps: Vec::new(),
     }
 }
 
@@ -631,6 +632,7 @@ fn verify_text(verified: &Verified) -> String {
             text += &format!("  {touched}\n");
         }
     }
+    text.extend(verified.gaps.iter().filter_map(Gap::note));
     text
 }
 

@@ -10,8 +10,10 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::Args;
-use quorumail_backup::{BackupKey, Limits, RepositoryConfig, TemporaryCredentials, WebIdentity};
-use quorumail_core::secret_keys::strip_bom;
+use quorumail_backup::{BackupKey, Limits, Location, RepositoryConfig, TemporaryCredentials, WebIdentity};
+use quorumail_config::repository as mounted;
+use quorumail_core::secret_keys::{CA_KEY, strip_bom};
+use quorumail_dev::state::StateError;
 use quorumail_restore::{Place, location::Access, repository_config};
 
 use crate::Failure;
@@ -164,9 +166,7 @@ impl AccessArgs {
 }
 
 /// Reads the files that an entry of a mailnode's `repository.yaml` names.
-pub(super) fn mounted_config(
-    entry: &quorumail_config::repository::Repository,
-) -> Result<RepositoryConfig, Failure> {
+pub(super) fn mounted_config(entry: &mounted::Repository) -> Result<RepositoryConfig, Failure> {
     let s3 = entry.s3.clone().unwrap_or_default();
     let access = AccessArgs {
         key_file: Some(entry.key_file.clone()),
@@ -188,6 +188,34 @@ pub(super) fn mounted_config(
             (!token.is_empty()).then_some(TemporaryCredentials::SessionToken(token));
     }
     Ok(config)
+}
+
+/// The inverse of [`mounted_config`]: stores the secrets in the state directory of `quorumail dev`.
+pub(super) fn dev_entry(dir: &Path, config: &RepositoryConfig) -> Result<mounted::Repository, StateError> {
+    let write = |name: &str, content: &[u8]| quorumail_dev::archive::write_secret(dir, name, content);
+    let mut entry = mounted::Repository::default();
+    entry.key_file = write("key", &config.key.to_bytes())?;
+    let s3 = match &config.location {
+        Location::S3(s3) => s3,
+        Location::Directory(path) => {
+            entry.directory = Some(path.clone());
+            return Ok(entry);
+        }
+    };
+    let bucket = entry.s3.insert(mounted::S3::default());
+    (bucket.endpoint, bucket.bucket) = (s3.endpoint.clone(), s3.bucket.clone());
+    (bucket.prefix, bucket.region) = (s3.prefix.trim_matches('/').to_owned(), s3.region.clone());
+    bucket.path_style = s3.force_path_style;
+    bucket.access_key_file = Some(write("access-key", s3.access_key.as_bytes())?);
+    bucket.secret_key_file = Some(write("secret-key", s3.secret_key.as_bytes())?);
+    bucket.ca_file = s3.ca_pem.as_deref().map(|pem| write(CA_KEY, pem)).transpose()?;
+    match &config.limits.temporary_credentials {
+        Some(TemporaryCredentials::SessionToken(token)) => {
+            bucket.session_token_file = Some(write("session-token", token.as_bytes())?);
+        }
+        other => bucket.web_identity = other.is_some(),
+    }
+    Ok(entry)
 }
 
 /// Reads a key.

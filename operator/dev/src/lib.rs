@@ -6,6 +6,7 @@
 
 pub mod apply;
 mod approvers;
+pub mod archive;
 pub mod check;
 mod content_filters;
 pub mod desk;

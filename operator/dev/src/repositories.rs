@@ -14,7 +14,7 @@ use quorumail_crds::{
 };
 
 use crate::{
-    DevError,
+    DevError, archive,
     resources::Resources,
     state::{self, State, StateError},
     the_cluster,
@@ -29,7 +29,7 @@ type Target<'a> = (&'a S3, &'a EncryptionKeyRef);
 /// Updates the files of the first `nodes` nodes, and returns the problems of the resources.
 pub(crate) fn mount(state: &State, nodes: u64, resources: &Resources) -> Result<Vec<String>, StateError> {
     let path = state.path().join(FILE);
-    let mut mounted: Repositories = state::read_json(&path)?.unwrap_or_default();
+    let mut mounted: Repositories = recorded(state.path())?.unwrap_or_default();
     let mut problems = Vec::new();
     if let Ok(Some(cluster)) = the_cluster(resources) {
         let before = mounted.clone();
@@ -45,14 +45,23 @@ pub(crate) fn mount(state: &State, nodes: u64, resources: &Resources) -> Result<
         }
         problems.extend(errors.iter().map(|error| format!("{}: {error}", resources.origin(cluster))));
     }
+    if mounted == Repositories::default() {
+        mounted = archive::mounted(state.path())?;
+    } else {
+        state::write_json(&path, &mounted)?;
+    }
     if mounted != Repositories::default() {
         // JSON is valid YAML.
-        state::write_json(&path, &mounted)?;
         for node in 0..nodes {
             state::write_json(&state.node_dir(node)?.join(repository::FILE), &mounted)?;
         }
     }
     Ok(problems)
+}
+
+/// What the resources have mounted in the state directory `dir`.
+pub(crate) fn recorded(dir: &Path) -> Result<Option<Repositories>, StateError> {
+    state::read_json(&dir.join(FILE))
 }
 
 /// Resolves a MailCluster's references to files under `dir`.
@@ -72,10 +81,11 @@ impl Mounting<'_> {
             None => {}
         }
         let cold = spec.cold_storage.as_ref();
-        if cold.is_none() && *mounted == Repositories::default() {
+        let archiving = self.archiving_policy();
+        if cold.is_none() && archiving.is_none() && *mounted == Repositories::default() {
             return errors;
         }
-        let target = self.policy_target(cold.and_then(|cold| cold.policy_ref.as_ref()));
+        let target = self.policy_target(cold.map_or(archiving.as_ref(), |cold| cold.policy_ref.as_ref()));
         match target.and_then(|target| self.write("backups", target)) {
             Ok(backups) if spec.source().is_some() && would_unmount(mounted, &backups) => {
                 let advice = "the previous backup target may hold mail, and stays mounted instead of the new one; take \
@@ -100,6 +110,15 @@ impl Mounting<'_> {
         mounted.cold_after_seconds =
             cold.filter(|_| mounted.backups.is_some()).map(|cold| cold.after.duration().as_secs());
         errors
+    }
+
+    /// The policy with a continuous archive. A standby may follow its bucket, so the nodes must read their fence there.
+    fn archiving_policy(&self) -> Option<PolicyRef> {
+        let own = self.cluster.namespace().unwrap_or_default();
+        let mut policies = self.resources.policies.iter();
+        let found =
+            policies.find(|((namespace, _), policy)| *namespace == own && policy.continuous.is_some());
+        found.map(|((_, name), _)| PolicyRef { name: name.clone() })
     }
 
     pub(crate) fn source(&self, source: &Source) -> Result<Repository, DevError> {
@@ -185,7 +204,7 @@ fn keep_replaced(before: &Repositories, mounted: &mut Repositories) {
     }
 }
 
-fn place(repository: &Repository) -> Option<(&str, &str, &str)> {
+pub(crate) fn place(repository: &Repository) -> Option<(&str, &str, &str)> {
     repository.s3.as_ref().map(|s3| (s3.endpoint.as_str(), s3.bucket.as_str(), s3.prefix.as_str()))
 }
 
@@ -261,6 +280,30 @@ mod tests {
             let (mounted, problems) = apply(&state, &documents);
             assert!(mounted == Repositories::default() && problems.contains(advice), "{problems}");
         }
+    }
+
+    #[test]
+    fn the_repository_of_an_archive_is_mounted_so_that_nodes_can_read_their_fence() {
+        let state = State::open(None).unwrap();
+        state.save_cluster(&state.shape(Some(1), None).unwrap()).unwrap();
+        let config = state.node_dir(0).unwrap().join("mailnode.yaml");
+        let mut started = Repository::default();
+        started.key_file = archive::write_secret(state.path(), "key", b"secret").unwrap();
+        started.directory = Some("/backups".into());
+
+        assert!(archive::mount(state.path(), &started).unwrap());
+        assert_eq!(Repositories::load(&config).unwrap().backups.as_ref(), Some(&started));
+        assert_eq!(apply(&state, &[PLAIN, POLICY, SECRET]).0.backups.as_ref(), Some(&started));
+        archive::unmount(state.path()).unwrap();
+        assert!(apply(&state, &[PLAIN]).0 == Repositories::default() && !started.key_file.exists());
+
+        let continuous = POLICY.replace("schedule:", "continuous: {}, schedule:");
+        let (mounted, problems) =
+            apply(&state, &[PLAIN, &POLICY.replace("first", "another"), &continuous, SECRET]);
+        assert_eq!((mounted.backups.as_ref().and_then(place).unwrap().1, &*problems), ("first", ""));
+        assert!(!archive::mount(state.path(), &started).unwrap(), "the policy's bucket stays mounted");
+        archive::unmount(state.path()).unwrap();
+        assert_eq!(Repositories::load(&config).unwrap(), mounted);
     }
 
     #[test]

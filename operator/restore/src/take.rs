@@ -163,7 +163,8 @@ impl TakeError {
 /// Makes a backup of the cluster; `progress` is called a few times a second.
 ///
 /// # Errors
-/// When it is not complete: then there is none.
+/// When it is not complete: then there is none. The exception is a backup that lacks only mail which the cluster itself
+/// has lost with its base: it is kept, and the error names it.
 pub async fn take(
     admin: &AdminClient,
     repository: &RepositoryConfig,
@@ -254,7 +255,9 @@ async fn within(
         resources,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    taken.id = repository.finish(draft, lease).await?.to_string();
+    let id = repository.finish(draft, lease).await?;
+    repository.check_bodies(&repository.manifest(&id).await?).await?;
+    taken.id = id.to_string();
     taken.finished = now();
     Ok(taken)
 }

@@ -5,10 +5,13 @@
 //! memory only). Each group is shipped by its leader, in runs of its committed log, oldest first. Where to go on is read from
 //! the repository, so a change of leaders costs a listing and leaves no gap; two that take each other for deposed ship
 //! the same runs. Replicas that do not lead keep their log from there on, for they may lead next. What has been purged
-//! before it was shipped is a gap: it is told, and the next backup ends it.
+//! before it was shipped is a gap: it is told, and the next backup ends it. The module `audit` checks that what was
+//! shipped can still be restored.
 //!
 //! When everything of a group is shipped, the node asks a majority whether there is more, as a read does. Only then
 //! it says in the repository up to which instant the archive is complete.
+
+mod audit;
 
 use std::{
     collections::BTreeMap,
@@ -30,6 +33,7 @@ use quorumail_store::{Proposal, Timestamp};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::audit::{Audit, GroupAudit, Shortfall};
 use crate::history::ArchiveGuard;
 
 /// Bounds of the time within which what is committed should be shipped.
@@ -75,7 +79,7 @@ pub struct Standing {
     pub through: Option<Timestamp>,
     /// Since when something committed may have been waiting to be shipped: the last look at which nothing waited.
     pub waiting: Option<Instant>,
-    /// Why this group does not go on, or log that was purged before it was shipped: the last time, in words.
+    /// Why this group does not go on, or cannot be restored as far as it was shipped.
     pub trouble: Option<String>,
 }
 
@@ -136,6 +140,8 @@ struct Inner {
     /// When it is not wanted any more, unless it is asked for again; none: never.
     until: Mutex<Option<Instant>>,
     report: Mutex<Report>,
+    /// By group. They override the report.
+    shortfalls: Mutex<BTreeMap<u32, Shortfall>>,
     totals: Totals,
     /// The UID of the cluster that has fenced this one.
     successor: OnceLock<String>,
@@ -156,19 +162,11 @@ struct Course {
     clear: Option<Instant>,
     /// When a replica that does not lead looked last.
     looked: Option<Instant>,
-    /// Log that was purged before it was shipped.
-    gap: Option<Gap>,
+    /// The watermark of the last run that was shipped before `next`.
+    through: Option<Timestamp>,
+    audit: GroupAudit,
     /// For the directory: the partitions up to this one need not be announced.
     announced: Option<u32>,
-}
-
-/// A hole in the archive of a group, until a backup holds what comes before its end.
-#[derive(Debug, Clone, Copy)]
-struct Gap {
-    /// The first log index behind it.
-    ends: u64,
-    /// When it was last looked whether there is such a backup.
-    looked: Instant,
 }
 
 /// Takes away what the BackupPolicy with this uid wants, or, where it is empty, whatever is wanted. What another one asked for since stays.
@@ -193,6 +191,7 @@ impl Archiver {
             wanted: watch::Sender::new(None),
             until: Mutex::new(None),
             report: Mutex::default(),
+            shortfalls: Mutex::default(),
             totals: Totals::default(),
             successor: OnceLock::new(),
             hurried_at: Mutex::new(None),
@@ -227,7 +226,13 @@ impl Archiver {
 
     /// How far it is.
     pub fn report(&self) -> Report {
-        self.0.report.lock().clone()
+        let mut report = self.0.report.lock().clone();
+        for (group, shortfall) in self.0.shortfalls.lock().iter() {
+            if let Some(standing) = report.groups.get_mut(group).filter(|standing| standing.ships) {
+                shortfall.limit(standing);
+            }
+        }
+        report
     }
 
     /// Uid of the BackupPolicy that wants it; empty where none does.
@@ -257,6 +262,15 @@ impl Archiver {
             self.0.read_fence(&repository, &current.unwrap_or(target.cluster)).await?;
         }
         Ok(self.successor())
+    }
+
+    /// Reads the fence of the cluster with this UID, whether or not there is an archive.
+    pub(crate) async fn read_fence_in(
+        &self,
+        repository: &Repository,
+        cluster: &str,
+    ) -> Result<(), RepositoryError> {
+        self.0.read_fence(repository, cluster).await
     }
 
     /// Ships with the shortest lag for a while, because a planned switch or a verification waits for the archive.
@@ -302,6 +316,7 @@ impl Archiver {
             told: None,
             claims: None,
             fence_read_at: None,
+            audit: Audit::default(),
         };
         let mut shipped_keys = Vec::new();
         while !self.0.is_over() {
@@ -310,6 +325,9 @@ impl Archiver {
                 Ok(repository) => loop {
                     if self.0.is_over() {
                         return;
+                    }
+                    if rounds.adopt(&repository) {
+                        shipped_keys.clear();
                     }
                     let keys = self.0.keyring.keys();
                     let ids: Vec<_> = keys.iter().map(|key| key.id()).collect();
@@ -355,6 +373,7 @@ impl Inner {
 
     /// Nothing is wanted: no log is kept, nothing is told.
     fn rest(&self) {
+        self.shortfalls.lock().clear();
         for group in std::mem::take(&mut *self.report.lock()).groups.into_keys() {
             self.consensus.want_log(GroupId(group), None);
         }
@@ -367,7 +386,10 @@ impl Inner {
         let mut report = self.report.lock();
         (report.running, report.error) = (true, Some(failed.to_string()));
         for (group, leads) in held {
-            report.groups.entry(group).or_default().ships = leads;
+            let standing = report.groups.entry(group).or_default();
+            // It is unknown whether anything waits.
+            (standing.ships, standing.waiting) =
+                (leads, standing.waiting.or_else(|| leads.then(Instant::now)));
         }
     }
 
@@ -389,10 +411,12 @@ struct Rounds<'a> {
     /// it is busy, and when another node leads it: the window must not shrink.
     claims: Option<BTreeMap<u32, Shipped>>,
     fence_read_at: Option<Instant>,
+    audit: Audit,
 }
 
 impl Rounds<'_> {
     async fn next(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
+        self.check_repository(repository).await?;
         self.check_fence(repository).await?;
         self.check_history(repository).await?;
         let looked = Instant::now();
@@ -421,6 +445,7 @@ impl Rounds<'_> {
             self.courses.insert(group, course);
             gone_on?;
         }
+        self.audit_groups(repository).await?;
         self.write_progress(repository).await
     }
 
@@ -430,7 +455,8 @@ impl Rounds<'_> {
         let uid = guard.uid(repository).await?;
         if uid != self.cluster {
             uid.clone_into(&mut self.cluster);
-            (self.courses, self.told, self.claims) = Default::default();
+            (self.courses, self.told, self.claims, self.audit) = Default::default();
+            self.inner.shortfalls.lock().clear();
             self.inner.report.lock().groups.clear();
         }
         Ok(())
@@ -457,8 +483,8 @@ impl Rounds<'_> {
         group: u32,
         course: &mut Course,
     ) -> Result<(), RepositoryError> {
-        (course.next, course.waiting, course.clear, course.gap) = (None, None, None, None);
-        course.announced = None;
+        (course.next, course.waiting, course.clear, course.through) = (None, None, None, None);
+        (course.announced, course.audit) = (None, GroupAudit::default());
         if course.looked.is_none_or(|at| at.elapsed() >= LOOK) {
             course.known = repository.archive_next(&self.cluster, group, course.known).await?;
             course.looked = Some(Instant::now());
@@ -484,7 +510,6 @@ impl Rounds<'_> {
             // What came before the first backup is of no use without it.
             None => repository.archive_next(&self.cluster, group, course.known).await?.unwrap_or(applied),
         };
-        self.close_gap(repository, group, course).await?;
         self.announce_partitions(repository, group, course).await?;
         loop {
             course.next = Some(next);
@@ -508,7 +533,7 @@ impl Rounds<'_> {
                 Ok(after) => after,
                 Err(CommittedError::Purged { begins, .. }) => {
                     self.gap(group, next, begins);
-                    course.gap = Some(Gap { ends: begins, looked: Instant::now() });
+                    course.audit = GroupAudit::default();
                     next = begins;
                     continue;
                 }
@@ -536,10 +561,9 @@ impl Rounds<'_> {
             inner.totals.runs.fetch_add(1, Relaxed);
             inner.note(group, |standing| {
                 standing.through = standing.through.max(Some(info.last_at));
-                if course.gap.is_none() {
-                    standing.trouble = None;
-                }
+                standing.trouble = None;
             });
+            course.through = course.through.max(Some(info.last_at));
             next = after;
         }
     }
@@ -599,40 +623,31 @@ impl Rounds<'_> {
         Ok(Ok(next))
     }
 
-    /// Tells of a gap no longer once the newest backup leads over it.
-    async fn close_gap(
-        &self,
-        repository: &Repository,
-        group: u32,
-        course: &mut Course,
-    ) -> Result<(), RepositoryError> {
-        let Some(gap) = course.gap.filter(|gap| gap.looked.elapsed() >= LOOK) else { return Ok(()) };
-        course.gap = Some(Gap { looked: Instant::now(), ..gap });
-        let backups = repository.list().await?.backups;
-        let ours = backups.iter().rev().find(|backup| backup.cluster.uid == self.cluster);
-        let Some(newest) = ours else { return Ok(()) };
-        let held = repository.manifest(&newest.id).await?.group(group).map(|held| held.log_index);
-        if held.is_some_and(|held| held.saturating_add(1) >= gap.ends) {
-            tracing::info!(group, backup = %newest.id, "a backup covers the gap in the archive");
-            course.gap = None;
-            self.inner.note(group, |standing| standing.trouble = None);
-        }
-        Ok(())
-    }
-
     fn gap(&self, group: u32, next: u64, begins: u64) {
         let gap = format!(
             "log entries {next} to {} were purged before they were archived",
             begins.saturating_sub(1)
         );
-        tracing::error!(group, gap, "the archive has a gap, which ends at the next backup");
+        tracing::error!(group, gap, "the archive has a gap, up to the first backup after these entries");
         self.inner.totals.gaps.fetch_add(1, Relaxed);
-        self.inner.note(group, |standing| (standing.trouble, standing.through) = (Some(gap), None));
+        self.inner.note(group, |standing| standing.through = None);
     }
 
-    /// Says in the repository up to when the groups of which all is shipped are complete.
+    /// Says in the repository up to when the groups of which all is shipped are complete, and up to which log index the
+    /// others are shipped. That proves the loss of a group's last runs.
     async fn write_progress(&mut self, repository: &Repository) -> Result<(), RepositoryError> {
-        if self.told.is_some_and(|at| at.elapsed() < self.max_lag / 2) {
+        let position = |(group, course): (&u32, &Course)| {
+            Some(Shipped {
+                group: *group,
+                next: course.next?,
+                through: course.through.unwrap_or(Timestamp(0)),
+            })
+        };
+        let positions: Vec<Shipped> = self.courses.iter().filter_map(position).collect();
+        let is_reported =
+            |led: &Shipped| self.claims.as_ref().is_some_and(|claims| claims.contains_key(&led.group));
+        let is_recent = self.told.is_some_and(|at| at.elapsed() < self.max_lag / 2);
+        if positions.is_empty() || (is_recent && positions.iter().all(is_reported)) {
             return Ok(());
         }
         let inner = self.inner;
@@ -650,9 +665,6 @@ impl Rounds<'_> {
             })
         });
         let shipped: Vec<Shipped> = futures::future::join_all(ask).await.into_iter().flatten().collect();
-        if shipped.is_empty() {
-            return Ok(());
-        }
         let claims = match &mut self.claims {
             Some(claims) => claims,
             none => {
@@ -660,6 +672,12 @@ impl Rounds<'_> {
                 none.insert(told.into_iter().map(|told| (told.group, told)).collect())
             }
         };
+        for position in positions {
+            let claim = claims.entry(position.group).or_insert(position);
+            if claim.next < position.next {
+                *claim = Shipped { through: claim.through.max(position.through), ..position };
+            }
+        }
         claims.extend(shipped.iter().map(|told| (told.group, *told)));
         let all: Vec<Shipped> = claims.values().copied().collect();
         repository.tell_shipped(&self.cluster, inner.node, &all).await?;

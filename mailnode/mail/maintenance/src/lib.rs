@@ -23,5 +23,6 @@ pub mod remote;
 pub mod repairer;
 pub mod retention;
 pub mod scrubber;
+pub mod startup;
 pub mod takeover;
 pub mod welcome;

@@ -21,8 +21,8 @@ pub(super) enum Problem {
     NotConfigured,
     #[error("the repository has no readable backup of cluster {0}; take one")]
     NoBackup(String),
-    #[error("the archive of group {0} has a gap; take a backup of the source to continue after it")]
-    ArchiveGap(u32),
+    #[error("this cluster cannot open, because {0} in a new cluster")]
+    ArchiveGap(String),
     #[error(
         "the source was created with {initial} partitions, but this node has {configured}; configure {initial}"
     )]

@@ -41,7 +41,7 @@ impl Source {
         is_same
     }
 
-    /// Applies what is new. The problem in a successful result does not prevent a promotion.
+    /// Applies what is new. A problem in a successful result does not stop that; only a gap prevents a promotion.
     pub(super) async fn follow(
         &mut self,
         standby: &Standby,
@@ -74,9 +74,12 @@ impl Source {
         Ok(warning)
     }
 
-    /// The cut of a promotion, with everything that the source has shipped by now.
+    /// The cut of a promotion, with everything that the source has shipped by now. Fails if a gap hides some of it.
     pub(super) async fn final_cut(&mut self, replicas: &Replicas) -> Result<Cut, Problem> {
         self.refresh(true).await?;
+        if let Some(gap) = self.gap() {
+            return Err(gap);
+        }
         let moves = replicas.store.directory().moves();
         let is_moving =
             moves.iter().any(|record| !matches!(record.phase, MovePhase::Done | MovePhase::Undone));
@@ -97,7 +100,12 @@ impl Source {
             Err(error) if error.is_damage() || !is_final => return Ok(Some(error.into())),
             adopted => adopted?,
         }
-        Ok(self.timeline.gap().map(Problem::ArchiveGap))
+        Ok(self.gap())
+    }
+
+    /// Gaps after a configured backup or instant do not matter.
+    fn gap(&self) -> Option<Problem> {
+        self.timeline.end().problem().filter(|_| self.settings.backup.is_none()).map(Problem::ArchiveGap)
     }
 }
 

@@ -63,9 +63,16 @@ impl Repository {
         cluster_uid: &str,
         group: u32,
     ) -> Result<Option<RunInfo>, RepositoryError> {
+        Ok(self.first_run(cluster_uid, group).await?.filter(RunInfo::is_announcement))
+    }
+
+    pub(crate) async fn first_run(
+        &self,
+        cluster_uid: &str,
+        group: u32,
+    ) -> Result<Option<RunInfo>, RepositoryError> {
         let page = self.0.objects.page(&runs_below(cluster_uid, group), None).await?;
-        let first = page.objects.iter().find_map(|found| RunInfo::from_object(&found.name, found.bytes));
-        Ok(first.filter(RunInfo::is_announcement))
+        Ok(page.objects.iter().find_map(|found| RunInfo::from_object(&found.name, found.bytes)))
     }
 
     /// A backup with an empty group for every partition that was added later, so that [`Repository::load`] replays

@@ -12,8 +12,9 @@ use futures::{StreamExt, future::BoxFuture, stream};
 use quorumail_store::Timestamp;
 
 use crate::{
-    Manifest, Repository, RepositoryError,
+    ArchiveEnd, ArchiveGap, Manifest, Repository, RepositoryError,
     archive::{Point, RunInfo, Window, intersect, join, runs_below, windows},
+    gaps::{covered_gaps, open_gaps},
     growth::added_until,
     objects::{Listed, Objects},
     repository::READS_AT_ONCE,
@@ -106,6 +107,32 @@ impl Inventory {
         windows_from(self.manifests(), &self.runs())
     }
 
+    /// The newest state that can be restored; `None` without a backup.
+    pub fn latest(&self) -> Option<ArchiveEnd> {
+        let runs = self.runs();
+        self.newest_base(&runs).map(|manifest| end_of(manifest, &runs))
+    }
+
+    /// The newest state that can be restored from one backup of the cluster.
+    pub fn latest_from(&self, manifest: &Manifest) -> ArchiveEnd {
+        end_of(manifest, &self.runs())
+    }
+
+    /// Gaps that a later backup covers, so that only the instants up to that backup cannot be restored. An archive that
+    /// was stopped and started again leaves such a gap too.
+    pub fn covered_gaps(&self) -> Vec<ArchiveGap> {
+        let runs = self.runs();
+        self.newest_base(&runs).map(|manifest| covered_gaps(manifest, &runs)).unwrap_or_default()
+    }
+
+    /// The backup that leads to the newest state.
+    fn newest_base(&self, runs: &Runs) -> Option<&Manifest> {
+        self.manifests().max_by_key(|manifest| {
+            // What came while it was made may be in one group of it and not in another.
+            latest_of(manifest, runs).or_else(|| manifest.groups.iter().map(|group| group.applied_at).min())
+        })
+    }
+
     /// Bytes of all runs.
     pub fn archive_bytes(&self) -> u64 {
         self.groups.values().flat_map(Archived::runs).map(|run| run.bytes).sum()
@@ -153,7 +180,7 @@ impl Repository {
             let cluster_uid = inventory.cluster_uid.clone();
             // Partitions that were added after the newest backup.
             while let Some(next) = inventory.groups.keys().next_back().and_then(|last| last.checked_add(1)) {
-                if self.announcement(&cluster_uid, next).await?.is_none() {
+                if self.first_run(&cluster_uid, next).await?.is_none() {
                     break;
                 }
                 inventory.groups.insert(next, Archived::default());
@@ -199,8 +226,8 @@ impl Repository {
         (group, archived, looked)
     }
 
-    /// What there is of a cluster.
-    pub(crate) async fn inventory(&self, cluster_uid: &str) -> Result<Inventory, RepositoryError> {
+    /// Lists the backups and the archive of a cluster.
+    pub async fn inventory(&self, cluster_uid: &str) -> Result<Inventory, RepositoryError> {
         let mut inventory = Inventory::new(cluster_uid);
         self.look(&mut inventory).await?;
         Ok(inventory)
@@ -238,21 +265,14 @@ impl Repository {
     }
 
     /// From which backup the newest state of a cluster can be restored, and the instant to which the archive leads on from it:
-    /// none where the newest state is the backup itself. Nothing when there is no backup.
+    /// none where the newest state is the backup itself. Nothing when there is no backup. [`Inventory::latest`] also
+    /// reports whether a gap hides later changes.
     pub async fn newest_state(
         &self,
         cluster_uid: &str,
     ) -> Result<Option<(Manifest, Option<Timestamp>)>, RepositoryError> {
-        let inventory = self.inventory(cluster_uid).await?;
-        let runs = inventory.runs();
-        let states = inventory.manifests().map(|manifest| {
-            let until = latest_of(manifest, &runs);
-            // What came while it was made may be in one group of it and not in another.
-            let whole = until.or_else(|| manifest.groups.iter().map(|group| group.applied_at).min());
-            (whole, manifest.id.clone(), until)
-        });
-        match states.max_by_key(|(whole, ..)| *whole) {
-            Some((_, newest, until)) => Ok(Some((self.manifest(&newest).await?, until))),
+        match self.inventory(cluster_uid).await?.latest() {
+            Some(end) => Ok(Some((self.manifest(&end.backup).await?, end.until))),
             None => Ok(None),
         }
     }
@@ -286,6 +306,14 @@ fn windows_of(manifest: &Manifest, runs: &Runs) -> Vec<Window> {
     let added =
         added_until(manifest, runs).map(|latest| vec![Window { earliest: Timestamp(i64::MIN), latest }]);
     groups.chain(added).reduce(|some, others| intersect(&some, &others)).unwrap_or_default()
+}
+
+fn end_of(manifest: &Manifest, runs: &Runs) -> ArchiveEnd {
+    ArchiveEnd {
+        backup: manifest.id.clone(),
+        until: latest_of(manifest, runs),
+        gaps: open_gaps(manifest, runs),
+    }
 }
 
 /// The last instant that can be restored from one backup.

@@ -21,6 +21,7 @@ mod error;
 mod fence;
 pub mod follow;
 mod format;
+mod gaps;
 mod growth;
 mod histories;
 mod inventory;
@@ -30,6 +31,7 @@ mod last_state;
 mod lease;
 mod leftovers;
 mod load;
+mod lost_bodies;
 mod manifest;
 mod moves;
 mod objects;
@@ -62,10 +64,12 @@ pub use erasure::Erasure;
 pub use error::RepositoryError;
 pub use fence::Fence;
 pub use format::{BackupId, BlobRef, FORMAT, PackId};
+pub use gaps::{ArchiveEnd, ArchiveGap};
 pub use histories::{Lineage, Origin, TipOf};
 pub use inventory::Inventory;
 pub use lease::{LEASE, Lease, settle};
 pub use load::{LoadedBackup, Reached};
+pub use lost_bodies::BadPacks;
 pub use manifest::{
     BackupInfo, Cluster, Counts, GroupManifest, Manifest, ManifestDraft, PackUse, Resources, Trigger,
 };

@@ -231,6 +231,14 @@ impl Repository {
         &self.0.id
     }
 
+    /// Whether its location still holds this repository, rather than none or another one. Reads the header.
+    pub async fn is_in_place(&self) -> Result<bool, RepositoryError> {
+        match twice::read::<Head>(&self.0.objects, HEAD).await {
+            Err(RepositoryError::Missing { .. }) => Ok(false),
+            head => Ok(head?.id == self.0.id),
+        }
+    }
+
     /// The id of the key that it was opened with.
     pub fn key_id(&self) -> &str {
         &self.0.key_id

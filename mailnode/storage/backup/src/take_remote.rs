@@ -77,6 +77,12 @@ impl GroupBase {
             let count = 1 + reasons.count();
             tracing::error!(group, count, %reason, "message bodies in the base are unreadable; the backup continues");
         }
+        if self.manifest.is_some() {
+            let unreadable = bodies.iter().zip(&blobs).filter(|(body, _)| body.is_err());
+            let packs: HashSet<PackId> =
+                unreadable.filter_map(|(_, blob)| Some(blob.as_ref()?.pack)).collect();
+            reader.repository().mark_damaged(packs).await?;
+        }
         let fetched = bodies.into_iter().zip(blobs).map(|(body, blob)| match body {
             Ok(bytes) => RemoteBody::Read(bytes),
             Err(_) => blob.and_then(|blob| self.damaged(blob)).unwrap_or(RemoteBody::Omitted),
@@ -113,8 +119,19 @@ impl Repository {
         Ok(root.runs.iter().any(|run| run.is_incomplete()))
     }
 
+    /// Marks those of the packs that exist, so that [`Repository::check_bodies`] counts their bodies.
+    async fn mark_damaged(&self, packs: HashSet<PackId>) -> Result<(), RepositoryError> {
+        for pack in packs {
+            let mark = format!("damaged/{pack}");
+            if self.0.objects.has(&pack.object()).await? && !self.0.objects.has(&mark).await? {
+                self.0.objects.put(&mark, Bytes::new()).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a new backup's packs exist. Those of the cluster's bases are exempt: no replica may be able to
-    /// replace them, and their loss must not stop the backups of all other mail.
+    /// replace them, and their loss must not stop the backups of all other mail. [`Repository::check_bodies`] reports it.
     pub(crate) async fn check_packs(&self, manifest: &Manifest) -> Result<(), RepositoryError> {
         let wanted: HashSet<PackId> = manifest.packs().map(|used| used.pack).collect();
         let sizes = self.pack_sizes(|pack| wanted.contains(&pack)).await?;

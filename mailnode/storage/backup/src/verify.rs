@@ -10,8 +10,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
 use crate::{
-    BackupId, GroupManifest, Manifest, PackId, Repository, RepositoryError,
-    archive::{RunInfo, shipped_below},
+    ArchiveEnd, BackupId, GroupManifest, Manifest, PackId, Repository, RepositoryError,
+    archive::{RunInfo, runs_below, shipped_below},
     format::{BlobRef, BodyRun, GroupRoot, Hash, Place, RunEntry, decode},
     objects::Listed,
     pack,
@@ -149,6 +149,9 @@ impl Repository {
                 verifying.runs(self.runs_from(cluster, *group, 0).await?, &told).await?;
             }
             verifying.shipped(&manifests, &archives).await?;
+            if which == Which::All {
+                verifying.gaps(&manifests).await?;
+            }
             for (object, what) in self.mend().await? {
                 verifying.bad.entry(object).or_default().whole = Some(what);
             }
@@ -360,6 +363,20 @@ impl Verifying<'_> {
                     }
                     Err(error) => return Err(error),
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// The gaps that keep the latest state of a cluster from being restored.
+    async fn gaps(&mut self, manifests: &[Manifest]) -> Result<(), RepositoryError> {
+        let clusters: BTreeSet<&String> = manifests.iter().map(|manifest| &manifest.cluster.uid).collect();
+        for cluster in clusters {
+            let Some(end) = self.repository.inventory(cluster).await?.latest() else { continue };
+            for gap in &end.gaps {
+                let objects = format!("{}{:020}-*", runs_below(cluster, gap.group), gap.first);
+                self.bad.entry(objects).or_default().whole =
+                    ArchiveEnd { gaps: vec![*gap], ..end.clone() }.problem();
             }
         }
         Ok(())

@@ -91,7 +91,16 @@ impl Rehearsal {
         if let Err(error) = release_pins(&repository, &self.policy).await {
             tracing::warn!(%error, "failed to release the pins of a rehearsal; retention will retry");
         }
-        result
+        result?;
+        self.check_archive(&repository, &backup).await
+    }
+
+    /// The rehearsal loads only the backup, but a recovery also needs the archive after it.
+    async fn check_archive(&self, repository: &Repository, backup: &BackupInfo) -> Result<(), Failure> {
+        let inventory =
+            repository.inventory(&backup.cluster.uid).await.map_err(|error| in_repository(&error))?;
+        let Some(problem) = inventory.latest().and_then(|end| end.problem()) else { return Ok(()) };
+        Err(Failure::new(reason::INCOMPLETE, format!("the backup was recovered, but {problem}")))
     }
 
     async fn rehearse(

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorumail_backup::{BackupId, BackupInfo, Cluster, Manifest, Repository, RepositoryError, Unreadable};
+use quorumail_backup::{
+    ArchiveEnd, BackupId, BackupInfo, Cluster, Manifest, Repository, RepositoryError, Unreadable,
+};
 use quorumail_store::Timestamp;
 
 use super::{RestoreError, RestoreRequest, Until, Which};
@@ -28,7 +30,9 @@ pub(super) async fn choose(
         let id: BackupId = name.parse().map_err(|_| RestoreError::NoBackup(format!(" {name}")))?;
         let manifest = repository.manifest(&id).await?;
         let until = match request.until {
-            Some(Until::Latest) => repository.archived_until(&manifest).await?,
+            Some(Until::Latest) => {
+                without_gaps(&repository.inventory(&manifest.cluster.uid).await?.latest_from(&manifest))?
+            }
             Some(Until::Instant(at)) => Some(at),
             None => None,
         };
@@ -49,14 +53,22 @@ pub(super) async fn choose(
             return Ok(Choice { manifest, until: Some(at), skipped: Vec::new() });
         }
         Some(Until::Latest) => {
-            let state = repository.newest_state(&newest.cluster.uid).await?;
+            let end = repository.inventory(&newest.cluster.uid).await?.latest();
             // Removed since they were listed.
-            state.ok_or_else(|| none_of(named, &listing.unreadable))?
+            let end = end.ok_or_else(|| none_of(named, &listing.unreadable))?;
+            (repository.manifest(&end.backup).await?, without_gaps(&end)?)
         }
         None => (repository.manifest(&newest.id).await?, None),
     };
     let skipped = unreadable_since(&listing.unreadable, Some(&manifest.id));
     Ok(Choice { manifest, until, skipped })
+}
+
+/// The last instant of the archive. Fails if a gap hides later changes.
+fn without_gaps(end: &ArchiveEnd) -> Result<Option<Timestamp>, RestoreError> {
+    let Some(damage) = end.problem() else { return Ok(end.until) };
+    let what = "archive up to the latest changes".to_owned();
+    Err(RestoreError::NotReadable { backup: end.backup.to_string(), what, damage })
 }
 
 fn none_of(cluster: Option<&str>, unreadable: &[Unreadable]) -> RestoreError {

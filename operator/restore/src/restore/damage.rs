@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorumail_backup::{LoadedBackup, Reached};
+use quorumail_backup::{ArchiveEnd, LoadedBackup, Reached};
 use quorumail_store::Timestamp;
 
 /// What cannot be read of the state and the archive. All parts of a pack that is gone say the same, once.
@@ -15,6 +15,13 @@ pub(super) fn problems(loaded: &LoadedBackup, until: Option<Timestamp>) -> BTree
         }
     }
     problems
+}
+
+/// The gaps that a salvage cannot pass. It reads each group to its own end, so one that ends early hides nothing.
+pub(super) fn salvage_gaps(end: &ArchiveEnd) -> Vec<String> {
+    let advice = "put the missing objects back, or back up the old cluster to another repository and use --final-backup";
+    let proven = end.gaps.iter().filter(|gap| gap.last.is_some());
+    proven.map(|gap| format!("{gap}, and its mail after that gap is not salvaged; {advice}")).collect()
 }
 
 /// `what` names the object; `reached`: how far the group is.

@@ -59,8 +59,10 @@ pub async fn salvage(
     let manifest =
         manifest.ok_or_else(|| RestoreError::NoBackup(format!(" of cluster {}", fence.cluster_uid)))?;
     let dir = scratch_directory(scratch)?;
-    let (LoadedMailboxes { backup, partitions }, gaps) =
+    let (LoadedMailboxes { backup, partitions }, _) =
         repository.load_last_state(manifest.clone(), dir.path()).await?;
+    let gaps =
+        super::damage::salvage_gaps(&repository.inventory(&fence.cluster_uid).await?.latest_from(&manifest));
     let until = backup.reached().values().map(|reached| reached.at).min();
     let opened = Opened { manifest, until, loaded: backup, repository, scratch: None, _dir: dir };
 
@@ -68,11 +70,7 @@ pub async fn salvage(
     let parts = opened.parts(&request)?;
     let tally = Tally::new(progress, &parts);
     opened.tell_damage(&tally);
-    for group in gaps {
-        tally.problem(format!(
-            "the archive of group {group} has a gap; back up the old cluster to another repository, and use --final-backup"
-        ));
-    }
+    gaps.iter().for_each(|gap| tally.problem(gap.clone()));
     let salvage = Salvage {
         admin,
         store: opened.store(),
@@ -87,7 +85,7 @@ pub async fn salvage(
     salvage.run(parts, &groups, &fence.cluster_uid).await?;
     let store = opened.store().clone();
     let is_sealed = joined(tokio::task::spawn_blocking(move || is_sealed(&store, &groups)).await)?;
-    let complete = is_sealed && opened.loaded.damage().is_empty();
+    let complete = is_sealed && opened.loaded.damage().is_empty() && gaps.is_empty();
     Ok(Salvaged { restored: tally.finish(&opened, begun, false), complete })
 }
 

@@ -36,6 +36,8 @@ impl From<RepositoryError> for Problem {
 pub(super) struct Health {
     pub(super) metrics: RemoteMetrics,
     outage: Mutex<Option<Problem>>,
+    /// The result of the last check of the bases' packs.
+    lost: Mutex<Option<Problem>>,
     last_loss: Mutex<Option<Loss>>,
 }
 
@@ -47,7 +49,7 @@ struct Loss {
 
 impl Health {
     pub(super) fn new(metrics: RemoteMetrics) -> Self {
-        Self { metrics, outage: Mutex::default(), last_loss: Mutex::default() }
+        Self { metrics, outage: Mutex::default(), lost: Mutex::default(), last_loss: Mutex::default() }
     }
 
     pub(super) fn outage(&self) -> Option<Problem> {
@@ -55,7 +57,8 @@ impl Health {
     }
 
     pub(super) fn problem(&self) -> Option<Problem> {
-        self.outage().or_else(|| {
+        let lost = || self.lost.lock().clone().filter(|_| self.metrics.bodies.get() > 0);
+        self.outage().or_else(lost).or_else(|| {
             let loss = self.last_loss.lock();
             let loss = loss.as_ref().filter(|loss| loss.at.elapsed() < LOSS_EXPIRY)?;
             Some(Problem { reason: "Damaged", message: loss.message.clone() })
@@ -71,6 +74,14 @@ impl Health {
         }
         self.metrics.unavailable.set(problem.is_some().into());
         *outage = problem;
+    }
+
+    pub(super) fn set_lost(&self, problem: Option<Problem>) {
+        let mut lost = self.lost.lock();
+        if let Some(new) = problem.as_ref().filter(|new| lost.as_ref() != Some(*new)) {
+            tracing::error!(error = %new.message, "not all remote bodies can be read");
+        }
+        *lost = problem;
     }
 
     /// Records what the repository returned for these bodies.

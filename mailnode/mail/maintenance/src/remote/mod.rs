@@ -3,6 +3,7 @@
 mod copy_back;
 mod fetch;
 mod health;
+mod losses;
 
 use std::sync::Arc;
 
@@ -63,6 +64,8 @@ impl RemoteBodies {
         store.fetch_with(Arc::new(FetchPool::new(mounted.clone(), Arc::clone(&health), memory)), memory);
         let probe = Arc::clone(&health).probe(store.clone(), mounted.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(probe));
+        let losses = losses::watch(Arc::clone(&health), store.clone(), mounted.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(losses));
         let copy_back = CopyBack {
             store: store.clone(),
             mounted,

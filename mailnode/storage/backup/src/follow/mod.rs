@@ -7,6 +7,7 @@
 mod cut;
 mod examination;
 mod follower;
+mod probe;
 mod releases;
 mod runs;
 mod state;
@@ -15,4 +16,5 @@ mod timeline;
 pub use cut::Cut;
 pub use examination::{BodyFindings, Examination, Shipment};
 pub use follower::{Follower, LoadProgress, Reload};
+pub use probe::ArchiveProbe;
 pub use timeline::Timeline;

@@ -11,9 +11,10 @@ use super::{
     releases, runs,
 };
 use crate::{
-    BackupId, Manifest, Repository, RepositoryError,
+    ArchiveEnd, BackupId, Manifest, Repository, RepositoryError,
     archive::{Point, RunInfo, chain},
     format,
+    gaps::open_gaps,
     inventory::Runs,
     repository::READS_AT_ONCE,
 };
@@ -89,6 +90,12 @@ impl Timeline {
                 self.list_runs(listed, &reports).await?;
                 listed = self.base.groups.len();
                 self.base = with_added(&self.repository, self.base.clone()).await?;
+            }
+            // The reports of a partition without an announcement show that the announcement is missing.
+            let partitions = self.base.last_partition();
+            self.archive.retain(|group, _| *group <= partitions);
+            for report in reports.into_iter().filter(|report| report.group > partitions) {
+                self.archive.entry(report.group).or_default().push(report);
             }
             let latest = self.reach(&self.base).until;
             let window = copy_times(&self.base).max().zip(latest);
@@ -166,6 +173,15 @@ impl Timeline {
     /// A group whose archive continues only after missing entries.
     pub fn gap(&self) -> Option<u32> {
         self.reach(&self.base).gap
+    }
+
+    /// Where cuts end, and the gaps that hide later changes.
+    pub fn end(&self) -> ArchiveEnd {
+        ArchiveEnd {
+            backup: self.base.id.clone(),
+            until: self.until,
+            gaps: open_gaps(&self.base, &self.archive),
+        }
     }
 
     /// A cut that needs no reads, because it omits each group's last run if a part of that is too new.

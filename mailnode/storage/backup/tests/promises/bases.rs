@@ -64,6 +64,34 @@ async fn lost_messages(repository: &Repository, backup: &BackupId) -> u64 {
     findings.damage.iter().flat_map(|damage| &damage.touches).map(|touched| touched.messages).sum()
 }
 
+/// What a backup reports about the bodies that it lacks.
+async fn lacking(repository: &Repository, backup: &BackupId) -> Option<String> {
+    let manifest = repository.manifest(backup).await.unwrap();
+    repository.check_bodies(&manifest).await.err().map(|error| error.to_string())
+}
+
+async fn count_lost(repository: &Repository, base: &Manifest, ids: &[BodyId]) -> u64 {
+    let bad = repository.bad_packs(base).await.unwrap();
+    BaseReader::new(repository.clone()).count_lost(base, GROUP, ids, &bad).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_backup_that_finds_cold_mail_corrupt_counts_only_the_unreadable_body() {
+    let (place, (mut node, ids)) = (Place::new(), four_messages());
+    let repository = place.open().await;
+    let base = make_remote(&node, &repository, &ids).await;
+    flip(&largest_pack(&place), |_| BODY_BYTES / 2);
+    // The repack makes the next backup read the rest of the pack.
+    node.expunge("INBOX", vec![Uid(4)]);
+    let first = node.back_up(&repository, Some(&base)).await;
+    repository.repack(&first.id, &|_, _| {}).await.unwrap();
+
+    let second = node.back_up(&repository, Some(&first)).await;
+
+    assert!(lacking(&repository, &second.id).await.unwrap().contains("lacks 1 message bodies"));
+    assert_eq!(count_lost(&repository, &base, &ids[..3]).await, 1);
+}
+
 #[tokio::test]
 async fn a_damaged_or_absent_body_does_not_affect_its_neighbours() {
     let (place, (node, mut ids)) = (Place::new(), four_messages());
@@ -175,9 +203,13 @@ async fn backups_continue_without_a_pack_of_the_base_and_heal_when_it_returns() 
 
     assert_eq!(readable(&repository, &backup, &ids).await, [false, false, false, true]);
     assert_eq!(lost_messages(&repository, &backup).await, 3);
+    let lack = lacking(&repository, &backup).await.unwrap();
+    assert!(lack.contains("lacks 3 message bodies") && lack.contains(&place.name(&pack)), "{lack}");
+    assert_eq!(count_lost(&repository, &base, &ids[..3]).await, 3);
     assert_eq!(read_back(&node, &repository, &backup).await, 0, "the base has lost them too");
     follow::Timeline::open(repository.clone(), &backup, "a recovery").await.unwrap();
     std::fs::rename(&aside, &pack).unwrap();
+    assert_eq!(lacking(&repository, &backup).await, None);
     repository.unpin(&base.id, UID).await.unwrap();
     assert_eq!(keep_last(&repository).await.removed, [base.id]);
     assert_eq!(readable(&repository, &backup, &ids).await, [true; 4]);
@@ -203,6 +235,7 @@ async fn a_backup_to_another_repository_copies_remote_bodies_and_retries_unreada
         parent = Some(group.clone());
         let backup = new.finish(ManifestDraft { groups: vec![group], ..draft(now()) }, &lease).await.unwrap();
         assert_eq!(readable(&new, &backup, &ids).await, [!is_damaged, true, true, true]);
+        assert_eq!(lacking(&new, &backup).await.is_some(), is_damaged);
         assert_eq!(lost_messages(&new, &backup).await, u64::from(is_damaged));
     }
 }

@@ -32,7 +32,8 @@ async fn a_flipped_bit_in_any_object_is_found_and_named_and_the_rest_is_there() 
     let next = builder.next_index();
     repository.ship(builder.finish(now())).await.unwrap();
     let shipped = archive::Shipped { group: GROUP, next, through: now() };
-    repository.tell_shipped(UID, 0, &[shipped]).await.unwrap();
+    let directory = archive::Shipped { group: 0, next: second.groups[0].log_index + 1, ..shipped };
+    repository.tell_shipped(UID, 0, &[directory, shipped]).await.unwrap();
     let good = repository.verify(Which::All, Depth::Full, |_| {}).await.unwrap();
     assert!(good.is_good() && good.backups == 2 && good.read_objects == good.packs + 1, "{good:?}");
     let expected = messages(&node.store);

@@ -9,6 +9,7 @@ mod damage;
 mod derived;
 mod erasure;
 mod follow;
+mod gaps;
 mod histories;
 mod moves;
 mod prune;
