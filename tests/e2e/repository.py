@@ -79,9 +79,9 @@ class Directory(Repository):
 class Bucket(Repository):
     """A bucket of an S3 server of its own, over TLS with an authority that only the test knows."""
 
-    def __init__(self, directory, host="127.0.0.1", posix_options=()):
+    def __init__(self, directory, host="127.0.0.1", posix_options=(), options=()):
         super().__init__(directory)
-        self.host, self.posix_options = host, posix_options
+        self.host, self.posix_options, self.options = host, posix_options, options
         self.objects = self.directory / "buckets" / BUCKET / "prefix"
         self.objects.parent.mkdir(parents=True, exist_ok=True)
         self.certificate, self.certificate_key = self.directory / "tls.crt", self.directory / "tls.key"
@@ -103,7 +103,7 @@ class Bucket(Repository):
         log = open(self.directory / "versitygw.log", "ab")
         self.process = subprocess.Popen(
             [versitygw(), "--port", f"{self.host}:{self.port}", "--cert", str(self.certificate), "--key",
-             str(self.certificate_key), "posix", *self.posix_options, str(self.directory / "buckets")],
+             str(self.certificate_key), *self.options, "posix", *self.posix_options, str(self.directory / "buckets")],
             env={**os.environ, "ROOT_ACCESS_KEY": ACCESS_KEY, "ROOT_SECRET_KEY": SECRET_KEY}, stdout=log, stderr=log)
         end = time.monotonic() + 20
         while True:

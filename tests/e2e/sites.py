@@ -209,10 +209,10 @@ class Site(Dev):
 class Sites(contextlib.ExitStack):
     """Starts a bucket and clusters, and stops them on exit. A cluster must have its ports before the next starts."""
 
-    def __init__(self, directory: Path, **defaults: Json) -> None:
+    def __init__(self, directory: Path, bucket: Bucket | None = None, **defaults: Json) -> None:
         super().__init__()
         self.directory, self.defaults = directory, {"nodes": 1, "partitions": 2} | defaults
-        self.bucket = self.enter_context(contextlib.closing(Bucket(directory / "s3")))
+        self.bucket = self.enter_context(contextlib.closing(bucket or Bucket(directory / "s3")))
 
     def start(self, name: str, files: dict[str, str] | None = None, **spec: Json) -> Site:
         site = Site(self.directory / name, self.bucket, self.defaults | spec, files or {})

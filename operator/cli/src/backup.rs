@@ -646,6 +646,8 @@ struct PruneOutcome {
     removed: Vec<String>,
     packs: u64,
     bytes: u64,
+    /// Whether the bucket keeps the removed objects as noncurrent versions, so that no space was freed.
+    versions_remain: bool,
     archive_runs: u64,
     /// Packs and runs that nothing needs and that go once they are a day old.
     waiting: u64,
@@ -661,13 +663,16 @@ struct KeptBackup {
 }
 
 impl PruneOutcome {
-    fn new(pruned: Pruned, dry_run: bool) -> Self {
+    async fn new(repository: &Repository, pruned: Pruned, dry_run: bool) -> Result<Self, Failure> {
+        let has_removed = !dry_run && (pruned.bytes > 0 || !pruned.removed.is_empty());
+        let versions_remain = has_removed && repository.keeps_deleted_objects().await?;
         let kept = |(id, reasons): (BackupId, Vec<Reason>)| KeptBackup {
             id: id.to_string(),
             because: reasons.iter().map(|reason| format!("{reason:?}").to_lowercase()).collect(),
         };
-        Self {
+        Ok(Self {
             dry_run,
+            versions_remain,
             kept: Some(pruned.kept.into_iter().map(kept).collect()),
             removed: pruned.removed.iter().map(ToString::to_string).collect(),
             packs: pruned.packs,
@@ -675,7 +680,7 @@ impl PruneOutcome {
             archive_runs: pruned.archive_runs,
             waiting: pruned.waiting,
             held_back: pruned.held_back,
-        }
+        })
     }
 
     fn text(&self) -> String {
@@ -693,6 +698,10 @@ impl PruneOutcome {
             self.archive_runs,
             if self.dry_run { "would be removed" } else { "removed" },
         );
+        if self.versions_remain {
+            text += "\nno space was freed: the bucket keeps them as noncurrent versions until a lifecycle rule \
+                     expires those";
+        }
         if self.waiting > 0 {
             text +=
                 &format!("\n{} more are less than a day old: a later prune will remove them", self.waiting);
@@ -742,7 +751,7 @@ async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
     let grace = grace(&listing);
     let prune = repository.prune(is_wanted, &retention, &zone, grace, args.dry_run);
     let pruned = follow(format, prune, async || looked_through(&repository)).await?;
-    PruneOutcome::new(pruned, args.dry_run).print(format)
+    PruneOutcome::new(&repository, pruned, args.dry_run).await?.print(format)
 }
 
 pub(super) fn looked_through(repository: &Repository) -> (u64, u64, String) {
@@ -763,7 +772,8 @@ async fn delete(format: Format, args: &DeleteArgs) -> Result<(), Failure> {
     })?;
     // What people named they want to see, also where it was no name of a backup.
     let (kept, removed) = (None, args.ids.clone());
-    PruneOutcome { kept, removed, ..PruneOutcome::new(deleted, args.dry_run) }.print(format)
+    PruneOutcome { kept, removed, ..PruneOutcome::new(&repository, deleted, args.dry_run).await? }
+        .print(format)
 }
 
 async fn key(format: Format, command: &KeyCommand) -> Result<(), Failure> {

@@ -40,6 +40,7 @@ struct EraseOutcome {
     bytes: u64,
     archive_runs: u64,
     obstacles: Vec<String>,
+    versions_remain: bool,
 }
 
 impl EraseOutcome {
@@ -50,7 +51,7 @@ impl EraseOutcome {
         lines.push(format!("{} packs ({bytes}) and {} archive runs {verb}", self.packs, self.archive_runs));
         if let (true, Some(instant)) = (self.complete, self.purged_before) {
             lines.push(format!(
-                "mail purged before {instant} is erased; in a versioned bucket, also delete the noncurrent versions"
+                "mail purged before {instant} is erased; also delete it from any replica of the bucket"
             ));
         }
         lines.join("\n")
@@ -87,7 +88,8 @@ pub(super) async fn run(format: Format, args: &EraseArgs) -> Result<(), Failure>
     let erasure = erasure.map_err(|error: RepositoryError| Failure::Failed(error.to_string()))?;
     let outcome = EraseOutcome {
         dry_run,
-        complete: !dry_run && erasure.obstacles.is_empty(),
+        complete: !dry_run && erasure.obstacles.is_empty() && !erasure.versions_remain,
+        versions_remain: erasure.versions_remain,
         purged_before: output::instant(erasure.purged_before.0),
         removed: erasure.pruned.removed.iter().map(ToString::to_string).collect(),
         packs: erasure.pruned.packs,
@@ -96,6 +98,13 @@ pub(super) async fn run(format: Format, args: &EraseArgs) -> Result<(), Failure>
         obstacles: erasure.obstacles,
     };
     output::print(format, &outcome, EraseOutcome::text)?;
+    if outcome.obstacles.is_empty() && outcome.versions_remain {
+        return Err(Failure::Failed(
+            "the bucket keeps the deleted objects as noncurrent versions; the erasure is complete once you or a \
+             lifecycle rule have deleted those, and need not be repeated"
+                .to_owned(),
+        ));
+    }
     if outcome.obstacles.is_empty() {
         return Ok(());
     }

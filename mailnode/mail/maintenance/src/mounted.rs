@@ -1,4 +1,7 @@
 //! Opens the backup repositories of `repository.yaml`, and reopens them when their settings or secrets change.
+//!
+//! A repository whose key has been removed stays usable until the node restarts, and has a
+//! [`Repository::key_warning`].
 
 use std::{
     io::ErrorKind,
@@ -17,6 +20,8 @@ use quorumail_config::repository::{self as file, FILE, MAX_EARLIER, Repositories
 
 /// Between two reads of the files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// Between two checks that the key still opens a repository that is in use.
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 10 });
 /// For a request that makes no progress, and for retrying one that fails.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -44,6 +49,7 @@ struct OpenRepository {
     /// The entry of the file, and a hash of the files that it names.
     settings: (file::Repository, blake3::Hash),
     checked: Instant,
+    key_checked: Instant,
 }
 
 impl Mounted {
@@ -177,13 +183,37 @@ impl Slot {
         });
         let (config, settings) = read.await.map_err(cancelled)??;
         let unchanged = self.opened.lock().clone().filter(|open| open.settings == settings);
-        let reader = match unchanged {
-            Some(open) => open.reader,
-            None => BaseReader::new(Repository::open(config).await?),
+        let (reader, mut key_checked) = match unchanged {
+            Some(open) => (open.reader, open.key_checked),
+            None => (BaseReader::new(Repository::open(config).await?), Instant::now()),
         };
+        if key_checked.elapsed() >= KEY_CHECK_INTERVAL {
+            key_checked = Instant::now();
+            // In the background, so that it delays no read.
+            tokio::spawn(Arc::clone(&self).check_key(reader.repository().clone(), settings.clone()));
+        }
         *self.opened.lock() =
-            Some(OpenRepository { reader: reader.clone(), settings, checked: Instant::now() });
+            Some(OpenRepository { reader: reader.clone(), settings, checked: Instant::now(), key_checked });
         Ok(reader)
+    }
+
+    async fn check_key(self: Arc<Self>, repository: Repository, settings: (file::Repository, blake3::Hash)) {
+        let had_warning = repository.key_warning().is_some();
+        match repository.check_key().await {
+            Ok(Some(reopened)) => {
+                let _turn = self.reloading.lock().await;
+                if let Some(open) = self.opened.lock().as_mut().filter(|open| open.settings == settings) {
+                    open.reader = BaseReader::new(reopened);
+                }
+            }
+            Ok(None) => {
+                if let Some(error) = repository.key_warning().filter(|_| !had_warning) {
+                    tracing::warn!(%error, "the backup key has been removed; replace it before this node restarts");
+                }
+            }
+            // The repository's users report an outage.
+            Err(error) => tracing::debug!(%error, "failed to check the backup key"),
+        }
     }
 }
 
@@ -279,5 +309,40 @@ mod tests {
         let restarted = Mounted::new(&dir.path().join("mailnode.yaml"));
         assert!(restarted.by_id(created.id()).await.is_ok());
         assert!(restarted.by_id("another").await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_removed_key_is_reported_while_the_repository_stays_usable() {
+        let dir = tempfile::tempdir().unwrap();
+        let [key_file, source] = ["key", "source"].map(|name| dir.path().join(name));
+        let config = |key: u8| RepositoryConfig {
+            location: Location::Directory(source.clone()),
+            key: BackupKey::parse(&[key; 32]).unwrap(),
+            limits: Limits::default(),
+        };
+        let created = Repository::create_or_open(config(1)).await.unwrap();
+        let settings = serde_json::json!({"source": {"keyFile": key_file, "directory": source}});
+        std::fs::write(dir.path().join(FILE), settings.to_string()).unwrap();
+        std::fs::write(&key_file, [1; 32]).unwrap();
+        let mounted = Mounted::new(&dir.path().join("mailnode.yaml"));
+        let wait_for = async |condition: &dyn Fn(&Repository) -> bool| {
+            let deadline = Instant::now() + 10 * RELOAD_INTERVAL;
+            while !condition(mounted.source().await.unwrap().repository()) {
+                assert!(Instant::now() < deadline, "the change was not noticed");
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        assert!(mounted.source().await.unwrap().repository().key_warning().is_none());
+
+        let new_key = created.add_key(&config(2).key).await.unwrap();
+        Repository::open(config(2)).await.unwrap().remove_key(created.key_id()).await.unwrap();
+
+        wait_for(&|open| open.key_warning().is_some_and(|error| error.to_string().contains(&new_key))).await;
+        std::fs::write(&key_file, [2; 32]).unwrap();
+        wait_for(&|open| open.key_warning().is_none() && open.key_id() == new_key).await;
+
+        std::fs::remove_dir_all(&source).unwrap();
+        let replacement = Repository::create_or_open(config(2)).await.unwrap();
+        wait_for(&|open| open.id() == replacement.id()).await;
     }
 }

@@ -163,6 +163,7 @@ impl Promotion<'_> {
 
     async fn follow(&mut self, source: &mut Source) -> Result<Pause, Problem> {
         let warning = source.follow(self.standby, &self.replicas, self.disk.room()).await?;
+        let warning = warning.or(source.repository.key_warning().map(Problem::from));
         if self.standby.state().new_uid_validity.is_some() {
             self.standby.observed.lock().set_phase(StandbyPhase::Promoting);
             self.waiting_since = Some(Instant::now());

@@ -24,6 +24,8 @@ pub struct Erasure {
     pub pruned: Pruned,
     /// The reasons why some of that data may remain. Empty once the erasure is complete.
     pub obstacles: Vec<String>,
+    /// Whether the bucket keeps the deleted objects as noncurrent versions, which its owner must delete.
+    pub versions_remain: bool,
 }
 
 /// A backup, classified against a repack.
@@ -91,13 +93,14 @@ impl Repository {
         }
         let pruned = self.delete_under(lease, &names, true, Duration::ZERO, dry_run).await?;
         obstacles.extend(pruned.held_back.iter().map(|reason| format!("a backup is unreadable: {reason}")));
+        let versions_remain = !dry_run && self.keeps_deleted_objects().await?;
         if obstacles.is_empty() && !dry_run {
             match self.pack_sizes(|pack| repack.retired.contains(&pack)).await?.len() {
                 0 => self.0.objects.delete(&object).await?,
                 left => obstacles.push(format!("{left} retired packs still exist")),
             }
         }
-        Ok(Erasure { purged_before: repack.backup.instant(), pruned, obstacles })
+        Ok(Erasure { purged_before: repack.backup.instant(), pruned, obstacles, versions_remain })
     }
 
     async fn candidates(
@@ -120,7 +123,13 @@ impl Repository {
             let is_intact = manifest
                 .packs()
                 .all(|used| sizes.get(&used.pack) == Some(&used.bytes) && !damaged.contains(&used.pack));
-            let is_early = manifest.id <= repack.backup
+            // Its id alone would not do, because a clock may have been wrong.
+            let is_later = manifest.id > repack.backup
+                || manifest.parent.as_ref() == Some(&repack.backup)
+                || manifest.groups.iter().any(|group| {
+                    repack.positions.get(&group.group).is_some_and(|index| group.log_index > *index)
+                });
+            let is_early = !is_later
                 || floors
                     .iter()
                     .any(|(group, floor)| manifest.group(*group).is_none_or(|held| held.log_index < *floor));

@@ -2,7 +2,10 @@
 
 use quorumail_store::{StoreError, Timestamp};
 
-use crate::{BackupId, format::instant};
+use crate::{BackupId, format::instant, repository::HEAD};
+
+/// Starts the `reason` of an [`RepositoryError::AccessDenied`] that concerns only a deletion.
+const NOT_DELETED: &str = "did not delete";
 
 /// Why something with a repository failed.
 #[derive(Debug, thiserror::Error)]
@@ -24,12 +27,8 @@ pub enum RepositoryError {
         /// Where.
         location: String,
     },
-    /// The credentials are not accepted.
-    #[error(
-        "{location} rejected the credentials ({reason}); \
-         check the access key, secret key, region and bucket policy, and that a session token is set and current if \
-         the keys are temporary"
-    )]
+    /// The credentials are not accepted, or a deletion is not permitted.
+    #[error("{location} {}", denial(.reason))]
     AccessDenied {
         /// Where.
         location: String,
@@ -74,7 +73,7 @@ pub enum RepositoryError {
     /// The key opens no slot of the repository.
     #[error(
         "the encryption key does not open the repository at {location}, which is encrypted with {known}; provide \
-         the key it was created with, or use another prefix for a new repository"
+         one of these keys, or use another prefix for a new repository"
     )]
     WrongKey {
         /// Where.
@@ -95,7 +94,7 @@ pub enum RepositoryError {
         known: u32,
     },
     /// An object is not what was written.
-    #[error("{object} is damaged: {what}; run a verification to see what is affected")]
+    #[error("{object} is damaged: {what}; {}", repair(.object))]
     Damaged {
         /// Which object.
         object: String,
@@ -186,6 +185,28 @@ pub enum RepositoryError {
     },
 }
 
+fn denial(reason: &str) -> String {
+    if reason.starts_with(NOT_DELETED) {
+        return format!(
+            "{reason}; use credentials that may delete, or wait until the bucket's retention period has ended"
+        );
+    }
+    format!(
+        "rejected the credentials ({reason}); check the access key, secret key, region and bucket policy, and that a \
+         session token is set and current if the keys are temporary"
+    )
+}
+
+fn repair(object: &str) -> &'static str {
+    // A verification cannot open a repository without its header.
+    if object == HEAD {
+        "restore repository.json and keys/ from the bucket's earlier versions or a replica, and check its lifecycle \
+         rules; or use another prefix for a new repository"
+    } else {
+        "run a verification to see what is affected"
+    }
+}
+
 impl From<StoreError> for RepositoryError {
     fn from(error: StoreError) -> Self {
         match error {
@@ -224,6 +245,13 @@ impl RepositoryError {
     /// Whether the error concerns one object, so that the others can still be read.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Missing { .. } | Self::NewerFormat { .. })
+    }
+
+    pub(crate) fn deletion_refused(location: &str, object: &str, reply: &str) -> Self {
+        Self::AccessDenied {
+            location: location.to_owned(),
+            reason: format!("{NOT_DELETED} {object} ({reply})"),
+        }
     }
 
     pub(crate) fn damaged(object: impl Into<String>, what: impl Into<String>) -> Self {

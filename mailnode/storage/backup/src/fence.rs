@@ -60,10 +60,11 @@ pub(crate) fn object(cluster_uid: &str) -> String {
 impl Repository {
     /// Writes a fence unless the cluster has one, and returns the stored fence, which may name another successor.
     ///
-    /// Only an object store with conditional writes can decide between two simultaneous calls.
+    /// Simultaneous calls return the same fence, even if the object store ignores conditional writes.
     pub async fn put_fence(&self, fence: &Fence) -> Result<Fence, RepositoryError> {
         let name = object(&fence.cluster_uid);
-        let sealed = self.0.keys.seal_object(&name, Kind::Fence, &encode(fence));
+        let chosen = self.choose_fence(fence).await?;
+        let sealed = self.0.keys.seal_object(&name, Kind::Fence, &encode(&chosen));
         self.0.objects.put_new(&name, sealed.into()).await?;
         self.fence(&fence.cluster_uid).await?.ok_or(RepositoryError::Missing { object: name })
     }

@@ -13,6 +13,7 @@ use quorumail_store::Timestamp;
 
 use crate::{
     ArchiveEnd, ArchiveGap, Manifest, Repository, RepositoryError,
+    ancestry::{Lineage, oldest_first},
     archive::{Point, RunInfo, Window, intersect, join, runs_below, windows},
     gaps::{covered_gaps, open_gaps},
     growth::added_until,
@@ -33,8 +34,10 @@ pub(crate) type Runs = BTreeMap<u32, Vec<RunInfo>>;
 pub struct Inventory {
     cluster_uid: String,
     begun: Instant,
-    /// By the name of the object, so that the oldest comes first; none for a backup of another cluster.
+    /// By the name of the object; none for a backup of another cluster.
     backups: BTreeMap<String, Option<Manifest>>,
+    /// Their objects.
+    listed: Vec<Listed>,
     groups: BTreeMap<u32, Archived>,
     /// What nodes told, as runs without commands.
     told: Vec<RunInfo>,
@@ -92,6 +95,7 @@ impl Inventory {
             cluster_uid: cluster_uid.to_owned(),
             begun: Instant::now(),
             backups: BTreeMap::new(),
+            listed: Vec::new(),
             groups: BTreeMap::new(),
             told: Vec::new(),
         }
@@ -127,7 +131,12 @@ impl Inventory {
 
     /// The backup that leads to the newest state.
     fn newest_base(&self, runs: &Runs) -> Option<&Manifest> {
-        self.manifests().max_by_key(|manifest| {
+        // An older backup can be ahead only through the archive, whatever its clock said.
+        let last = self.manifests().next_back().map(|last| &last.id);
+        let may_lead = |manifest: &&Manifest| {
+            Some(&manifest.id) == last || latest_of(manifest, runs) > Some(manifest.taken_at())
+        };
+        self.manifests().filter(may_lead).max_by_key(|manifest| {
             // What came while it was made may be in one group of it and not in another.
             latest_of(manifest, runs).or_else(|| manifest.groups.iter().map(|group| group.applied_at).min())
         })
@@ -140,7 +149,11 @@ impl Inventory {
 
     /// Backups, oldest first, without what they say of packs.
     fn manifests(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
-        self.backups.values().flatten()
+        let known = self.listed.iter().filter_map(|listed| {
+            let manifest = self.backups.get(&listed.name)?.as_ref()?;
+            Some((Lineage::new(manifest, listed.modified), manifest))
+        });
+        oldest_first(known).into_iter()
     }
 
     /// Those that lead on from each other are one.
@@ -203,6 +216,7 @@ impl Repository {
     async fn look_at_backups(&self, inventory: &mut Inventory) -> Result<(), RepositoryError> {
         let found = self.manifest_objects().await?;
         inventory.backups.retain(|name, _| found.binary_search_by(|listed| listed.name.cmp(name)).is_ok());
+        inventory.listed.clone_from(&found);
         let new = found.into_iter().filter(|listed| !inventory.backups.contains_key(&listed.name)).collect();
         let cluster_uid = inventory.cluster_uid.clone();
         let read = |manifest: Manifest| {

@@ -4,9 +4,15 @@
 //! one sees the other. Only the clock of the object store counts: a lock is dead when it is older than one written just
 //! now by more than [`LEASE`]. A holder writes its lock anew long before. One that was too late has lost it for good, for
 //! others may have begun since; a machine that slept has been late as well.
+//!
+//! A lock that cannot be deleted is released with a tombstone. Its process reuses the name for the next lease, and a
+//! prune deletes it.
 
 use std::{
-    sync::{Arc, LazyLock},
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant, SystemTime},
 };
 
@@ -15,7 +21,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::task::TaskTracker;
 
-use crate::{Repository, RepositoryError, objects::Listed};
+use crate::{Repository, RepositoryError};
 
 /// A holder that gave no sign for so long is taken to be dead.
 pub const LEASE: Duration = Duration::from_secs(15 * 60);
@@ -31,6 +37,14 @@ const LOOK: Duration = Duration::from_secs(10);
 const KEEP_WITHIN: Duration = Duration::from_secs(10);
 /// Longest name of a holder that is shown.
 const MAX_HOLDER: usize = 200;
+/// Expired locks that one new lease cleans up.
+const MAX_EXPIRED: usize = 16;
+/// Entries of [`REUSABLE`].
+const MAX_REUSABLE: usize = 256;
+
+/// The locks that this process has released with a tombstone, each with the id of its repository. Only their owner can
+/// reuse them safely: two processes might choose the same one, and then release each other's lease.
+static REUSABLE: Mutex<Vec<(String, String)>> = Mutex::new(Vec::new());
 
 /// Who excludes whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,22 +72,23 @@ struct Held {
     content: Bytes,
     /// When the lock was last written.
     sign: Mutex<Sign>,
+    is_released: AtomicBool,
 }
 
 /// An instant by two clocks: one stands still while the machine sleeps, the other may be set.
 #[derive(Debug, Clone, Copy)]
-struct Sign {
+pub(crate) struct Sign {
     monotonic: Instant,
     wall: SystemTime,
 }
 
 impl Sign {
-    fn now() -> Self {
+    pub(crate) fn now() -> Self {
         Self { monotonic: Instant::now(), wall: SystemTime::now() }
     }
 
     /// Whether nobody else takes its giver to be dead.
-    fn is_fresh(&self) -> bool {
+    pub(crate) fn is_fresh(&self) -> bool {
         let valid = LEASE - MARGIN;
         // A clock that was set back tells nothing.
         let was_late = self.wall.elapsed().is_ok_and(|since| since >= valid);
@@ -133,41 +148,54 @@ impl Repository {
     }
 
     pub(crate) async fn take_lease(&self, kind: LeaseKind, holder: &str) -> Result<Lease, RepositoryError> {
-        let prefix = kind.prefix();
-        let object = format!("{prefix}{:032x}", rand::random::<u128>());
+        let object = self.lock_name(kind);
         let lock = Lock { holder: holder.chars().take(MAX_HOLDER).collect() };
         let content = serde_json::to_vec(&lock).expect("a lock is plain JSON").into();
         let sign = Mutex::new(Sign::now());
-        let held = Arc::new(Held { repository: self.clone(), object, content, sign });
+        let held =
+            Arc::new(Held { repository: self.clone(), object, content, sign, is_released: false.into() });
         held.renew().await?;
         if let Err(error) = self.check_conflicts(kind, &held.object).await {
             // Failing that, it goes with time.
-            let _ = self.0.objects.delete(&held.object).await;
+            let _ = held.release().await;
             return Err(error);
         }
         let renewal = tokio::spawn(renew_regularly(Arc::clone(&held)));
         Ok(Lease { held, renewal })
     }
 
+    fn lock_name(&self, kind: LeaseKind) -> String {
+        let mut reusable = REUSABLE.lock();
+        match reusable.iter().position(|(id, name)| id == self.id() && name.starts_with(kind.prefix())) {
+            Some(found) => reusable.remove(found).1,
+            None => format!("{}{:032x}", kind.prefix(), rand::random::<u128>()),
+        }
+    }
+
     async fn check_conflicts(&self, kind: LeaseKind, own: &str) -> Result<(), RepositoryError> {
-        let locks = self.0.objects.list("locks/").await?;
-        let now = locks.iter().find(|lock| lock.name == own).ok_or(RepositoryError::LeaseLost)?.modified;
-        for Listed { name, modified, .. } in &locks {
-            if name == own {
-                continue;
-            }
-            let age = Duration::from_millis(u64::try_from(now.0 - modified.0).unwrap_or(0));
-            if age >= LEASE {
-                self.0.objects.delete(name).await?;
-            } else if kind == LeaseKind::Exclusive || name.starts_with(LeaseKind::Exclusive.prefix()) {
-                let content = self.0.objects.get(name).await.unwrap_or_default();
-                let holder =
-                    serde_json::from_slice(&content).map_or_else(|_| name.clone(), |lock: Lock| lock.holder);
-                let holder = holder.chars().take(MAX_HOLDER).collect();
-                return Err(RepositoryError::Busy { holder, seconds: (LEASE - age).as_secs() });
+        let objects = &self.0.objects;
+        let mut locks = objects.list_live("locks/").await?;
+        let written = locks.iter().position(|lock| lock.name == own).map(|own| locks.remove(own).modified);
+        // A running prune may have deleted a reused lock, which it had listed as a tombstone. That is a conflict too.
+        let now =
+            written.or(locks.iter().map(|lock| lock.modified).max()).ok_or(RepositoryError::LeaseLost)?;
+        let (expired, held): (Vec<_>, Vec<_>) = locks.into_iter().partition(|lock| lock.age(now) >= LEASE);
+        let is_exclusive = |name: &str| name.starts_with(LeaseKind::Exclusive.prefix());
+        if let Some(lock) = held.iter().find(|lock| kind == LeaseKind::Exclusive || is_exclusive(&lock.name))
+        {
+            let content = objects.get(&lock.name).await.unwrap_or_default();
+            let holder =
+                serde_json::from_slice(&content).map_or_else(|_| lock.name.clone(), |lock: Lock| lock.holder);
+            let holder = holder.chars().take(MAX_HOLDER).collect();
+            return Err(RepositoryError::Busy { holder, seconds: (LEASE - lock.age(now)).as_secs() });
+        }
+        for lock in expired.iter().take(MAX_EXPIRED) {
+            if let Err(error) = objects.discard(&lock.name).await {
+                tracing::debug!(%error, "failed to remove an expired lock");
+                break;
             }
         }
-        Ok(())
+        written.map(drop).ok_or(RepositoryError::LeaseLost)
     }
 }
 
@@ -198,6 +226,20 @@ impl Held {
 
     fn is_valid(&self) -> bool {
         self.sign.lock().is_fresh()
+    }
+
+    async fn release(&self) -> Result<(), RepositoryError> {
+        let has_tombstone = self.repository.0.objects.discard(&self.object).await?;
+        self.is_released.store(true, Ordering::Relaxed);
+        // Another process may be discarding an expired lock, so its name is not reused.
+        if has_tombstone && self.is_valid() {
+            let mut reusable = REUSABLE.lock();
+            if reusable.len() == MAX_REUSABLE {
+                reusable.remove(0);
+            }
+            reusable.push((self.repository.id().to_owned(), self.object.clone()));
+        }
+        Ok(())
     }
 }
 
@@ -243,7 +285,7 @@ impl Lease {
     /// Gives it back.
     pub async fn release(self) -> Result<(), RepositoryError> {
         self.renewal.abort();
-        self.held.repository.0.objects.delete(&self.held.object).await
+        self.held.release().await
     }
 }
 
@@ -252,8 +294,8 @@ impl Drop for Lease {
         self.renewal.abort();
         let held = Arc::clone(&self.held);
         // Without a runtime, and when this fails, it goes with time.
-        if tokio::runtime::Handle::try_current().is_ok() {
-            RELEASES.spawn(async move { held.repository.0.objects.delete(&held.object).await });
+        if !held.is_released.load(Ordering::Relaxed) && tokio::runtime::Handle::try_current().is_ok() {
+            RELEASES.spawn(async move { held.release().await });
         }
     }
 }

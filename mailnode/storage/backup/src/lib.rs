@@ -6,8 +6,10 @@
 //! protocol.
 
 mod ahead;
+mod ancestry;
 pub mod archive;
 mod background;
+mod ballots;
 mod base;
 mod blocks;
 mod bucket;

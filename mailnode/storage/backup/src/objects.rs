@@ -1,5 +1,7 @@
 //! Objects by name: one object store (S3 or a directory) with retries, a rate limit and errors that people understand.
 
+mod deletion;
+
 use std::{ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -17,6 +19,8 @@ use object_store::{
 use quorumail_store::Timestamp;
 use tokio::{sync::Mutex, time::Instant};
 
+use self::deletion::DELETING;
+pub(crate) use self::deletion::TOMBSTONE;
 use crate::{
     GivesWay, Limits, Location, RepositoryError,
     bucket::{Bucket, Request, is_unsupported},
@@ -43,6 +47,8 @@ const MAX_REASON: usize = 400;
 const MAX_REGION: usize = 64;
 /// Lowest rate limit, in bytes a second.
 const MIN_RATE: u64 = 1024;
+/// Prefixes whose readers skip names that they do not know, so that folder markers need no request to identify them.
+const PARSED_PREFIXES: [&str; 3] = ["packs/", "damaged/", "released/"];
 
 /// An object as a listing shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +58,13 @@ pub(crate) struct Listed {
     pub(crate) bytes: u64,
     /// By the clock of the store.
     pub(crate) modified: Timestamp,
+}
+
+impl Listed {
+    /// The time since it was written. `now` is by the store's clock.
+    pub(crate) fn age(&self, now: Timestamp) -> Duration {
+        Duration::from_millis(u64::try_from(now.0.saturating_sub(self.modified.0)).unwrap_or(0))
+    }
 }
 
 /// A part of a listing.
@@ -230,6 +243,7 @@ impl Objects {
             let may_pass = !is_lost(&error)
                 && !is_untrusted(&error)
                 && !is_unsupported(&error)
+                && !is_archived(&error)
                 && matches!(
                     told,
                     RepositoryError::StorageFailed { .. } | RepositoryError::Unreachable { .. }
@@ -308,8 +322,14 @@ impl Objects {
         if !self.has(name).await? {
             self.retrying("writing", name, || async {
                 match self.put_whole(name, &bytes, PutMode::Create).await {
-                    // Possibly our own, if the response to an earlier try was lost.
-                    Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
+                    // The object may be our own, if the response to an earlier try was lost. It may also be absent:
+                    // AWS returns 409 while another write is in progress, and that means "try again".
+                    Err(conflict @ object_store::Error::AlreadyExists { .. }) => {
+                        match self.store.head(&self.path(name)).await {
+                            Err(object_store::Error::NotFound { .. }) => Err(conflict),
+                            found => found.map(drop),
+                        }
+                    }
                     Err(error) if is_unsupported(&error) => match self.store.head(&self.path(name)).await {
                         Err(object_store::Error::NotFound { .. }) => {
                             self.put_whole(name, &bytes, PutMode::Overwrite).await
@@ -381,6 +401,9 @@ impl Objects {
                 if is_foreign(&listed.name) || after.is_some_and(|after| *listed.name <= *after) {
                     continue;
                 }
+                if self.is_folder_marker(prefix, &listed).await? {
+                    continue;
+                }
                 objects.push(listed);
                 if is_in_order && objects.len() == most {
                     break;
@@ -395,6 +418,20 @@ impl Objects {
         let objects = listing.await?;
         let last = objects.last().filter(|_| objects.len() == most).map(|last| last.name.clone());
         Ok(Page { objects, last })
+    }
+
+    /// Consoles and copying tools create empty objects such as `keys/`, which `object_store` lists without the slash.
+    async fn is_folder_marker(&self, prefix: &str, listed: &Listed) -> object_store::Result<bool> {
+        if listed.name.is_empty() || !listed.name.starts_with(prefix) {
+            return Ok(true);
+        }
+        if listed.bytes > 0 || PARSED_PREFIXES.iter().any(|parsed| listed.name.starts_with(parsed)) {
+            return Ok(false);
+        }
+        match self.store.head(&self.path(&listed.name)).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(true),
+            found => found.map(|_| false),
+        }
     }
 
     /// What the store lists below a prefix and behind a name, as it comes: from S3 ascending by name, from a directory in any order.
@@ -417,37 +454,17 @@ impl Objects {
 
     /// Whether there is an object of this name.
     pub(crate) async fn has(&self, name: &str) -> Result<bool, RepositoryError> {
+        Ok(self.size(name).await?.is_some())
+    }
+
+    async fn size(&self, name: &str) -> Result<Option<u64>, RepositoryError> {
         self.retrying("reading", name, || async {
             match self.store.head(&self.path(name)).await {
-                Err(object_store::Error::NotFound { .. }) => Ok(false),
-                found => found.map(|_| true),
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                found => found.map(|meta| Some(meta.size)),
             }
         })
         .await
-    }
-
-    /// Removes an object; there may be none.
-    pub(crate) async fn delete(&self, name: &str) -> Result<(), RepositoryError> {
-        self.delete_all(&[name.to_owned()]).await
-    }
-
-    /// Removes objects with one request, of which S3 takes 1000 at most; some may not be there.
-    pub(crate) async fn delete_all(&self, names: &[String]) -> Result<(), RepositoryError> {
-        let paths: Vec<Path> = names.iter().map(|name| self.path(name)).collect();
-        let first = names.first().map(String::as_str).unwrap_or_default();
-        let delete = |store: Arc<dyn ObjectStore>| {
-            let mut removed = store.delete_stream(stream::iter(paths.clone()).map(Ok).boxed());
-            async move {
-                while let Some(result) = removed.next().await {
-                    match result {
-                        Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                        Err(error) => return Err(error),
-                    }
-                }
-                Ok(())
-            }
-        };
-        self.retrying("removing", first, || self.send(Request::Delete, delete)).await
     }
 
     async fn pass(&self, bytes: usize) {
@@ -501,6 +518,18 @@ impl Objects {
         ];
         if FULL.iter().any(|answer| whole.contains(answer)) {
             return RepositoryError::Full { location, reason };
+        }
+        if is_archived(error) {
+            let reason = "it is in an archive storage class, such as Glacier; restore the repository's objects to a \
+                          class that can be read immediately, and remove the lifecycle rule that moved them";
+            return RepositoryError::StorageFailed {
+                action,
+                object: name.to_owned(),
+                reason: reason.to_owned(),
+            };
+        }
+        if action == DELETING && deletion::is_refusal(&whole) {
+            return RepositoryError::deletion_refused(&location, name, &reason);
         }
         const REFUSED: [&str; 9] = [
             "ExpiredToken",
@@ -597,6 +626,11 @@ fn was_cut(error: &(dyn std::error::Error + 'static)) -> bool {
 /// Whether the store knows an upload no longer: not the bucket.
 fn is_lost(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::NotFound { .. }) && in_full(error).contains("NoSuchUpload")
+}
+
+/// Whether the object must be restored from an archive storage class first. S3 reports that with status 403.
+fn is_archived(error: &object_store::Error) -> bool {
+    in_full(error).contains("InvalidObjectState")
 }
 
 /// Whether the other side has a certificate that does not count, which no other try mends.

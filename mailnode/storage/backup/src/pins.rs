@@ -1,7 +1,8 @@
 //! Pins protect the backups from which a cluster or a standby reads message bodies.
 //!
 //! A pin is a copy of the manifest, stored among the manifests. Older versions take it for an unreadable backup, and
-//! therefore prune no packs. Pins never expire, because a cluster that is down still needs its mail.
+//! therefore prune no packs. Pins never expire, because a cluster that is down still needs its mail. A pin or
+//! marker that cannot be deleted is overwritten with a tombstone.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -23,7 +24,7 @@ const PREFIX: &str = "backups/pin-";
 /// Older versions show the name, and advise deleting an unreadable backup.
 const SUFFIX: &str = "-do-not-delete";
 /// Empty markers whose modification time records since when a pin has been unused.
-const RELEASED: &str = "released/";
+pub(crate) const RELEASED: &str = "released/";
 const BACKUP_ID_LEN: usize = 23;
 /// Longest holder after escaping, in bytes. A file name has at most 255.
 const MAX_HOLDER: usize = 190;
@@ -81,10 +82,17 @@ impl Repository {
     /// died while it was pruning thus does not delay the promotion of its standby.
     pub async fn share_pin(&self, backup: &BackupId, holder: &str) -> Result<Manifest, RepositoryError> {
         let pinned = self.pin(backup, holder).await;
-        if matches!(pinned, Err(RepositoryError::Busy { .. }))
-            && self.pins().await?.iter().any(|pin| pin.backup == *backup)
-        {
-            return self.write_pin(&Pin::new(backup, holder)).await;
+        if !matches!(pinned, Err(RepositoryError::Busy { .. })) {
+            return pinned;
+        }
+        let own = Pin::new(backup, holder);
+        let (tombstones, live): (Vec<_>, Vec<_>) =
+            self.0.objects.list("backups/").await?.into_iter().partition(Listed::is_tombstone);
+        let is_pinned =
+            live.iter().filter_map(|listed| Pin::from_object(&listed.name)).any(|pin| pin.backup == *backup);
+        // The prune may be about to delete the tombstone of an earlier pin with this name.
+        if is_pinned && tombstones.iter().all(|listed| listed.name != own.object()) {
+            return self.write_pin(&own).await;
         }
         pinned
     }
@@ -92,10 +100,10 @@ impl Repository {
     async fn write_pin(&self, pin: &Pin) -> Result<Manifest, RepositoryError> {
         let (objects, name) = (&self.0.objects, pin.object());
         let manifest = self.base_manifest(&pin.backup).await?;
-        if objects.has(&pin.release_marker()).await? {
-            objects.delete(&pin.release_marker()).await?;
+        if objects.is_live(&pin.release_marker()).await? {
+            objects.discard(&pin.release_marker()).await?;
         }
-        if !objects.has(&name).await? {
+        if !objects.is_live(&name).await? {
             objects.put(&name, self.0.keys.seal_object(&name, Kind::Pin, &encode(&manifest)).into()).await?;
         }
         Ok(manifest)
@@ -103,15 +111,15 @@ impl Repository {
 
     /// Returns all pins, oldest backup first.
     pub async fn pins(&self) -> Result<Vec<Pin>, RepositoryError> {
-        let found = self.0.objects.list("backups/").await?;
+        let found = self.0.objects.list_live("backups/").await?;
         Ok(found.iter().filter_map(|listed| Pin::from_object(&listed.name)).collect())
     }
 
     /// Removes a pin immediately, if it exists.
     pub async fn unpin(&self, backup: &BackupId, holder: &str) -> Result<(), RepositoryError> {
         let pin = Pin::new(backup, holder);
-        self.0.objects.delete(&pin.release_marker()).await?;
-        self.0.objects.delete(&pin.object()).await
+        self.0.objects.discard(&pin.release_marker()).await?;
+        self.0.objects.discard(&pin.object()).await.map(drop)
     }
 
     /// Removes the holder's pins that no call has listed as `needed` for `delay`, by the object store's clock.
@@ -128,7 +136,7 @@ impl Repository {
         let objects = &self.0.objects;
         let mut pins = self.pins().await?;
         pins.retain(|pin| pin.holder == holder);
-        let markers = objects.list(RELEASED).await?;
+        let markers = objects.list_live(RELEASED).await?;
         let markers: HashMap<String, Timestamp> =
             markers.into_iter().map(|marker| (marker.name, marker.modified)).collect();
         let held = pins.len();
@@ -137,7 +145,7 @@ impl Repository {
             let marker = pin.release_marker();
             match (needed.contains(&pin.backup), markers.get(&marker).copied()) {
                 (true, None) => {}
-                (true, Some(_)) => objects.delete(&marker).await?,
+                (true, Some(_)) => objects.discard(&marker).await.map(drop)?,
                 (false, _) if delay.is_zero() => expired.push(pin),
                 (false, None) => objects.put(&marker, Bytes::new()).await?,
                 (false, Some(since)) => waiting.push((pin, since)),
@@ -181,11 +189,26 @@ impl Repository {
         decode(&name, &self.0.keys.open_object(&name, Kind::Pin, &sealed)?)
     }
 
-    /// Lists `backups/` without the pins.
+    /// Lists `backups/` without pins and tombstones.
     pub(crate) async fn manifest_objects(&self) -> Result<Vec<Listed>, RepositoryError> {
-        let mut found = self.0.objects.list("backups/").await?;
-        found.retain(|listed| Pin::from_object(&listed.name).is_none());
-        Ok(found)
+        let mut manifests = Vec::new();
+        for listed in self.0.objects.list("backups/").await? {
+            if Pin::from_object(&listed.name).is_none() && !self.is_discarded(&listed).await? {
+                manifests.push(listed);
+            }
+        }
+        Ok(manifests)
+    }
+
+    /// Whether a listed object is a tombstone. A manifest is read, because it might be truncated to the same length.
+    pub(crate) async fn is_discarded(&self, listed: &Listed) -> Result<bool, RepositoryError> {
+        let id = listed.name.strip_prefix("backups/").and_then(|id| id.parse::<BackupId>().ok());
+        let Some(id) = id.filter(|_| listed.is_tombstone()) else { return Ok(listed.is_tombstone()) };
+        match self.manifest(&id).await {
+            Err(RepositoryError::NoBackup(_)) => Ok(true),
+            Err(error) if !error.is_damage() => Err(error),
+            _ => Ok(false),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use crate::{
     lease::LeaseKind,
     objects::Listed,
     pack_table::PackNumbers,
+    pins::RELEASED,
     repository::READS_AT_ONCE,
     retention::{self, ArchiveKept, Reason, Retention},
 };
@@ -71,6 +72,7 @@ impl Repository {
     /// outside tests.
     ///
     /// # Errors
+    /// [`RepositoryError::AccessDenied`] if the store refuses or ignores a deletion,
     /// [`RepositoryError::Busy`] while a backup is made or another prune runs, and all that the repository may answer. What
     /// was removed until then stays removed; another prune goes on.
     pub async fn prune(
@@ -155,6 +157,7 @@ impl Known {
 
 /// All backups that there are.
 struct There {
+    /// Oldest first.
     backups: Vec<Known>,
     /// Of the packs that they refer to.
     numbers: PackNumbers,
@@ -246,7 +249,8 @@ impl Pruning<'_> {
             let id = pin.backup.to_string();
             unreadable.retain(|bad| bad.id != id);
             match self.repository.base_manifest(&pin.backup).await {
-                Ok(manifest) => backups.push(Known::new(manifest, &mut numbers)),
+                // As the oldest, so that it takes no place in the retention from a backup that can be restored.
+                Ok(manifest) => backups.insert(0, Known::new(manifest, &mut numbers)),
                 Err(error) if error.is_damage() => {
                     unreadable.push(Unreadable { id, reason: error.to_string() })
                 }
@@ -267,20 +271,17 @@ impl Pruning<'_> {
             Some(kept) => Bases::new(&backups, kept),
             None => Bases::default(),
         };
-        let (concerned, others): (Vec<_>, Vec<_>) =
-            backups.into_iter().partition(|backup| wanted(&backup.manifest.info()));
-        let instants: Vec<_> = concerned.iter().map(|backup| backup.manifest.started).collect();
-        let reasons = retention::keep(&instants, retention, zone);
-        let mut staying = others;
-        let mut pruned = Pruned {
-            kept: staying.iter().map(unlimited).collect(),
-            held_back: unreadable.iter().map(told).collect(),
-            ..Pruned::default()
-        };
-        let mut going = Vec::new();
-        for (backup, mut reasons) in concerned.into_iter().zip(reasons) {
+        let is_wanted: Vec<bool> = backups.iter().map(|backup| wanted(&backup.manifest.info())).collect();
+        let instants: Vec<_> = backups.iter().map(|backup| backup.manifest.started).collect();
+        let newest_first: Vec<usize> = (0..backups.len()).rev().filter(|number| is_wanted[*number]).collect();
+        let reasons = retention::keep_in_order(&instants, &newest_first, retention, zone);
+        let mut pruned = Pruned { held_back: unreadable.iter().map(told).collect(), ..Pruned::default() };
+        let (mut going, mut staying) = (Vec::new(), Vec::new());
+        for ((backup, mut reasons), is_wanted) in backups.into_iter().zip(reasons).zip(is_wanted) {
             let id = backup.manifest.id.clone();
-            if bases.backups.contains(&id) {
+            if !is_wanted {
+                reasons = vec![Reason::Unlimited];
+            } else if bases.backups.contains(&id) {
                 reasons.push(Reason::Archive);
             }
             if reasons.is_empty() && pins.iter().any(|pin| pin.backup == id) {
@@ -294,8 +295,7 @@ impl Pruning<'_> {
                 staying.push(backup);
             }
         }
-        pruned.kept.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        self.remove(going).await?;
+        self.remove("backups/", None, going).await?;
         self.clear_up(&staying, &numbers, &bases, &mut pruned).await?;
         Ok(pruned)
     }
@@ -327,7 +327,7 @@ impl Pruning<'_> {
             held_back: unreadable.iter().map(told).collect(),
             ..Pruned::default()
         };
-        self.remove(names.iter().map(|name| format!("backups/{name}")).collect()).await?;
+        self.remove("backups/", None, names.iter().map(|name| format!("backups/{name}")).collect()).await?;
         self.clear_up(&staying, &numbers, &Bases::default(), &mut pruned).await?;
         Ok(pruned)
     }
@@ -361,6 +361,10 @@ impl Pruning<'_> {
         bases: &Bases,
         pruned: &mut Pruned,
     ) -> Result<(), RepositoryError> {
+        // A prune that has nothing else to delete does not need the right to.
+        if let Err(error) = self.remove_tombstones().await {
+            tracing::info!(%error, "released locks and pins remain in the repository");
+        }
         if !pruned.held_back.is_empty() {
             return Ok(());
         }
@@ -372,6 +376,19 @@ impl Pruning<'_> {
         (pruned.packs, pruned.archive_runs) = (packs.objects, runs.objects);
         pruned.bytes = packs.bytes + runs.bytes;
         pruned.waiting = packs.waiting + runs.waiting;
+        Ok(())
+    }
+
+    async fn remove_tombstones(&self) -> Result<(), RepositoryError> {
+        for prefix in ["locks/", "backups/", RELEASED] {
+            let mut going = Vec::new();
+            for listed in self.repository.0.objects.list(prefix).await? {
+                if self.repository.is_discarded(&listed).await? {
+                    going.push(listed.name);
+                }
+            }
+            self.remove(prefix, None, going).await?;
+        }
         Ok(())
     }
 
@@ -447,7 +464,7 @@ impl Pruning<'_> {
         let (mut cleared, mut after) = (Cleared::default(), None::<String>);
         loop {
             let page = self.repository.0.objects.page(prefix, after.as_deref()).await?;
-            let mut going = Vec::new();
+            let (mut going, page_start) = (Vec::new(), after.clone());
             for found in page.objects {
                 if after.as_ref().is_some_and(|after| found.name <= *after) {
                     continue;
@@ -464,7 +481,7 @@ impl Pruning<'_> {
                     }
                 }
             }
-            self.remove(going).await?;
+            self.remove(prefix, page_start, going).await?;
             if page.last.is_none() {
                 return Ok(cleared);
             }
@@ -472,7 +489,13 @@ impl Pruning<'_> {
         }
     }
 
-    async fn remove(&self, names: Vec<String>) -> Result<(), RepositoryError> {
+    /// Deletes objects, and checks that those below `prefix`, which all sort after `after`, are gone.
+    async fn remove(
+        &self,
+        prefix: &str,
+        after: Option<String>,
+        names: Vec<String>,
+    ) -> Result<(), RepositoryError> {
         if self.dry_run {
             return Ok(());
         }
@@ -483,7 +506,8 @@ impl Pruning<'_> {
             self.repository.0.objects.delete_all(&names).await
         };
         let parts: Vec<Vec<String>> = names.chunks(REMOVED_AT_ONCE).map(<[String]>::to_vec).collect();
-        stream::iter(parts).map(remove).buffer_unordered(READS_AT_ONCE).try_collect().await
+        stream::iter(parts).map(remove).buffer_unordered(READS_AT_ONCE).try_collect::<()>().await?;
+        self.repository.0.objects.confirm_deleted(prefix, after, &names).await
     }
 }
 

@@ -1,5 +1,7 @@
 //! The repository: opened with a key, and the backups in it.
 
+mod key_check;
+
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -7,23 +9,26 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use quorumail_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use self::key_check::Lockout;
 use crate::{
     BackupId, BackupInfo, BackupKey, BlobRef, Lease, Manifest, ManifestDraft, PackId, PackUse,
     RepositoryConfig, RepositoryError, Resources,
+    ancestry::{Lineage, oldest_first},
     background::background,
     format::{self, FORMAT, decode, encode, instant},
     keys::Slot,
-    objects::{Listed, Objects},
+    objects::{Listed, Objects, TOMBSTONE},
     pack::{self, PackWriter},
     prune::LookedThrough,
     seal::{Keys, Kind},
     twice::{self, COPIES, Twice, copy_of},
 };
 
-const HEAD: &str = "repository.json";
+pub(crate) const HEAD: &str = "repository.json";
 /// Where the slots of keys lie.
 const KEYS: &str = "keys/";
 /// Objects that are read at once.
@@ -66,12 +71,13 @@ pub(crate) struct Inner {
     id: String,
     key_id: String,
     pub(crate) looked_through: LookedThrough,
+    lockout: Mutex<Option<Lockout>>,
 }
 
 /// The backups of a repository.
 #[derive(Debug, Clone, Default)]
 pub struct Listing {
-    /// Oldest first.
+    /// Oldest first, by ancestry: ids and start times may be out of order.
     pub backups: Vec<BackupInfo>,
     /// What looks like a backup and cannot be read.
     pub unreadable: Vec<Unreadable>,
@@ -102,10 +108,9 @@ impl Repository {
     /// See [`RepositoryError`]; each says what to do.
     pub async fn create_or_open(config: RepositoryConfig) -> Result<Self, RepositoryError> {
         let objects = Objects::connect(&config.location, &config.limits, true)?;
-        let repository = match twice::read(&objects, HEAD).await {
-            Ok(head) => Self::unlock(config, objects, head).await?,
-            Err(RepositoryError::Missing { .. }) => Self::create(config, objects).await?,
-            Err(error) => return Err(error),
+        let repository = match read_head(&objects).await? {
+            Some(head) => Self::unlock(config, objects, head).await?,
+            None => Self::create(config, objects).await?,
         };
         repository.keep_copies().await?;
         Ok(repository)
@@ -117,12 +122,9 @@ impl Repository {
     /// See [`RepositoryError`]; each says what to do.
     pub async fn open(config: RepositoryConfig) -> Result<Self, RepositoryError> {
         let objects = Objects::connect(&config.location, &config.limits, false)?;
-        match twice::read(&objects, HEAD).await {
-            Ok(head) => Self::unlock(config, objects, head).await,
-            Err(RepositoryError::Missing { .. }) => {
-                Err(RepositoryError::NoRepository { location: objects.location().to_owned() })
-            }
-            Err(error) => Err(error),
+        match read_head(&objects).await? {
+            Some(head) => Self::unlock(config, objects, head).await,
+            None => Err(RepositoryError::NoRepository { location: objects.location().to_owned() }),
         }
     }
 
@@ -153,8 +155,11 @@ impl Repository {
             return Ok(Self::opened(config, objects, master, head, key_id));
         }
         let found: Head = twice::read(&objects, HEAD).await?;
-        if is_ours && found.check != check(&master) {
-            objects.delete(&slot_name).await?;
+        if is_ours
+            && found.check != check(&master)
+            && let Err(error) = objects.delete(&slot_name).await
+        {
+            tracing::warn!(%error, "an unused key slot remains; remove it with `quorumail backup key remove`");
         }
         Self::unlock(config, objects, found).await
     }
@@ -175,10 +180,10 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
-        let known = match known.as_slice() {
-            [] => "a key that no longer exists".to_owned(),
-            known => format!("the keys {}", known.join(", ")),
-        };
+        if known.is_empty() {
+            return Err(problem.unwrap_or(RepositoryError::damaged(HEAD, "all its key slots are missing")));
+        }
+        let known = format!("the keys {}", known.join(", "));
         Err(problem.unwrap_or(RepositoryError::WrongKey { location: objects.location().to_owned(), known }))
     }
 
@@ -190,7 +195,16 @@ impl Repository {
         key_id: String,
     ) -> Self {
         let (keys, id, looked_through) = (Keys::new(&master), head.id, LookedThrough::default());
-        Self(Arc::new(Inner { config, objects, keys, master, id, key_id, looked_through }))
+        Self(Arc::new(Inner {
+            config,
+            objects,
+            keys,
+            master,
+            id,
+            key_id,
+            looked_through,
+            lockout: Mutex::default(),
+        }))
     }
 
     /// Makes the copies that are missing: of a repository that is new, or from before there were any.
@@ -223,7 +237,16 @@ impl Repository {
         let objects = Objects::connect(&config.location, &config.limits, false)?;
         let (config, id, key_id) = (config.clone(), id.clone(), key_id.clone());
         let (keys, looked_through) = (Keys::new(master), LookedThrough::default());
-        Ok(Self(Arc::new(Inner { config, objects, keys, master: *master, id, key_id, looked_through })))
+        Ok(Self(Arc::new(Inner {
+            config,
+            objects,
+            keys,
+            master: *master,
+            id,
+            key_id,
+            looked_through,
+            lockout: Mutex::default(),
+        })))
     }
 
     /// Names the repository; never used again for another.
@@ -282,7 +305,13 @@ impl Repository {
         // A copy counts only as long as there is a slot.
         let slot = format!("{KEYS}{id}");
         self.0.objects.delete(&copy_of(&slot)).await?;
-        self.0.objects.delete(&slot).await
+        self.0.objects.delete(&slot).await?;
+        self.0.objects.confirm_deleted(KEYS, None, &[slot]).await
+    }
+
+    /// Whether the bucket keeps deleted objects as noncurrent versions. A prune then frees no space by itself.
+    pub async fn keeps_deleted_objects(&self) -> Result<bool, RepositoryError> {
+        self.0.objects.keeps_deleted().await
     }
 
     /// All backups, and what looks like one and cannot be read.
@@ -309,14 +338,14 @@ impl Repository {
         let longest = found.iter().map(|listed| listed.bytes).max().unwrap_or(0).max(1);
         let at_once = usize::try_from(MANIFEST_BYTES_AT_ONCE / longest).unwrap_or(READS_AT_ONCE);
         let mut read = stream::iter(found)
-            .map(|Listed { name, .. }| async move {
+            .map(|Listed { name, modified, .. }| async move {
                 let id = name["backups/".len()..].to_owned();
                 let manifest = match id.parse::<BackupId>() {
                     Ok(id) => self.manifest(&id).await,
                     Err(error) => return Ok(Err(Unreadable { id, reason: error.to_string() })),
                 };
                 match manifest {
-                    Ok(manifest) => Ok(Ok(Some(manifest))),
+                    Ok(manifest) => Ok(Ok(Some((Lineage::new(&manifest, modified), manifest)))),
                     // Removed since it was listed.
                     Err(RepositoryError::NoBackup(_)) => Ok(Ok(None)),
                     Err(error) if error.is_damage() => Ok(Err(Unreadable { id, reason: error.to_string() })),
@@ -327,11 +356,11 @@ impl Repository {
         let (mut kept, mut unreadable) = (Vec::new(), Vec::new());
         while let Some(read) = read.try_next().await? {
             match read {
-                Ok(manifest) => kept.extend(manifest.map(&mut keep)),
+                Ok(found) => kept.extend(found.map(|(lineage, manifest)| (lineage, keep(manifest)))),
                 Err(bad) => unreadable.push(bad),
             }
         }
-        Ok((kept, unreadable))
+        Ok((oldest_first(kept), unreadable))
     }
 
     /// A backup.
@@ -339,6 +368,7 @@ impl Repository {
         let name = id.object();
         let sealed = match self.0.objects.get(&name).await {
             Err(RepositoryError::Missing { .. }) => return Err(RepositoryError::NoBackup(id.clone())),
+            Ok(content) if content == TOMBSTONE => return Err(RepositoryError::NoBackup(id.clone())),
             sealed => sealed?,
         };
         let plain = self.0.keys.open_object(&name, Kind::Manifest, &sealed)?;
@@ -347,21 +377,6 @@ impl Repository {
             return Err(RepositoryError::damaged(name, "it is the manifest of another backup"));
         }
         Ok(manifest)
-    }
-
-    /// The newest backup of a cluster: the parent of its next one. What cannot be read is passed over.
-    pub async fn newest(&self, cluster_uid: &str) -> Result<Option<Manifest>, RepositoryError> {
-        let mut found = self.manifest_objects().await?;
-        while let Some(listed) = found.pop() {
-            let Ok(id) = listed.name["backups/".len()..].parse::<BackupId>() else { continue };
-            match self.manifest(&id).await {
-                Ok(manifest) if manifest.cluster.uid == cluster_uid => return Ok(Some(manifest)),
-                Ok(_) | Err(RepositoryError::NoBackup(_)) => {}
-                Err(error) if error.is_damage() => tracing::warn!(%id, %error, "a backup cannot be read"),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(None)
     }
 
     /// Stores the Kubernetes resources of a backup that is under way, unless its parent has the same. With the bytes that were sent.
@@ -435,7 +450,7 @@ impl Repository {
         let written = self.0.objects.put(&name, sealed.into()).await;
         // After an error it may be there all the same; and when it took long, a prune may have begun that does not know of it.
         if written.is_err() || !lease.is_valid() {
-            let removed = self.0.objects.delete(&name).await;
+            let removed = self.0.objects.discard(&name).await;
             written?;
             removed?;
             return Err(RepositoryError::LeaseLost);
@@ -460,7 +475,7 @@ impl Repository {
 
     /// Packs in which a verification found damage.
     pub(crate) async fn damaged_packs(&self) -> Result<HashSet<PackId>, RepositoryError> {
-        let found = self.0.objects.list("damaged/").await?;
+        let found = self.0.objects.list_live("damaged/").await?;
         let pack = |listed: Listed| {
             let hex = listed.name.strip_prefix("damaged/")?;
             PackId::from_object(&format!("packs/{}/{hex}", hex.get(..2)?))
@@ -507,6 +522,29 @@ impl Repository {
         lease.renew().await?;
         let locks = self.0.objects.list("locks/").await?;
         Ok(locks.into_iter().find(|lock| lock.name == lease.object()).map(|lock| lock.modified))
+    }
+}
+
+/// Returns `None` if there is no repository. Backups without a header are a damaged one: a new master key could not
+/// read them, and would hide the loss.
+async fn read_head(objects: &Objects) -> Result<Option<Head>, RepositoryError> {
+    match twice::read(objects, HEAD).await {
+        Err(RepositoryError::Missing { .. }) => {}
+        read => return read.map(Some),
+    }
+    // Not the archive or locks: a running cluster keeps writing those after the prefix was emptied on purpose.
+    let Some(backup) = objects.list_live("backups/").await?.pop() else { return Ok(None) };
+    // Another process may have created the repository and a backup since the first read.
+    match twice::read(objects, HEAD).await {
+        Err(RepositoryError::Missing { .. }) => {
+            let what = format!(
+                "it and its copy are missing from {}, which holds {}",
+                objects.location(),
+                backup.name
+            );
+            Err(RepositoryError::damaged(HEAD, what))
+        }
+        read => read.map(Some),
     }
 }
 

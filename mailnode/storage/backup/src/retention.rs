@@ -1,5 +1,7 @@
 //! Which backups stay. Pure.
 
+use std::collections::HashSet;
+
 use jiff::tz::TimeZone;
 use quorumail_store::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -85,11 +87,22 @@ type Rule = (u32, Reason, fn(&jiff::Zoned) -> Period);
 /// Why each of the backups stays, in the order of `instants`; nothing for those that go. Days, weeks, months and years are
 /// those of the time zone. Of backups of the same instant, the last one is the newest.
 pub fn keep(instants: &[Timestamp], retention: &Retention, zone: &TimeZone) -> Vec<Vec<Reason>> {
+    let mut newest_first: Vec<usize> = (0..instants.len()).collect();
+    newest_first.sort_by_key(|backup| std::cmp::Reverse((instants[*backup], *backup)));
+    keep_in_order(instants, &newest_first, retention, zone)
+}
+
+/// [`keep`] for backups whose order is known; `newest_first` indexes `instants`. An instant only decides the period of
+/// its backup, so a backup from a wrong clock displaces at most one other per rule.
+pub(crate) fn keep_in_order(
+    instants: &[Timestamp],
+    newest_first: &[usize],
+    retention: &Retention,
+    zone: &TimeZone,
+) -> Vec<Vec<Reason>> {
     if (Retention { archive: None, ..*retention }) == Retention::default() {
         return vec![vec![Reason::Unlimited]; instants.len()];
     }
-    let mut newest_first: Vec<usize> = (0..instants.len()).collect();
-    newest_first.sort_by_key(|backup| std::cmp::Reverse((instants[*backup], *backup)));
     let mut reasons = vec![Vec::new(); instants.len()];
     for backup in newest_first.iter().take(retention.last as usize) {
         reasons[*backup].push(Reason::Last);
@@ -104,20 +117,16 @@ pub fn keep(instants: &[Timestamp], retention: &Retention, zone: &TimeZone) -> V
         (retention.yearly, Reason::Yearly, |at| (at.year(), 0, 0)),
     ];
     for (count, reason, period_of) in rules {
-        let (mut left, mut current) = (count, None);
-        for backup in &newest_first {
-            let at =
-                jiff::Timestamp::from_millisecond(instants[*backup].0).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
-            let period = Some(period_of(&at.to_zoned(zone.clone())));
-            if period == current {
-                continue;
-            }
-            if left == 0 {
+        let mut periods = HashSet::new();
+        for backup in newest_first {
+            if periods.len() == count as usize {
                 break;
             }
-            left -= 1;
-            current = period;
-            reasons[*backup].push(reason);
+            let at =
+                jiff::Timestamp::from_millisecond(instants[*backup].0).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
+            if periods.insert(period_of(&at.to_zoned(zone.clone()))) {
+                reasons[*backup].push(reason);
+            }
         }
     }
     reasons

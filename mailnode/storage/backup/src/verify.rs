@@ -550,7 +550,7 @@ impl Verifying<'_> {
     async fn mark(&self) -> Result<(), RepositoryError> {
         for pack in self.repository.damaged_packs().await? {
             if self.read.contains(&pack) && !self.bad.contains_key(&pack.object()) {
-                self.repository.0.objects.delete(&format!("damaged/{pack}")).await?;
+                self.repository.0.objects.discard(&format!("damaged/{pack}")).await?;
             }
         }
         let bad = self.bad.keys().filter_map(|object| PackId::from_object(object));

@@ -1,14 +1,23 @@
-//! Polls a repository for a cluster's newest backup without reading any manifest twice.
+//! Finds a cluster's newest backup without reading all manifests, or any twice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use crate::{BackupId, Repository, RepositoryError};
+use quorumail_store::Timestamp;
 
-/// Remembers to which clusters the backups of a repository belong.
+use crate::{
+    BackupId, Manifest, Repository, RepositoryError,
+    ancestry::{Lineage, oldest_first},
+};
+
+/// Backups below the cluster's highest id that are read regardless of when they were stored, because a copy of a
+/// repository has new modification times.
+const NEIGHBOURS: usize = 4;
+
+/// Remembers the ancestry of a repository's backups.
 #[derive(Debug, Default)]
 pub struct BackupWatch {
-    /// The cluster UID of each listed backup whose manifest has been read.
-    clusters: BTreeMap<BackupId, String>,
+    /// The listed backups whose manifests have been read.
+    known: BTreeMap<BackupId, Lineage>,
 }
 
 impl BackupWatch {
@@ -19,23 +28,55 @@ impl BackupWatch {
         cluster_uid: &str,
     ) -> Result<Option<BackupId>, RepositoryError> {
         let found = repository.manifest_objects().await?;
-        let mut listed: BTreeSet<BackupId> =
-            found.iter().filter_map(|object| object.name.strip_prefix("backups/")?.parse().ok()).collect();
-        self.clusters.retain(|id, _| listed.contains(id));
-        while let Some(id) = listed.pop_last() {
-            if !self.clusters.contains_key(&id) {
-                let manifest = match repository.manifest(&id).await {
-                    Err(error) if error.is_damage() || matches!(error, RepositoryError::NoBackup(_)) => {
-                        continue;
-                    }
-                    read => read?,
-                };
-                self.clusters.insert(id.clone(), manifest.cluster.uid);
+        let mut listed: BTreeMap<BackupId, Timestamp> = found
+            .iter()
+            .filter_map(|object| Some((object.name.strip_prefix("backups/")?.parse().ok()?, object.modified)))
+            .collect();
+        self.known.retain(|id, _| listed.contains_key(id));
+        // A backup that follows the one with the highest id was stored after it.
+        let (mut candidates, mut highest_stored, mut neighbours) = (Vec::new(), None, 0..NEIGHBOURS);
+        while let Some((id, stored)) = listed.pop_last() {
+            let is_neighbour = highest_stored.is_some() && neighbours.next().is_some();
+            if !is_neighbour && Some(stored) < highest_stored {
+                continue;
             }
-            if self.clusters.get(&id).is_some_and(|uid| uid == cluster_uid) {
-                return Ok(Some(id));
+            let lineage = self.lineage(repository, id, stored).await?;
+            if let Some(lineage) = lineage.filter(|lineage| lineage.cluster_uid == cluster_uid) {
+                highest_stored.get_or_insert(stored);
+                candidates.push((lineage.clone(), lineage.id));
             }
         }
-        Ok(None)
+        Ok(oldest_first(candidates).pop())
+    }
+
+    /// Returns `None` for a backup that is gone or unreadable.
+    async fn lineage(
+        &mut self,
+        repository: &Repository,
+        id: BackupId,
+        stored: Timestamp,
+    ) -> Result<Option<Lineage>, RepositoryError> {
+        if let Some(lineage) = self.known.get(&id) {
+            return Ok(Some(lineage.clone()));
+        }
+        match repository.manifest(&id).await {
+            Ok(manifest) => Ok(Some(self.known.entry(id).or_insert(Lineage::new(&manifest, stored)).clone())),
+            Err(RepositoryError::NoBackup(_)) => Ok(None),
+            Err(error) if error.is_damage() => {
+                tracing::warn!(%id, %error, "a backup cannot be read");
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Repository {
+    /// The newest backup of a cluster by ancestry: the parent of its next one. Skips unreadable backups.
+    pub async fn newest(&self, cluster_uid: &str) -> Result<Option<Manifest>, RepositoryError> {
+        match BackupWatch::default().newest(self, cluster_uid).await? {
+            Some(id) => self.manifest(&id).await.map(Some),
+            None => Ok(None),
+        }
     }
 }

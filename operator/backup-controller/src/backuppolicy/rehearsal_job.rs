@@ -145,10 +145,10 @@ impl Rehearsal {
         let listing = repository.list().await.map_err(|error| in_repository(&error))?;
         let cluster = told_uid(&self.clients, &self.like).await;
         let policy = Trigger::Policy(self.policy.name_any());
-        let ours = listing.backups.into_iter().filter(|info| {
+        let newest = listing.backups.into_iter().rfind(|info| {
             info.trigger == policy && cluster.as_ref().is_none_or(|cluster| info.cluster.uid == *cluster)
         });
-        ours.max_by_key(|info| info.started).ok_or_else(|| {
+        newest.ok_or_else(|| {
             let text = format!(
                 "the bucket no longer has any backup of BackupPolicy {}; create one, and find out what deleted them",
                 self.policy.name_any()

@@ -282,6 +282,7 @@ async fn apply(
         |info: &quorumail_backup::BackupInfo| info.cluster.uid == cluster_uid && info.trigger == trigger;
     let grace = grace(&repository.list().await?);
     let pruned = repository.prune(ours, &retention, &zone, grace, false).await?;
+    let is_freed = pruned.bytes > 0 && !repository.keeps_deleted_objects().await?;
     let listing = repository.list().await?;
     let mut packs = BTreeMap::new();
     let mut ids = Vec::new();
@@ -304,7 +305,7 @@ async fn apply(
         stored_bytes: packs.values().sum(),
         applied,
         deleted: u32::try_from(pruned.removed.len()).unwrap_or(u32::MAX),
-        freed_bytes: pruned.bytes,
+        freed_bytes: if is_freed { pruned.bytes } else { 0 },
         held_back: pruned.held_back,
     })
 }

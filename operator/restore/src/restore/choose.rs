@@ -140,9 +140,9 @@ pub fn of_one_founding<'b>(
     only(found, |info| info.cluster.uid.as_str())
 }
 
-/// Newest first, when all are of the same.
+/// Newest first, when all are of the same. `found` is in the order of the repository's listing.
 fn only(mut found: Vec<&BackupInfo>, of: fn(&BackupInfo) -> &str) -> Result<Vec<&BackupInfo>, RestoreError> {
-    found.sort_by(|a, b| b.started.cmp(&a.started).then_with(|| b.id.to_string().cmp(&a.id.to_string())));
+    found.reverse();
     let mut newest: BTreeMap<&str, &BackupInfo> = BTreeMap::new();
     for info in &found {
         newest.entry(of(info)).or_insert(info);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorumail_backup::{BackupId, BaseBody, RepositoryError};
+use quorumail_backup::{BackupId, BaseBody, Repository, RepositoryError};
 use quorumail_store::{BodyId, Store};
 use tokio::time::{Instant, sleep};
 
@@ -39,6 +39,8 @@ pub(super) struct Health {
     /// The result of the last check of the bases' packs.
     lost: Mutex<Option<Problem>>,
     last_loss: Mutex<Option<Loss>>,
+    /// The repositories of the last successful probe.
+    probed: Mutex<Vec<Repository>>,
 }
 
 struct Loss {
@@ -49,7 +51,13 @@ struct Loss {
 
 impl Health {
     pub(super) fn new(metrics: RemoteMetrics) -> Self {
-        Self { metrics, outage: Mutex::default(), lost: Mutex::default(), last_loss: Mutex::default() }
+        Self {
+            metrics,
+            outage: Mutex::default(),
+            lost: Mutex::default(),
+            last_loss: Mutex::default(),
+            probed: Mutex::default(),
+        }
     }
 
     pub(super) fn outage(&self) -> Option<Problem> {
@@ -58,7 +66,8 @@ impl Health {
 
     pub(super) fn problem(&self) -> Option<Problem> {
         let lost = || self.lost.lock().clone().filter(|_| self.metrics.bodies.get() > 0);
-        self.outage().or_else(lost).or_else(|| {
+        let removed_key = || self.probed.lock().iter().find_map(Repository::key_warning).map(Problem::from);
+        self.outage().or_else(removed_key).or_else(lost).or_else(|| {
             let loss = self.last_loss.lock();
             let loss = loss.as_ref().filter(|loss| loss.at.elapsed() < LOSS_EXPIRY)?;
             Some(Problem { reason: "Damaged", message: loss.message.clone() })
@@ -107,8 +116,9 @@ impl Health {
         loop {
             if self.metrics.bodies.get() <= 0 {
                 self.set_outage(None);
+                self.probed.lock().clear();
             } else if self.outage().is_some() || Instant::now() >= due {
-                let read = read_manifests(&store, &mounted).await;
+                let read = read_manifests(&store, &mounted).await.map(|probed| *self.probed.lock() = probed);
                 self.set_outage(read.err().map(Problem::from));
                 due = Instant::now() + PROBE_INTERVAL;
             }
@@ -117,12 +127,15 @@ impl Health {
     }
 }
 
-async fn read_manifests(store: &Store, mounted: &Mounted) -> Result<(), RepositoryError> {
+async fn read_manifests(store: &Store, mounted: &Mounted) -> Result<Vec<Repository>, RepositoryError> {
     let bases = blocking(store, Store::bases).await?;
     let distinct: BTreeSet<_> = bases.into_iter().map(|(_, base)| (base.repository, base.backup)).collect();
+    let mut probed = Vec::new();
     for (repository, backup) in distinct {
         let backup: BackupId = backup.parse()?;
-        mounted.by_id(&repository).await?.repository().base_manifest(&backup).await?;
+        let repository = mounted.by_id(&repository).await?.repository().clone();
+        repository.base_manifest(&backup).await?;
+        probed.push(repository);
     }
-    Ok(())
+    Ok(probed)
 }

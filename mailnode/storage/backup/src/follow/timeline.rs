@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     ArchiveEnd, BackupId, Manifest, Repository, RepositoryError,
+    ancestry::supersedes,
     archive::{Point, RunInfo, chain},
     format,
     gaps::open_gaps,
@@ -148,7 +149,7 @@ impl Timeline {
             if backups != self.backups {
                 let newest = self.repository.newest(&self.base.cluster.uid).await?;
                 self.candidate =
-                    newest.filter(|newest| newest.id > self.base.id).map(Manifest::without_packs);
+                    newest.filter(|newest| supersedes(newest, &self.base)).map(Manifest::without_packs);
                 self.backups = backups;
             }
             let Some(mut candidate) = self.candidate.clone() else { return Ok(()) };
@@ -161,7 +162,10 @@ impl Timeline {
             let is_overdue = format::now() > candidate.finished.plus_millis(ARCHIVE_TIMEOUT_MILLIS);
             let cannot_wait = is_final || is_overdue || old.gap.is_some() || old.until.is_none();
             let is_free = !is_final && new.is_passed && new.until.is_some();
-            if is_free || (cannot_wait && new.complete > old.complete) {
+            // The time of a base that no archive continues may be from a fast clock.
+            let is_ahead = new.complete > old.complete
+                || (!old.is_passed && copy_times(&self.base).max() > copy_times(&candidate).max());
+            if is_free || (cannot_wait && is_ahead) {
                 pin_base(&self.repository, &candidate.id, &self.holder).await?;
                 tracing::info!(backup = %candidate.id, "adopted a newer backup of the source");
                 (self.base, self.candidate, self.until) = (candidate, None, new.until);

@@ -168,6 +168,26 @@ async fn one_of_two_promotions_wins_and_a_damaged_fence_is_an_error() {
 }
 
 #[tokio::test]
+async fn an_interrupted_promotion_decides_the_next_one_until_its_proposal_expires() {
+    let place = Place::new();
+    let repository = place.open().await;
+    let fence = |name| Fence::new(UID, name, BackupId::new(now()), Timestamp(5));
+    let promote_without_fence = async |name| {
+        let winner = repository.put_fence(&fence(name)).await.unwrap().successor;
+        std::fs::remove_file(&place.objects("fences")[0]).unwrap();
+        winner
+    };
+    assert_eq!(promote_without_fence("east").await, "east");
+    assert_eq!(promote_without_fence("west").await, "east");
+
+    for ballot in place.objects("ballots") {
+        std::fs::File::open(ballot).unwrap().set_modified(SystemTime::now() - 2 * LEASE).unwrap();
+    }
+
+    assert_eq!(promote_without_fence("west").await, "west");
+}
+
+#[tokio::test]
 async fn a_successor_builds_on_its_base_but_not_on_a_later_backup_of_its_predecessor() {
     let (place, (mut node, ids)) = (Place::new(), four_messages());
     let repository = place.open().await;

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used, clippy::print_stdout)]
 
+mod ancestry;
 mod archive;
 mod backups;
 mod bases;
@@ -11,6 +12,7 @@ mod erasure;
 mod follow;
 mod gaps;
 mod histories;
+mod immutable;
 mod moves;
 mod prune;
 mod repositories;

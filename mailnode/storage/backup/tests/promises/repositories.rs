@@ -34,6 +34,33 @@ async fn only_its_keys_open_a_repository_and_they_can_be_changed() {
 }
 
 #[tokio::test]
+async fn no_repository_is_created_among_backups_whose_header_has_expired() {
+    let place = Place::new();
+    let backup = Node::new().back_up(&place.open().await, None).await;
+    for expired in [["keys/", "copies/keys/"], ["repository.json", "copies/"]] {
+        for object in place.objects("") {
+            if expired.iter().any(|prefix| place.name(&object).starts_with(prefix)) {
+                std::fs::remove_file(object).unwrap();
+            }
+        }
+        let before = place.objects("");
+        for opened in
+            [Repository::create_or_open(place.config()).await, Repository::open(place.config()).await]
+        {
+            let error = opened.unwrap_err();
+            assert!(error.reason() == "Damaged" && error.to_string().contains("lifecycle"), "{error}");
+        }
+        assert_eq!(place.objects(""), before);
+    }
+
+    // A cluster that still archives does not prevent a new start.
+    place.forget(&backup.id);
+    std::fs::create_dir(place.path().join("archive")).unwrap();
+    std::fs::write(place.path().join("archive/run"), "sealed").unwrap();
+    assert_ne!(place.open().await.id(), backup.repository);
+}
+
+#[tokio::test]
 async fn foreign_files_are_ignored_and_left_alone() {
     let (place, node) = (Place::new(), Node::with_mail());
     let manifest = node.back_up(&place.open().await, None).await;

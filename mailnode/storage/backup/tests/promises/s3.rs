@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use object_store::aws::{AwsAuthorizer, AwsCredential};
 use quorumail_backup::*;
 use quorumail_volume::{ACCESS_KEY_FILE, CERT_FILE, KEY_FILE, SECRET_KEY_FILE};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -127,7 +128,27 @@ impl Server {
         }
     }
 
-    fn objects(&self) -> Vec<String> {
+    /// Writes an object below the prefix, under any name.
+    pub async fn put(&self, name: &str, content: &'static str) {
+        let S3 { endpoint, prefix, access_key: key_id, secret_key, .. } = self.s3();
+        let mut request = hyper::Request::put(format!("{endpoint}/{BUCKET}/{prefix}/{name}"))
+            .header("content-length", content.len())
+            .body(bytes::Bytes::from(content).into())
+            .unwrap();
+        let credential = AwsCredential { key_id, secret_key, token: None };
+        AwsAuthorizer::new(&credential, "s3", "us-east-1").try_authorize(&mut request, None).unwrap();
+        let request = request.map(|_| content).try_into().unwrap();
+        quorumail_http::builder()
+            .build()
+            .unwrap()
+            .execute(request)
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap();
+    }
+
+    pub fn objects(&self) -> Vec<String> {
         fn collect(dir: &Path, found: &mut Vec<String>) {
             for entry in std::fs::read_dir(dir).unwrap() {
                 let path = entry.unwrap().path();

@@ -1,7 +1,10 @@
 //! Stores that differ from plain S3, and temporary credentials. A proxy in front of a real server gives the replies
 //! that such services are reported to give.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use parking_lot::Mutex;
 use quorumail_backup::*;
@@ -28,7 +31,7 @@ const ROLE: Fate = Fate::Replies(
      </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>",
 );
 
-fn through(proxy: &Network, server: &Server) -> S3 {
+pub fn through(proxy: &Network, server: &Server) -> S3 {
     S3 { endpoint: format!("http://{}", proxy.address), ..server.s3() }
 }
 
@@ -84,6 +87,111 @@ async fn a_store_without_conditional_writes_works_with_and_without_checksums() {
         _ => Fate::Passes,
     })
     .await;
+}
+
+#[tokio::test]
+async fn one_of_two_promotions_wins_without_conditional_writes() {
+    let server = Server::start(Program::Versitygw, false).await;
+    let repository = Repository::create_or_open(config(server.s3())).await.unwrap();
+    // Both find no fence, and the faster one has read its own back before the other's arrives.
+    let promote = async |successor: &str, speed: usize| {
+        let proxy = Network::inspecting(server.address, move |_, head| match head {
+            _ if head.contains("\nif-none-match") => NOT_IMPLEMENTED,
+            _ if head.starts_with("put") && head.contains("/fences/") => Fate::Slow(speed),
+            _ => Fate::Passes,
+        })
+        .await;
+        let standby = Repository::open(config(through(&proxy, &server))).await.unwrap();
+        standby.put_fence(&Fence::new(UID, successor, BackupId::new(now()), now())).await.unwrap()
+    };
+
+    let (east, west) = tokio::join!(promote("east", 20), promote("west", 4));
+
+    assert_eq!(east, west);
+    assert_eq!(repository.fence(UID).await.unwrap(), Some(east));
+}
+
+#[tokio::test]
+async fn a_conditional_write_is_repeated_after_a_conflict() {
+    const CONFLICT: Fate =
+        Fate::Replies("409 Conflict", "<Error><Code>ConditionalRequestConflict</Code></Error>");
+    let (server, writes) = (Server::start(Program::Versitygw, false).await, AtomicUsize::new(0));
+    let proxy = Network::inspecting(server.address, move |_, head| {
+        let is_first_try =
+            head.contains("\nif-none-match") && writes.fetch_add(1, Ordering::Relaxed) & 1 == 0;
+        if is_first_try { CONFLICT } else { Fate::Passes }
+    })
+    .await;
+
+    let created = Repository::create_or_open(config(through(&proxy, &server))).await.unwrap();
+
+    assert_eq!(proxy.failed.load(Ordering::Relaxed), 2);
+    assert_eq!(Repository::open(config(server.s3())).await.unwrap().id(), created.id());
+}
+
+#[tokio::test]
+async fn an_absent_key_in_a_bulk_deletion_is_no_error() {
+    let server = Server::start(Program::Versitygw, false).await;
+    let absent = Mutex::new(vec!["keys", "copies/keys"]);
+    // As Garage replies.
+    let proxy = Network::inspecting(server.address, move |_, head| {
+        if !head.contains("?delete") {
+            return Fate::Passes;
+        }
+        let key = format!("clusters/one/{}/0123456789abcdef", absent.lock().pop().unwrap());
+        let error =
+            format!("<Error><Code>NoSuchKey</Code><Key>{key}</Key><Message>Key not found</Message></Error>");
+        Fate::Replies("200 OK", format!("<DeleteResult>{error}</DeleteResult>").leak())
+    })
+    .await;
+    let repository = Repository::create_or_open(config(through(&proxy, &server))).await.unwrap();
+
+    repository.remove_key("0123456789abcdef").await.unwrap();
+
+    assert_eq!(proxy.failed.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
+async fn an_object_in_glacier_is_blamed_on_neither_the_credentials_nor_damage() {
+    const ARCHIVED: Fate = Fate::Replies("403 Forbidden", "<Error><Code>InvalidObjectState</Code></Error>");
+    let server = Server::start(Program::Versitygw, false).await;
+    let proxy = Network::inspecting(server.address, |_, head| {
+        if head.starts_with("get") && head.contains("/backups/2") { ARCHIVED } else { Fate::Passes }
+    })
+    .await;
+    let id =
+        Node::new().back_up(&Repository::create_or_open(config(server.s3())).await.unwrap(), None).await.id;
+    let repository = Repository::open(config(through(&proxy, &server))).await.unwrap();
+
+    let error = repository.manifest(&id).await.unwrap_err();
+
+    assert!(error.reason() == "StorageFailed" && error.to_string().contains("Glacier"), "{error}");
+    assert_eq!(proxy.failed.load(Ordering::Relaxed), 1, "it is not retried");
+}
+
+#[tokio::test]
+async fn folder_markers_and_unknown_prefixes_are_ignored() {
+    let server = Server::start(Program::Versitygw, false).await;
+    let shipped = format!("archive/{UID}/shipped/");
+    let folders = ["keys/", "copies/keys/", "backups/", "locks/", "repacks/", "packs/", "damaged/", &shipped];
+    for marker in folders.iter().flat_map(|folder| [(*folder).to_owned(), format!("{folder}new/")]) {
+        server.put(&marker, "").await;
+    }
+    for (name, content) in [("", ""), ("unknown/object", "content")] {
+        server.put(name, content).await;
+    }
+    let repository = Repository::create_or_open(config(server.s3())).await.unwrap();
+    let id = Node::with_mail().back_up(&repository, None).await.id;
+
+    let reopened = Repository::open(config(server.s3())).await.unwrap();
+
+    assert_eq!(reopened.keys().await.unwrap(), [repository.key_id()]);
+    let found = reopened.verify(Which::All, Depth::Full, |_| {}).await.unwrap();
+    assert!(found.is_good() && found.backups == 1, "{found:?}");
+    settle(std::time::Duration::from_secs(10)).await;
+    let deleted = reopened.delete(&[id.to_string()], false, NO_GRACE, false).await.unwrap();
+    assert!(deleted.packs > 0 && deleted.held_back.is_empty(), "{deleted:?}");
+    assert!(server.objects().iter().any(|name| name.ends_with("unknown/object")));
 }
 
 #[tokio::test]
