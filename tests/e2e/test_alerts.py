@@ -90,7 +90,9 @@ def test_a_probe_tells_whether_mail_goes_its_way(tmp_path):
         assert [(row["domain"], row["passed"]) for row in rows] == [("example.org", True)]
         # Its mailbox was nobody's, and is gone.
         assert addresses("mailbox", "usage") == ["alice@example.org"]
-        mail.wait_for(lambda: addresses("mailbox", "deleted") == [], what="what the probe left to be purged")
+        assert addresses("mailbox", "deleted") == []
+        logs = list(dev.directory.glob("data/node-*/mailnode.log"))
+        mail.wait_for(lambda: any("a deleted mailbox was purged" in log.read_text() for log in logs), what="the purge")
         assert quorumail(*here, "probe", "elsewhere.org", check=False).returncode == 1
 
         # A crowd at the mailnode that is asked keeps other servers out, while people's programs send and read as before.

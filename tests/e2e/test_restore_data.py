@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+import jmap
 import mail
 import managesieve
 import repository
@@ -64,6 +65,7 @@ def settings(dev):
             "acl": ok(client.getacl("Work")),
             "annotations": {folder: annotations(client, folder) for folder in ("", "Work")},
             "subscribed": mail.folders(client)[1],
+            "order": jmap.connect(dev, ALICE).mailboxes()["sent"]["sortOrder"],
         }
 
 
@@ -85,6 +87,8 @@ def source(tmp_path_factory):
             annotate(client, "Work", "/private/comment", '"for me"')
             ok(client.subscribe("Elsewhere"))
             ok(client.unsubscribe("Junk"))
+            webmail = jmap.connect(dev, ALICE)
+            assert webmail.call("Mailbox/set", update={webmail.mailboxes()["sent"]["id"]: {"sortOrder": 77}})["updated"]
             place.backup(dev)
             archiving(place, dev)
             annotate(client, "", "/private/comment", '"archived"')
@@ -99,7 +103,9 @@ def test_a_lost_cluster_gets_scripts_acls_annotations_and_ids_back(source, tmp_p
     assert before["scripts"] == ['"forward" ACTIVE', '"spare"'] and BOB.encode() in before["acl"][0], before
     assert before["annotations"][""] and "Elsewhere" in before["subscribed"], before
     assert b"EMAILID (" in before["ids"][1][0] and b"MAILBOXID (" in before["ids"][0][0], before
-    with Dev(tmp_path, CLUSTER, nodes=1) as new:
+    # Its mailboxes take the ids that those in the backup have.
+    others = people(["xavier", "yvonne", "zoe"], domain="other.example")
+    with Dev(tmp_path, CLUSTER | {"others.yaml": others}, nodes=1) as new:
         restore = ["restore", "--all", "--until", "latest"]
         restored = place.run(*restore, dev=new)
         assert (restored["problems"], restored["deskRecords"]) == ([], 0) and restored["settings"] >= 6, restored

@@ -49,6 +49,8 @@ def test_a_planned_switch_loses_nothing_and_accounts_wait_for_their_confirmation
     assert standby.progress()["lossless"]
     assert standby.contents() == expected
     standby.deliver("new", to=BOB)
+    salvaged = sites.bucket.run("standby", "salvage", dev=standby)
+    assert (salvaged["complete"], salvaged["messages"], salvaged["leftBehind"]) == (True, 0, [])
 
     standby.write("people.yaml", documents([accounts, manifest("Mailbox", "dan", {"address": "dan@example.org"})]))
     standby.promote(reconcileAccounts=True)

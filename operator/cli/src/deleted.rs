@@ -5,7 +5,10 @@ use std::{collections::VecDeque, str::FromStr};
 
 use clap::Args;
 use jiff::Timestamp;
-use quorumail_client::admin::{AdminClient, AdminError};
+use quorumail_client::{
+    admin::{AdminClient, AdminError},
+    probe_mailbox::is_made_by_probe,
+};
 use quorumail_crds::Span;
 use quorumail_desk::deleted_mail::{self, DeletedUsage};
 use quorumail_proto::admin::{self, ListDeletedRequest, UndeleteRequest};
@@ -155,7 +158,9 @@ pub(super) async fn list(target: &Target, format: Format, args: &DeletedArgs) ->
                 "specify the address of the mailbox whose deleted messages to list".to_owned(),
             ));
         }
-        let mailboxes = client.list_deleted_mailboxes().await?.into_iter().map(|mailbox| DeletedMailbox {
+        let mut mailboxes = client.list_deleted_mailboxes().await?;
+        mailboxes.retain(|mailbox| !is_made_by_probe(&mailbox.address, &mailbox.revision));
+        let mailboxes = mailboxes.into_iter().map(|mailbox| DeletedMailbox {
             kind: if mailbox.list { "MailingList" } else { "Mailbox" },
             address: mailbox.address,
             partition: mailbox.partition,

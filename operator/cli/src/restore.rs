@@ -218,7 +218,7 @@ pub(super) fn text(restored: &Restored) -> String {
         (restored.posts, "list posts held"),
         (restored.queued, "queue entries held"),
         (restored.quarantined, "messages quarantined again"),
-        (restored.settings, "Sieve scripts, annotations and subscriptions restored"),
+        (restored.settings, "events, contacts, Sieve scripts and other settings restored"),
         (restored.settings_kept, "changed scripts and annotations kept"),
         (restored.desk_records, "support desk records restored"),
         (restored.desk_records_kept, "newer support desk records kept"),

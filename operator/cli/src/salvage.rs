@@ -40,16 +40,33 @@ pub(super) async fn run(target: &Target, format: Format, args: &SalvageArgs) -> 
     bar.clear();
     let salvaged = salvaged?;
     output::print(format, &salvaged, text)?;
-    match salvaged.restored.problem_count {
-        0 => Ok(()),
-        count => Err(Failure::Failed(format!("{count} items could not be salvaged; see above"))),
+    match (salvaged.restored.problem_count, salvaged.left_behind_count) {
+        (0, 0) => Ok(()),
+        (0, count) => Err(Failure::Failed(format!(
+            "{count} changes on the old primary were left behind; repeat them by hand, or accept their loss"
+        ))),
+        (count, _) => Err(Failure::Failed(format!("{count} items could not be salvaged; see above"))),
     }
 }
 
 fn text(salvaged: &Salvaged) -> String {
-    let outlook = match salvaged.complete {
-        true => "the old primary has stopped, and has no further mail\n",
-        false => "the old primary may have more mail; if it returns, let it archive and run this again\n",
-    };
-    crate::restore::text(&salvaged.restored) + outlook
+    let mut text = crate::restore::text(&salvaged.restored);
+    for left in &salvaged.left_behind {
+        let examples = match left.examples.join(", ") {
+            none if none.is_empty() => none,
+            examples => format!(" ({examples})"),
+        };
+        text += &format!("left behind: {}: {}: {}{examples}\n", left.owner, left.kind, left.count);
+    }
+    let listed: u64 = salvaged.left_behind.iter().map(|left| left.count).sum();
+    if salvaged.left_behind_count > listed {
+        text += &format!("left behind: {} more changes\n", salvaged.left_behind_count - listed);
+    }
+    text + match (salvaged.stopped, salvaged.complete) {
+        (true, true) => "the old primary has stopped, and has no further mail or other changes\n",
+        (true, false) => "the old primary has stopped; only what is listed above remains on it\n",
+        (false, _) => {
+            "the old primary may have more mail; if it returns, let it archive and run this again\n"
+        }
+    }
 }

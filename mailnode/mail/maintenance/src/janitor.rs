@@ -2,21 +2,24 @@
 //! deleted messages whose time in the vault is over, chunks of messages whose command never came, and bounces of members of
 //! lists that are long past.
 //!
-//! The leader of the directory does the first, in two steps that may each be repeated: the partition purges what the
-//! mailbox held, then the directory forgets the mailbox. It forgets lists as well; what these had goes with
-//! [`quorumail_lists::worker`]. The leader of a partition does the others, and copies legal holds from the directory.
+//! The leader of the directory does the first, in steps that may each be repeated: the partition purges what the
+//! mailbox held, its mail leaves the queue, and the directory forgets the mailbox. It forgets lists as well; what these
+//! had goes with [`quorumail_lists::worker`].
+//! The leader of a partition does the others, and copies legal holds from the directory.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_lists::{policy::BOUNCES_ADD_UP_MILLIS, worker::HELD_DAYS};
-use quorumail_store::{Applied, MailboxId, Op, Operation, PartitionId, Store, StoreError, SubscriberChange};
+use quorumail_store::{
+    Applied, MailboxId, MailboxRecord, Op, Operation, PartitionId, Store, StoreError, SubscriberChange,
+};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::metrics::DeletedMailMetrics;
+use crate::{metrics::DeletedMailMetrics, purge, welcome::PROBE_REVISION};
 
 /// How often deleted mailboxes are looked at.
 const LOOK: Duration = Duration::from_secs(5);
@@ -26,6 +29,8 @@ const UPLOAD_MILLIS: i64 = 60 * 60 * 1000;
 const LOOK_AT_DELETED: [Duration; 2] = [LOOK, Duration::from_secs(300)];
 /// Between two looks for old bounces: each reads all that is remembered of addresses of lists.
 const LOOK_AT_BOUNCES: Duration = Duration::from_secs(3600);
+/// Between two attempts to finish a purge that waits for the queue: each reads all queues.
+const QUEUE_INTERVAL: Duration = Duration::from_secs(60);
 /// For each step.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Mailboxes purged, and lists and addresses forgotten, in one look; the others wait for the next.
@@ -38,10 +43,11 @@ const LATE_MILLIS: i64 = (HELD_DAYS + 1) * 24 * 60 * 60 * 1000;
 pub async fn run(groups: Arc<Groups>, keep: Duration, metrics: DeletedMailMetrics, stop: CancellationToken) {
     let between = (keep / 10).clamp(LOOK_AT_DELETED[0], LOOK_AT_DELETED[1]);
     let (mut next_look, mut next_bounces) = (Instant::now(), Instant::now());
+    let mut postponed = HashMap::new();
     while tokio::time::timeout(LOOK, stop.cancelled()).await.is_err() {
         copy_legal_holds(&groups).await;
         if groups.consensus.leads(DIRECTORY) {
-            purge_due(&groups).await;
+            purge_due(&groups, &mut postponed).await;
             forget_lists(&groups).await;
         }
         drop_chunks(&groups).await;
@@ -186,19 +192,34 @@ async fn in_steps(groups: &Groups, group: GroupId, op: impl Fn() -> Op) -> Resul
     }
 }
 
-async fn purge_due(groups: &Groups) {
+/// `postponed` has the time of the next attempt for each purge that waits for the queue.
+async fn purge_due(groups: &Arc<Groups>, postponed: &mut HashMap<MailboxId, Instant>) {
+    postponed.retain(|_, next| *next > Instant::now());
     let (now, directory) = (groups::now(), groups.directory());
     let mut due = directory.deleted();
     // One that was deleted during a move waits until that is finished or undone.
     due.retain(|mailbox| {
         mailbox.purge_at <= now
+            && !postponed.contains_key(&mailbox.record.id)
             && directory.mailbox_move(mailbox.record.id).is_none_or(|latest| latest.phase.is_finished())
     });
     for deleted in due.into_iter().take(AT_ONCE) {
-        let (id, group) = (deleted.record.id, Groups::group(deleted.record.partition));
-        if let Err(error) = in_steps(groups, group, || Op::PurgeMailbox(id)).await {
-            tracing::warn!(mailbox = id.0, %error, "failed to purge a deleted mailbox; will retry");
-            continue;
+        let id = deleted.record.id;
+        match purge_contents(groups, &deleted.record).await {
+            Ok(0) => {}
+            Ok(entries) => {
+                tracing::info!(
+                    mailbox = id.0,
+                    entries,
+                    "a purge waits until the mailbox's forwards are delivered"
+                );
+                postponed.insert(id, Instant::now() + QUEUE_INTERVAL);
+                continue;
+            }
+            Err(error) => {
+                tracing::warn!(mailbox = id.0, %error, "failed to purge a deleted mailbox; will retry");
+                continue;
+            }
         }
         let forget = Op::ForgetMailbox(id);
         match groups.propose(DIRECTORY, groups::random_command(), forget, Bytes::new(), TIMEOUT).await {
@@ -208,6 +229,14 @@ async fn purge_due(groups: &Groups) {
             }
         }
     }
+}
+
+/// Returns the number of the mailbox's queue entries that are still being delivered.
+async fn purge_contents(groups: &Arc<Groups>, mailbox: &MailboxRecord) -> Result<usize, purge::Error> {
+    purge::drop_uploads(groups, mailbox).await?;
+    in_steps(groups, Groups::group(mailbox.partition), || Op::PurgeMailbox(mailbox.id)).await?;
+    // Probes come too often to read all queues for each, and their mail is nobody's.
+    if mailbox.revision == PROBE_REVISION { Ok(0) } else { purge::clear_queue(groups, mailbox).await }
 }
 
 async fn forget_lists(groups: &Groups) {

@@ -18,6 +18,7 @@ pub mod metrics;
 pub mod mounted;
 pub mod mover;
 mod pacer;
+mod purge;
 pub mod quota;
 pub mod remote;
 pub mod repairer;

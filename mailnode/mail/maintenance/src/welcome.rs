@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 /// In the data of a mailbox that got the message. Backups restore it.
 const SENT_KEY: &str = "account/welcomed";
 /// The revision of the operator's probe mailboxes.
-const PROBE_REVISION: &str = "probe";
+pub(crate) const PROBE_REVISION: &str = "probe";
 /// A mailbox is new for this long.
 const NEW_MILLIS: i64 = 30 * 24 * 3600 * 1000;
 /// A login is acted on for this long, which covers a change of leader.

@@ -650,19 +650,24 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        // Without a sync of its own: whatever is appended later is synced after it, in order.
-        let mut contents = self.0.contents.lock();
-        if !mutation::is(Mutation::ForgetTruncation) {
-            self.0.journal.append_unsynced(vec![self.record(record::encode_truncate(&last))]);
-        }
-        self.0.truncations.fetch_add(1, Ordering::AcqRel);
-        contents.truncate_after(last);
-        let next = contents.next();
-        drop(contents);
+        let (next, on_disk) = {
+            let mut contents = self.0.contents.lock();
+            let on_disk = (!mutation::is(Mutation::ForgetTruncation))
+                .then(|| self.append_now(record::encode_truncate(&last)).1);
+            self.0.truncations.fetch_add(1, Ordering::AcqRel);
+            contents.truncate_after(last);
+            (contents.next(), on_disk)
+        };
         self.0.durable.send_if_modified(|durable| {
             *durable = (*durable).min(next);
             false
         });
+        // openraft may install a snapshot next, with no append that would sync this record. It refuses to start from a
+        // snapshot beside a log that conflicts with it (`StorageHelper::get_initial_state`).
+        if let Some(on_disk) = on_disk {
+            // As in save_vote.
+            let _ = on_disk.await;
+        }
         Ok(())
     }
 
@@ -729,6 +734,32 @@ mod tests {
         assert_eq!(told(log.clone(), 4).await, (None, false));
         assert_eq!(told(log.clone(), 10).await, (Some(0), false));
         assert!(log.limited_get_log_entries(3, 10).await.is_err());
+    }
+
+    /// The engine installs a snapshot next, and refuses to start if the conflicting entries return beside it.
+    #[tokio::test]
+    async fn a_truncation_is_on_disk_when_it_returns() {
+        let open = |disk: &quorumail_journal::SimDisk| {
+            let (mut contents, options) = (Contents::default(), quorumail_journal::Options::new(""));
+            let options = quorumail_journal::Options { segment_bytes: 4096, ..options };
+            let replay = |position, _, head: &[u8]| contents.replay(position, head).unwrap();
+            let (journal, pump) = Journal::open_on(Arc::new(disk.clone()), &options, replay).unwrap();
+            (GroupLog::new(GroupId(1), journal, 0, contents), pump)
+        };
+        let disk = quorumail_journal::SimDisk::new(1);
+        let (log, mut pump) = open(&disk);
+        log.0.journal.append((0..5).map(|index| log.record(vec![entry(index).into()])).collect(), || {});
+        pump.step().unwrap();
+        let disk = disk.crash();
+        let (mut log, mut pump) = open(&disk);
+
+        let mut truncation = std::pin::pin!(log.truncate_after(Some(log_id(1, 2))));
+        while futures::poll!(&mut truncation).is_pending() {
+            assert!(pump.step().unwrap(), "it waits for something other than the disk");
+        }
+
+        let state = open(&disk.crash()).0.get_log_state().await.unwrap();
+        assert_eq!(state.last_log_id, Some(log_id(1, 2)));
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub struct Failure {
     pub path: PathBuf,
     /// The system's answer.
     pub reason: String,
-    /// Whether there was only no room left. What is on the disk is well then.
+    /// Whether there was only no room left. What had been synced is intact then, and no marker is written.
     pub full: bool,
 }
 
@@ -49,7 +49,7 @@ impl Failure {
     }
 }
 
-/// Leaves the marker. The disk may not even take that; then the failure is met again by who opens the journal next.
+/// Leaves the marker, if the disk still takes it. Open segments are read from the device also without one.
 pub(crate) fn write_marker(disk: &dyn Disk, reason: &str) {
     let write = || {
         let file = disk.create(MARKER, 0)?;

@@ -55,7 +55,13 @@ impl Keeper {
             };
             let (outgoing, count) = self.place(&tail, rest);
             let here: Vec<Position> = outgoing.iter().map(|record| record.position).collect();
+            let (end, entries) = (tail.end, tail.entries.mark());
             let wrote = tail.write(outgoing.into_iter()).and_then(|()| tail.sync());
+            if wrote.is_err() {
+                // No later sync writes the pages of one that failed, so the next records must overwrite them.
+                tail.end = end;
+                tail.entries.cut(entries);
+            }
             if let Some(known) = self.catalog.state.lock().segments.get_mut(&tail.header.number) {
                 known.records = Some(tail.entries.records);
             }

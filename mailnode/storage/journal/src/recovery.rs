@@ -77,7 +77,7 @@ pub(crate) fn recover(
                     Known { bytes: found[&number].bytes, records: Some(records), sealed: true },
                 );
             }
-            None => newest = Some(Scan::open(&*disk, number)?.run(visit)?),
+            None => newest = Some(Scan::uncached(&*disk, number)?.run(visit)?),
         }
     }
     let unsealed = find_unsealed(&*disk, &kept, &found, &mut known)?;
@@ -267,7 +267,7 @@ fn find_unsealed(
         let records = match count {
             Some(records) => records,
             None => {
-                let scanned = Scan::open(disk, number)?.run(&mut |_, _, _| {})?;
+                let scanned = Scan::uncached(disk, number)?.run(&mut |_, _, _| {})?;
                 let records = scanned.entries.records;
                 if scanned.sealed {
                     rebuilt(disk, scanned, None)?;
@@ -288,9 +288,7 @@ fn find_unsealed(
 
 /// Reads a whole segment from the device and checks every record.
 pub(crate) fn verify(disk: &dyn Disk, number: u64, may_be_open: bool) -> Result<(), OpenError> {
-    let scan = Scan::open(disk, number)?;
-    scan.file.forget_cached().map_err(io_error("re-read", disk.path(&segment::name(number))))?;
-    let scanned = scan.run(&mut |_, _, _| {})?;
+    let scanned = Scan::uncached(disk, number)?.run(&mut |_, _, _| {})?;
     if scanned.sealed {
         return Ok(());
     }
@@ -396,6 +394,16 @@ impl Scan {
         let (file, header) = open(disk, number)?;
         let len = file.len().map_err(io_error("inspect segment", path.clone()))?;
         Ok(Scan { path, file, header, len, buffer: Vec::new(), buffered: 0 })
+    }
+
+    /// Reads from the device. After a failed sync, Linux keeps the unwritten pages in its cache and marks them as clean,
+    /// so a later sync succeeds without them. That may have happened although there is no failure marker.
+    fn uncached(disk: &dyn Disk, number: u64) -> Result<Scan, OpenError> {
+        let scan = Scan::open(disk, number)?;
+        // Only clean pages can be dropped.
+        scan.file.sync_data().map_err(io_error("sync segment", scan.path.clone()))?;
+        scan.file.forget_cached().map_err(io_error("re-read", scan.path.clone()))?;
+        Ok(scan)
     }
 
     /// Visits records until the seal, the end, or the first that is not valid.

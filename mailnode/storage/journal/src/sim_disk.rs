@@ -4,6 +4,9 @@
 //! file is synced; a crash keeps any subset of those sectors. Names that were changed and not synced are kept up to
 //! some point, as a file system with a journal does. Time is simulated too: every call takes some, which is added up
 //! for whoever drives the journal to wait for.
+//!
+//! A failed sync behaves as on Linux: sectors that it did not write stay readable from the cache, and no later sync
+//! writes them.
 
 use std::{
     collections::BTreeMap,
@@ -70,6 +73,8 @@ struct State {
     faults: Faults,
     /// Writes and syncs until the power fails.
     until_power_fails: Option<u64>,
+    /// The error of the next sync of a file.
+    next_sync_error: Option<io::ErrorKind>,
     clock: Duration,
     owed: Duration,
 }
@@ -87,6 +92,8 @@ struct Inode {
     safe: Vec<u8>,
     /// What was written since, by sector.
     dirty: BTreeMap<usize, [u8; SECTOR]>,
+    /// Sectors that a failed sync has marked as clean. They may differ from the platter.
+    cached: BTreeMap<usize, [u8; SECTOR]>,
     len: usize,
     /// Hull of what was written since the last sync.
     written: Option<Range<usize>>,
@@ -96,8 +103,8 @@ struct Inode {
 
 impl Inode {
     fn sector(&self, number: usize) -> [u8; SECTOR] {
-        if let Some(dirty) = self.dirty.get(&number) {
-            return *dirty;
+        if let Some(sector) = self.dirty.get(&number).or_else(|| self.cached.get(&number)) {
+            return *sector;
         }
         let mut sector = [0; SECTOR];
         let from = (number * SECTOR).min(self.safe.len());
@@ -131,6 +138,7 @@ impl Inode {
             let len = (SECTOR - at % SECTOR).min(bytes.len() - done);
             sector[at % SECTOR..at % SECTOR + len].copy_from_slice(&bytes[done..done + len]);
             self.dirty.insert(at / SECTOR, sector);
+            self.cached.remove(&(at / SECTOR));
             done += len;
         }
         self.len = self.len.max(offset + bytes.len());
@@ -169,7 +177,15 @@ impl Inode {
         }
     }
 
+    fn fail_sync(&mut self, keep: impl FnMut() -> bool) {
+        self.cached.extend(self.dirty.clone());
+        let len = self.len;
+        self.settle(keep);
+        self.len = len;
+    }
+
     fn crash(&mut self, keep: impl FnMut() -> bool) {
+        self.cached.clear();
         self.settle(keep);
         let latest = hull(self.written.take(), self.latest.clone()).unwrap_or_default();
         self.latest = latest.start.min(self.len)..latest.end.min(self.len);
@@ -284,6 +300,7 @@ impl SimDisk {
             timing: Timing::default(),
             faults: Faults::default(),
             until_power_fails: None,
+            next_sync_error: None,
             clock: Duration::ZERO,
             owed: Duration::ZERO,
         };
@@ -327,6 +344,11 @@ impl SimDisk {
     /// Sets how often calls fail.
     pub fn set_faults(&self, faults: Faults) {
         self.state.lock().faults = faults;
+    }
+
+    /// Lets the next sync of a file fail with this error, as NFS does when the server is full.
+    pub fn fail_next_sync(&self, error: io::ErrorKind) {
+        self.state.lock().next_sync_error = Some(error);
     }
 
     /// Sets how many bytes all files may have together.
@@ -574,13 +596,22 @@ impl DiskFile for SimFile {
             state.power()?;
             let (sync, errors) = (state.timing.sync, state.faults.sync_errors);
             state.take(sync);
-            state.fail_by_chance(errors, "sync")?;
-            inode.sync();
-            Ok(())
+            let result = match state.next_sync_error.take() {
+                Some(error) => Err(error.into()),
+                None => state.fail_by_chance(errors, "sync"),
+            };
+            match result {
+                Ok(()) => inode.sync(),
+                Err(_) => inode.fail_sync(|| state.below(2) == 0),
+            }
+            result
         })
     }
 
     fn forget_cached(&self) -> io::Result<()> {
-        self.with(|_, _| Ok(()))
+        self.with(|_, inode| {
+            inode.cached.clear();
+            Ok(())
+        })
     }
 }

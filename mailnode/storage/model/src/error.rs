@@ -43,16 +43,11 @@ impl StoreError {
     pub fn is_damage(&self) -> bool {
         match self {
             #[cfg(feature = "index")]
-            Self::Index(fjall::Error::Io(error)) => {
-                // Files that are missing, shorter than they say, or there when nothing says that they are.
-                use std::io::ErrorKind;
-                matches!(
-                    error.kind(),
-                    ErrorKind::NotFound
-                        | ErrorKind::UnexpectedEof
-                        | ErrorKind::InvalidData
-                        | ErrorKind::AlreadyExists
-                )
+            Self::Index(fjall::Error::Io(error)) => is_damaged_file(error),
+            // A seek to the trailer of a truncated table is invalid input.
+            #[cfg(feature = "index")]
+            Self::Index(fjall::Error::Storage(fjall::LsmError::Io(error))) => {
+                is_damaged_file(error) || error.kind() == std::io::ErrorKind::InvalidInput
             }
             #[cfg(feature = "index")]
             Self::Index(error) => !matches!(
@@ -62,4 +57,11 @@ impl StoreError {
             other => matches!(other, Self::Damaged(_)),
         }
     }
+}
+
+/// Whether a file is missing, is shorter than it says, or exists although nothing refers to it.
+#[cfg(feature = "index")]
+fn is_damaged_file(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{AlreadyExists, InvalidData, NotFound, UnexpectedEof};
+    matches!(error.kind(), NotFound | UnexpectedEof | InvalidData | AlreadyExists)
 }

@@ -14,6 +14,7 @@ use std::{
 };
 
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, config::PartitioningPolicy};
+use quorumail_journal::{Disk as _, FsDisk};
 
 use crate::{StoreError, keys};
 
@@ -41,6 +42,7 @@ pub(crate) struct Opened {
 /// Opens or creates the index in `dir`.
 pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     let safe = read_checkpoint(dir)?;
+    forget_cached_journal(dir)?;
     let error = match try_open(dir, cache_bytes) {
         Ok(index) if index.checkpoint >= safe => return Ok(index),
         Ok(_) => return Err(lost()),
@@ -51,17 +53,29 @@ pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     tracing::warn!(%error, journal = %journal.display(), "the index's journal is damaged; cutting it before the damage");
     let backup = journal.with_extension("damaged");
     fs::copy(&journal, &backup).map_err(fjall::Error::from)?;
-    match search(dir, &journal, &backup, safe, cache_bytes)? {
-        Some(index) => {
+    match search(dir, &journal, &backup, safe, cache_bytes) {
+        Ok(Some(index)) => {
             fs::remove_file(&backup).map_err(fjall::Error::from)?;
             Ok(index)
         }
-        None => {
-            // As it was found, for whoever looks at it.
+        failed => {
+            // As it was found: the next attempt needs all of it, and so does an administrator.
             fs::rename(&backup, &journal).map_err(fjall::Error::from)?;
-            Err(error)
+            Err(failed.err().unwrap_or(error))
         }
     }
+}
+
+/// Has the newest journal read from the device. After a failed sync, the page cache holds data that will never reach it.
+fn forget_cached_journal(dir: &Path) -> Result<(), StoreError> {
+    let journal = if dir.exists() { newest_journal(dir)? } else { None };
+    let Some(name) = journal.as_deref().and_then(Path::file_name) else { return Ok(()) };
+    let forget = || {
+        let file = FsDisk::open(dir)?.open(&name.to_string_lossy())?;
+        file.sync_data()?;
+        file.forget_cached()
+    };
+    Ok(forget().map_err(fjall::Error::from)?)
 }
 
 /// Writes the number of a checkpoint that is safe in the index, durably.

@@ -32,6 +32,11 @@ impl Cut {
             || self.staged.contains(&(group, body.0))
     }
 
+    /// Whether the target certainly has a change that was made at this time.
+    pub(super) fn includes(&self, time: Timestamp) -> bool {
+        self.at.is_some_and(|at| time < at.plus_millis(-CLOCK_MARGIN_MILLIS))
+    }
+
     /// The later messages of a mailbox. Blocks.
     pub(super) fn later_messages(&self, store: &Store, part: &Part) -> Result<Missing, StoreError> {
         let (group, mailbox, mut later) = (part.partition.0, part.mailbox, Missing::default());

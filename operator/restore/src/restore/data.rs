@@ -17,7 +17,8 @@ use quorumail_store::{
 use tonic::Code;
 
 use super::{
-    Opened, RestoreError, RestoreRequest, Scope, Tally, retry::with_retries, scope::Part, walk::joined,
+    Opened, RestoreError, RestoreRequest, Scope, Tally, retry::with_retries, scope::Part,
+    sort_order::AccountMap, walk::joined,
 };
 
 /// The only records of a folder that go into another mailbox; all others are some user's own (RFC 5464 3.2).
@@ -30,6 +31,7 @@ pub(super) struct DataRestore<'a> {
     pub(super) backup: &'a Opened,
     pub(super) request: &'a RestoreRequest,
     pub(super) was_lost: bool,
+    pub(super) accounts: AccountMap,
     /// Set once the cluster has turned out not to support mailbox data.
     pub(super) is_unsupported: AtomicBool,
 }
@@ -79,8 +81,10 @@ impl DataRestore<'_> {
             let query = RecordQuery::Scan { prefix: String::new(), after, limit: u32::MAX, reverse: false };
             let page = self.read(part, query).await?;
             (after, more) = (page.records.last().map(|record| record.key.clone()), page.more);
-            let whole = join_parts(&mut unfinished, page.records, more);
-            let mut records: Vec<_> = whole.into_iter().filter_map(|record| source.map(record)).collect();
+            let whole = join_parts(&mut unfinished, page.records, more).into_iter().map(|record| {
+                StoredRecord { value: self.accounts.translate(&record.key, record.value), ..record }
+            });
+            let mut records: Vec<_> = whole.filter_map(|record| source.map(record)).collect();
             highest = records.iter().map(|record| record.version).fold(highest, u64::max);
             // It comes last, after the scripts that it may include.
             active_script.extend(records.extract_if(.., |record| record.activate));
@@ -123,7 +127,7 @@ impl DataRestore<'_> {
 
 /// Appends the later parts of each event and contact to its first, so that it is restored whole or not at all. If `more`
 /// follows, the last one waits in `unfinished`.
-fn join_parts(
+pub(super) fn join_parts(
     unfinished: &mut Option<StoredRecord>,
     page: Vec<StoredRecord>,
     more: bool,

@@ -1,7 +1,7 @@
 //! The deleted mail of a lost cluster: mailboxes within their grace period or under a legal hold, and recoverable
 //! messages. Both return as deleted, with their original deadlines, after all other mail.
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
@@ -118,9 +118,13 @@ pub(super) async fn restore_messages(
     cut: &Cut,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
-    let mailbox = part.mailbox;
+    let (mailbox, earlier) = (part.mailbox, cut.clone());
     let mut messages = queue::read(store, part.partition.0, cut, move |export, found| {
-        export.deleted(mailbox, 0, &mut |(message, body)| Ok(found(message, body)))
+        // After a move between partitions, the id of a body does not tell its age.
+        export.deleted(mailbox, 0, &mut |(message, body)| match earlier.includes(message.deleted_at) {
+            true => Ok(ControlFlow::Continue(())),
+            false => Ok(found(message, body)),
+        })
     });
     while let Some(read) = messages.recv().await {
         let (message, body): (DeletedMessage, _) = read?;

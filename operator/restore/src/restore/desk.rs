@@ -14,11 +14,11 @@ use quorumail_store::{MAX_PAGE_RECORDS, RecordQuery, Store, StoredRecord};
 use super::{RestoreError, Tally, retry::with_retries};
 
 /// Mail that waited in the outbox has probably been sent since the backup.
-const OUTBOX: &str = "outbox/";
+pub(super) const OUTBOX: &str = "outbox/";
 /// With the uid of a lost cluster: the highest version that has been restored from it.
-const RESTORED: &str = "restore/";
+pub(super) const RESTORED: &str = "restore/";
 /// Attempts to merge a page while the desk changes its records.
-const MAX_ATTEMPTS: usize = 20;
+pub(super) const MAX_ATTEMPTS: usize = 20;
 const WHAT: &str = "support desk records";
 
 /// Merges the records of these groups into a cluster other than `source`, the uid of the one that was backed up. This
@@ -51,10 +51,10 @@ pub(super) async fn restore(
 }
 
 /// The record space of one desk in the target cluster.
-struct Space<'a> {
-    client: &'a AdminClient,
-    name: &'a str,
-    tally: &'a Tally<'a>,
+pub(super) struct Space<'a> {
+    pub(super) client: &'a AdminClient,
+    pub(super) name: &'a str,
+    pub(super) tally: &'a Tally<'a>,
 }
 
 impl Space<'_> {
@@ -119,7 +119,7 @@ impl Space<'_> {
     }
 
     /// Those of the records that exist, in the order of the keys.
-    async fn get(&self, mut keys: &[String]) -> Result<Vec<DeskRecord>, AdminError> {
+    pub(super) async fn get(&self, mut keys: &[String]) -> Result<Vec<DeskRecord>, AdminError> {
         let mut found = Vec::new();
         while !keys.is_empty() {
             let read = || self.client.read_records(self.name, Query::Get(Get { keys: keys.to_vec() }));

@@ -62,8 +62,17 @@ async fn restore_members(
         reads.export(group).and_then(|export| export.map_or(Ok(Vec::new()), |export| export.subscribers(id)))
     });
     let found = found.await.expect("a read does not panic")?;
-    let found = store.directory().current_subscribers(list, found);
-    for some in found.chunks(ADDRESSES) {
+    send_members(client, list, &store.directory().current_subscribers(list, found), tally).await
+}
+
+/// Adds those of the addresses that the list knows nothing of.
+pub(super) async fn send_members(
+    client: &AdminClient,
+    list: &ListRecord,
+    members: &[Subscriber],
+    tally: &Tally<'_>,
+) -> Result<(), RestoreError> {
+    for some in members.chunks(ADDRESSES) {
         let request = RestoreListMembersRequest {
             list: list.address.to_string(),
             addresses: some.iter().map(remembered).collect(),

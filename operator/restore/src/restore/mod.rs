@@ -36,6 +36,7 @@ mod reports;
 mod retry;
 mod salvage;
 mod scope;
+mod sort_order;
 mod source;
 mod verify;
 mod walk;
@@ -62,7 +63,7 @@ use self::{choose::Choice, cut::Cut, scope::Parts, walk::Ahead};
 pub use self::{
     choose::of_one_founding,
     compare::compare,
-    salvage::{Salvaged, salvage},
+    salvage::{LeftBehind, Salvaged, salvage},
     scope::{Scope, was_probe},
     source::{ResolvedSource, SourceError, resolve_source},
     walk::joined,
@@ -523,7 +524,14 @@ pub async fn restore(
     }
     opened.count(&parts, &request.scope, &tally).await?;
     let ahead = Ahead::new(&opened.loaded);
-    let data = data::DataRestore { admin, backup: &opened, request, was_lost, is_unsupported: false.into() };
+    let data = data::DataRestore {
+        admin,
+        backup: &opened,
+        request,
+        was_lost,
+        accounts: sort_order::AccountMap::read(admin, &accounts, &names, &deleted_parts).await?,
+        is_unsupported: false.into(),
+    };
     let mut mailboxes = futures::stream::iter(0..parts.mailboxes.len())
         // By number: a closure over what is borrowed would keep the whole from being Send.
         .map(|number| {

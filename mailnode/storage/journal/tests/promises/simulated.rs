@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeMap,
+    io::ErrorKind,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -106,6 +107,56 @@ fn a_failed_sync_is_told_and_nobody_is_acknowledged() {
     disk.set_faults(Faults::default());
     assert!(pump.step().is_err(), "it is never tried again");
     assert!(!*told.lock());
+}
+
+#[test]
+fn a_restart_after_a_failed_sync_takes_no_cached_record_for_durable() {
+    let record = |sequence| vec![Record { stream: StreamId(1), payload: vec![payload(sequence)] }];
+    for (seed, error) in (0..20).zip([ErrorKind::StorageFull, ErrorKind::Other].into_iter().cycle()) {
+        let disk = SimDisk::new(seed);
+        let (journal, mut pump, _) = open(&disk, seed);
+        journal.append(record(1), || {});
+        pump.step().unwrap();
+        journal.append(record(23), || {});
+        pump.write().unwrap();
+        // The disk takes no marker either.
+        disk.set_faults(Faults { write_errors: 1_000_000, ..Faults::default() });
+        disk.fail_next_sync(error);
+        pump.sync().unwrap_err();
+        disk.set_faults(Faults::default());
+        drop((journal, pump));
+        let _ = quorumail_journal::Disk::remove(&disk, "FAILED");
+
+        // Only the process restarts, so the page cache stays.
+        let (journal, mut pump, mut acknowledged) = open(&disk, seed + 1);
+        journal.append(record(2), || {});
+        pump.step().unwrap();
+        acknowledged.push(2);
+
+        assert_eq!(open(&disk.crash(), seed + 2).2, acknowledged, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_sync_that_fails_on_a_full_disk_leaves_no_hole_among_kept_records() {
+    let record = |sequence| [Record { stream: StreamId(2), payload: vec![payload(sequence)] }];
+    for seed in 0..20 {
+        let disk = SimDisk::new(seed);
+        let (journal, _pump, _) = open(&disk, seed);
+        let mut kept = journal.keep(&record(1)).unwrap();
+        disk.fail_next_sync(ErrorKind::StorageFull);
+        assert!(matches!(journal.keep(&record(24)), Err(KeepError::Full)));
+        kept.extend(journal.keep(&record(2)).unwrap());
+        journal.end_segment(kept[0].segment).unwrap();
+
+        // The marker has every record read back.
+        let disk = disk.crash();
+        quorumail_journal::Disk::create(&disk, "FAILED", 0).unwrap();
+        let verifying = Options { verify_after_failure: true, ..options(seed + 1) };
+        let (journal, _pump) = Journal::open_on(Arc::new(disk), &verifying, |_, _, _| {}).unwrap();
+        let read: Vec<Bytes> = kept.iter().map(|position| journal.read(*position).unwrap()).collect();
+        assert_eq!(read, [payload(1), payload(2)], "seed {seed}");
+    }
 }
 
 #[test]

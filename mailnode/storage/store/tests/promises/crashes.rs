@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::{MetadataExt as _, symlink},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -63,6 +64,38 @@ fn batches_left(dir: &Path, fingerprints: &[[u8; 32]]) -> u64 {
     let command = Command { id: CommandId(1 << 90), at: Timestamp(1), op, body: "y".into() };
     assert!(node.apply(GROUP, &[(position + 1, command)])[0].is_ok());
     position / 3
+}
+
+/// A file of one of the index's tables.
+fn table_file(dir: &Path) -> PathBuf {
+    let paths = |dir: PathBuf| fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths(dir.join("keyspaces")).flat_map(|keyspace| paths(keyspace.join("tables"))).min().unwrap()
+}
+
+#[test]
+fn a_table_that_the_system_refuses_to_open_is_no_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (index, aside) = (dir.path().join("index"), dir.path().join("table"));
+    let fingerprints = written(&index, Some(CHECKPOINT_AFTER));
+    let (table, journal) = (table_file(&index), fs::File::open(journal_file(&index)).unwrap());
+    let open = || Store::open(&index, Arc::new(MemoryBodies::default())).map(drop).unwrap_err();
+    // ELOOP stands for EMFILE and EACCES: it also stops root, and needs no limit on the whole process.
+    fs::rename(&table, &aside).unwrap();
+    symlink(&table, &table).unwrap();
+
+    let error = open();
+
+    assert!(error.to_string().contains("Storage(Io(") && !error.is_damage(), "{error}");
+    let inodes = [journal.metadata(), fs::metadata(journal_file(&index))].map(|file| file.unwrap().ino());
+    assert_eq!(inodes[0], inodes[1], "the journal was replaced");
+    fs::rename(&aside, &table).unwrap();
+    assert_eq!(batches_left(&index, &fingerprints), BATCHES);
+
+    for len in [100, 3] {
+        fs::File::options().write(true).open(&table).unwrap().set_len(len).unwrap();
+        let error = open();
+        assert!(error.is_damage(), "a truncated table: {error}");
+    }
 }
 
 #[test]
