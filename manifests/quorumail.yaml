@@ -255,6 +255,21 @@ spec:
                   it. The others are deleted after each successful backup, once a day, and when this field changes. While
                   spec.suspend is true, backups are deleted only after a manual backup.
                 properties:
+                  credentialsSecretRef:
+                    description: |-
+                      Secret with separate S3 credentials for retention, so that those of the target need no right to delete. It has
+                      the same keys as target.s3.credentialsSecretRef, and must allow listing, reading, writing and deleting. Only the
+                      operator uses it: it is neither sent to mailnodes nor included in backups. Defaults to the target's credentials.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   daily:
                     default: 7
                     description: 'Number of daily backups to keep: the last backup
@@ -481,6 +496,10 @@ spec:
                 with its own prefix, for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef)
                 || self.clusterRef.name == oldSelf.clusterRef.name)
+            - message: 'retention.credentialsSecretRef applies only to target.s3:
+                omit it for a volume'
+              rule: '!has(self.retention) || !has(self.retention.credentialsSecretRef)
+                || has(self.target.s3)'
           status:
             default:
               observedGeneration: -1
@@ -3980,6 +3999,12 @@ spec:
             description: Observed state of a MailCluster.
             nullable: true
             properties:
+              clusterUid:
+                description: |-
+                  The cluster UID under which its mail is backed up, as the mailnodes last reported it. While it is set, mailnodes
+                  that find all volumes empty stay closed.
+                nullable: true
+                type: string
               conditions:
                 description: |-
                   Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or
@@ -7499,6 +7524,10 @@ rules:
   - apiGroups: [quorumail.io]
     resources: [mailbackups]
     verbs: [create, delete]
+  # An annotation records that a run has started, so that it is not repeated after a restore of its namespace.
+  - apiGroups: [quorumail.io]
+    resources: [mailbackups, mailrestores]
+    verbs: [patch]
   # A rehearsal restores into a temporary MailCluster that the operator creates and deletes. RBAC cannot restrict this
   # by label, so the operator itself deletes a MailCluster only if it has the rehearsal label and is owned by the
   # BackupPolicy.
@@ -7533,10 +7562,10 @@ rules:
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, create, patch, delete]
-  # Claims are created and expanded but never deleted, because they hold mail and backups.
+  # Claims are created and expanded. One is deleted only with storage.deletionPolicy Delete, after its node was removed.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, create, patch]
+    verbs: [get, create, patch, delete]
   # Mailbox passwords, certificates, DKIM keys and generated credentials. Read by name, also for backups with
   # spec.includeSecrets.
   - apiGroups: [""]

@@ -1,7 +1,7 @@
 //! What the kinds around backups share: where they are kept, how far a run is.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::KubeSchema;
+use kube::{KubeSchema, ResourceExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +18,17 @@ pub const REHEARSAL_LABEL: &str = "quorumail.io/rehearsal";
 /// Whether a MailCluster was made by a BackupPolicy for a rehearsal, and so is nobody's: what has such a label and was made
 /// by somebody else is not.
 pub fn is_rehearsal(cluster: &crate::MailCluster) -> bool {
-    let labelled =
-        cluster.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(REHEARSAL_LABEL));
-    let owners = cluster.metadata.owner_references.iter().flatten();
-    labelled && owners.into_iter().any(|owner| owner.controller == Some(true) && owner.kind == "BackupPolicy")
+    let (labels, owners) = (cluster.labels(), cluster.owner_references());
+    let is_owned = owners.iter().any(|owner| owner.controller == Some(true) && owner.kind == "BackupPolicy");
+    // A restore of the namespace drops the owners.
+    let is_restored = || {
+        owners.is_empty()
+            && cluster.name_any().starts_with("rehearsal-")
+            && labels
+                .get("app.kubernetes.io/managed-by")
+                .is_some_and(|manager| manager == "quorumail-operator")
+    };
+    labels.contains_key(REHEARSAL_LABEL) && (is_owned || is_restored())
 }
 
 /// CEL that holds when the expression `value` is a name that may be the value of a label.

@@ -6,8 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    LocalClusterRef, Size, Span,
+    LocalClusterRef, SecretRef, Size, Span,
     backup::{EncryptionKeyRef, Phase, RecoveryWindow, S3},
+    extension::{Extensible, NoFields},
 };
 
 /// Scheduled, encrypted backups of a MailCluster to a bucket or a volume, with a retention policy.
@@ -129,6 +130,37 @@ pub struct BackupPolicySpec {
     /// Scheduled restore tests of the newest backup. Disabled if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<Rehearsal>,
+}
+
+impl Extensible for BackupPolicy {
+    type SpecExtension = BackupPolicySpecExtension;
+    type StatusExtension = NoFields;
+}
+
+/// The [additional fields](crate::extension) of the spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.retention) || !has(self.retention.credentialsSecretRef) || has(self.target.s3)")
+        .message("retention.credentialsSecretRef applies only to target.s3: omit it for a volume"),
+)]
+#[non_exhaustive]
+pub struct BackupPolicySpecExtension {
+    /// Extends [`Retention`].
+    #[serde(default)]
+    pub retention: RetentionExtension,
+}
+
+/// The additional fields of [`Retention`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RetentionExtension {
+    /// Secret with separate S3 credentials for retention, so that those of the target need no right to delete. It has
+    /// the same keys as target.s3.credentialsSecretRef, and must allow listing, reading, writing and deleting. Only the
+    /// operator uses it: it is neither sent to mailnodes nor included in backups. Defaults to the target's credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret_ref: Option<SecretRef>,
 }
 
 fn default_time_zone() -> String {

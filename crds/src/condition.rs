@@ -101,6 +101,8 @@ pub mod reason {
     pub const UPDATE_FAILED: &str = "UpdateFailed";
     /// Volumes are smaller than requested, and Kubernetes refuses to expand them.
     pub const VOLUMES_NOT_GROWN: &str = "VolumesNotGrown";
+    /// The cluster had mail, but all its volumes are empty. It stays closed.
+    pub const VOLUMES_EMPTY: &str = "VolumesEmpty";
     /// Volumes are being expanded.
     pub const VOLUMES_GROWING: &str = "VolumesGrowing";
     /// Objects could not be written.

@@ -15,6 +15,7 @@
 pub mod backup;
 pub mod backuppolicy;
 pub mod condition;
+pub mod extension;
 pub mod legacy;
 pub mod mailbackup;
 pub mod mailbox;
@@ -35,7 +36,6 @@ pub mod unit;
 pub mod verdicts;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSON};
-use kube::CustomResourceExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,9 @@ pub const PAUSED_ANNOTATION: &str = "quorumail.io/paused";
 /// Annotation on a MailCluster whose mail comes out of a backup: while its value is `true`, one that is new puts off mail for who is
 /// unknown, until everything was restored or for four days.
 pub const AWAITS_RESTORE_ANNOTATION: &str = "quorumail.io/awaits-restore";
+/// Annotation on a MailCluster whose volumes are all empty. With the lost cluster's UID as its value, the cluster opens
+/// without its mail.
+pub const START_AFRESH_ANNOTATION: &str = "quorumail.io/start-afresh";
 /// Finalizer on MailDomain, Mailbox and MailingList: held until the mailnodes have forgotten the object.
 pub const DIRECTORY_FINALIZER: &str = "quorumail.io/directory";
 /// Longest domain. RFC 5321 4.5.3.1.2 allows 255 octets, of which 253 can be printed.
@@ -201,17 +204,17 @@ pub fn to_yaml(definition: &CustomResourceDefinition) -> Result<String, serde_ya
 /// Every CustomResourceDefinition, in the order in which it is written.
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     let mut all = vec![
-        MailCluster::crd(),
-        MailDomain::crd(),
-        Mailbox::crd(),
-        MailingList::crd(),
-        BackupPolicy::crd(),
-        MailBackup::crd(),
-        MailRestore::crd(),
-        MailIncident::crd(),
-        SupportDesk::crd(),
-        MailMigration::crd(),
-        MailDirectory::crd(),
+        extension::definition::<MailCluster>(),
+        extension::definition::<MailDomain>(),
+        extension::definition::<Mailbox>(),
+        extension::definition::<MailingList>(),
+        extension::definition::<BackupPolicy>(),
+        extension::definition::<MailBackup>(),
+        extension::definition::<MailRestore>(),
+        extension::definition::<MailIncident>(),
+        extension::definition::<SupportDesk>(),
+        extension::definition::<MailMigration>(),
+        extension::definition::<MailDirectory>(),
     ];
     all.iter_mut().for_each(unseen_at_first);
     all

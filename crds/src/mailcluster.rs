@@ -1,6 +1,7 @@
 //! MailCluster: the mailnodes, their storage, and how the world reaches them.
 
 pub mod content_filters;
+pub mod extension;
 mod filters;
 pub mod limits;
 pub mod quarantine;

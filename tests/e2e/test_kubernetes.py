@@ -876,10 +876,10 @@ def test_volumes_are_grown_in_place_under_mail(service):
     def taken_over():
         found = service.get("-n", NAMESPACE, "pvc", "-l", "app.kubernetes.io/name=mailnode")["items"]
         assert not any("deletionTimestamp" in claim["metadata"] for claim in found), found
-        return [claim["metadata"]["ownerReferences"][0]["uid"] for claim in found] == [second] * 3
+        return [[owner["kind"] for owner in claim["metadata"]["ownerReferences"]] for claim in found] == [["MailCluster"]] * 3
 
-    # deletionPolicy is Delete: the claims belong to the StatefulSet, and must not go with the one before.
-    mail.wait_for(taken_over, within=30, every=0.5, what="claims that belong to the new StatefulSet")
+    # deletionPolicy is Delete: the claims belong to the MailCluster, and must not go with the old StatefulSet.
+    mail.wait_for(taken_over, within=30, every=0.5, what="claims that belong to the MailCluster")
 
 
 def test_new_certificates_between_mailnodes_are_taken_up_under_mail(service):

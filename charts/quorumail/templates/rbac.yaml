@@ -67,6 +67,10 @@ rules:
   - apiGroups: [quorumail.io]
     resources: [mailbackups]
     verbs: [create, delete]
+  # An annotation records that a run has started, so that it is not repeated after a restore of its namespace.
+  - apiGroups: [quorumail.io]
+    resources: [mailbackups, mailrestores]
+    verbs: [patch]
   # A rehearsal restores into a temporary MailCluster that the operator creates and deletes. RBAC cannot restrict this
   # by label, so the operator itself deletes a MailCluster only if it has the rehearsal label and is owned by the
   # BackupPolicy.
@@ -101,10 +105,10 @@ rules:
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, create, patch, delete]
-  # Claims are created and expanded but never deleted, because they hold mail and backups.
+  # Claims are created and expanded. One is deleted only with storage.deletionPolicy Delete, after its node was removed.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, create, patch]
+    verbs: [get, create, patch, delete]
   # Mailbox passwords, certificates, DKIM keys and generated credentials. Read by name, also for backups with
   # spec.includeSecrets.
   - apiGroups: [""]

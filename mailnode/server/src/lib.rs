@@ -6,6 +6,7 @@
 
 mod compat;
 pub mod data_dir;
+mod empty_volumes;
 pub mod http;
 pub mod imap;
 pub mod mail_listeners;

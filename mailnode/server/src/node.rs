@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use quorumail_access::{
     auth::Authenticator,
     disk::{Disk, Room},
+    empty_volumes::RecordedUid,
     groups::Groups,
     mailbox::Mailboxes,
     password_change::Passwords,
@@ -82,6 +83,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     data_dir::DataDir,
+    empty_volumes,
     http::{self, Readiness},
     imap::{ImapAdapter, ImapDigests},
     mail_listeners::MailListeners,
@@ -107,8 +109,6 @@ pub(crate) const FINISH: Duration = Duration::from_secs(12);
 const CLOSE: Duration = Duration::from_secs(5);
 /// For the last events of the message trace.
 const TRACE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between tries to read the current directory at start.
-const DIRECTORY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sockets of all listeners.
 struct Sockets {
@@ -508,10 +508,12 @@ impl Node {
             let consensus = &self.groups.consensus;
             let was_ready = self.ready.borrow().is_ok();
             let now = if was_ready { consensus.still_ready() } else { consensus.ready() };
-            let now = now.and_then(|()| match self.mail_is_served.load(Relaxed) {
-                true => Ok(()),
-                false => Err("the local directory replica is not up to date yet".to_owned()),
-            });
+            let now = match now {
+                Ok(()) if !self.mail_is_served.load(Relaxed) => {
+                    Err(empty_volumes::reason(&self.groups).await)
+                }
+                now => now,
+            };
             self.ready.send_if_modified(|before| {
                 let changed = *before != now;
                 if changed {
@@ -582,7 +584,8 @@ async fn start_groups(
     tokio::spawn(topology::keep(consensus.clone(), config.data_dir.clone(), rest.clone()));
     let watched = topology::watch_file(consensus.clone(), config.file.clone(), config.node(), rest.clone());
     tokio::spawn(watched);
-    Ok((journal, Arc::new(Groups::new(consensus, store, config.partitions).with_memory(budget))))
+    let groups = Groups::new(consensus, store, config.partitions).with_memory(budget);
+    Ok((journal, Arc::new(groups.with_recorded_uid(RecordedUid::beside(&config.file)))))
 }
 
 /// What mail is served with.
@@ -766,10 +769,8 @@ async fn serve_mail(
     served: Arc<AtomicBool>,
     stop: CancellationToken,
 ) {
-    while groups.directory_is_current().await.is_err() {
-        if tokio::time::timeout(DIRECTORY_PAUSE, stop.cancelled()).await.is_ok() {
-            return;
-        }
+    if stop.run_until_cancelled(empty_volumes::wait_for_directory(&groups)).await.is_none() {
+        return;
     }
     let requests = routes.open();
     served.store(true, Relaxed);

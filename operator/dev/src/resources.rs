@@ -16,10 +16,12 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
     jiff::Timestamp,
 };
-use kube::{CustomResourceExt as _, Resource as _, ResourceExt as _};
+use kube::{Resource as _, ResourceExt as _};
 use quorumail_crds::{
     BackupPolicy, GROUP, MailBackup, MailCluster, MailDirectory, MailDomain, MailIncident, MailMigration,
-    MailRestore, Mailbox, MailingList, SupportDesk, VERSION, backuppolicy::BackupPolicySpec,
+    MailRestore, Mailbox, MailingList, SupportDesk, VERSION,
+    backuppolicy::BackupPolicySpec,
+    extension::{Extended, definition, merged},
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -253,10 +255,14 @@ impl Resources {
                 self.take_ours(&origin, value)
             }
             (version, "BackupPolicy") if is_ours(version) => {
-                self.ignore(&origin, &BackupPolicy::crd(), value)
+                self.ignore(&origin, &definition::<BackupPolicy>(), value)
             }
-            (version, "MailBackup") if is_ours(version) => self.ignore(&origin, &MailBackup::crd(), value),
-            (version, "MailRestore") if is_ours(version) => self.ignore(&origin, &MailRestore::crd(), value),
+            (version, "MailBackup") if is_ours(version) => {
+                self.ignore(&origin, &definition::<MailBackup>(), value)
+            }
+            (version, "MailRestore") if is_ours(version) => {
+                self.ignore(&origin, &definition::<MailRestore>(), value)
+            }
             (version, kind) => match mistyped(version, kind) {
                 Some(problem) => Err(vec![problem]),
                 // Namespaces, Services and other objects in the same file have no meaning without Kubernetes.
@@ -335,8 +341,10 @@ impl Resources {
         };
         match origin.kind.as_str() {
             "MailCluster" => {
-                let mut cluster: MailCluster =
-                    checked(&check::CLUSTER, value, |c: &MailCluster| check::cluster(&c.spec))?;
+                let rules = |c: &Extended<MailCluster>| {
+                    check::problems(&check::CLUSTER, &merged(&c.spec, &c.spec_extension))
+                };
+                let mut cluster = checked(&check::CLUSTER, value, rules)?.resource;
                 meta(cluster.meta_mut());
                 self.clusters.push(cluster);
             }
@@ -547,7 +555,8 @@ mod tests {
     #[test]
     fn what_has_no_effect_is_told_and_is_no_problem() {
         let policy = r#"{apiVersion: quorumail.io/v1alpha1, kind: BackupPolicy, metadata: {name: nightly}, spec: {schedule: "0 3 * * *",
-  target: {s3: {endpoint: "https://s3.example.org", bucket: b, credentialsSecretRef: {name: s3}}}, encryptionKeySecretRef: {name: k}}}
+  target: {s3: {endpoint: "https://s3.example.org", bucket: b, credentialsSecretRef: {name: s3}}},
+  encryptionKeySecretRef: {name: k}, retention: {credentialsSecretRef: {name: pruner}}}}
 ---
 {apiVersion: quorumail.io/v1alpha1, kind: MailRestore, metadata: {name: r}, spec: {source: {policyRef: {name: p}}, scop: {}}}"#;
         let resources = load(&[("a.yaml", policy)]);

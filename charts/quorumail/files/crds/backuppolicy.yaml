@@ -212,6 +212,21 @@ spec:
                   it. The others are deleted after each successful backup, once a day, and when this field changes. While
                   spec.suspend is true, backups are deleted only after a manual backup.
                 properties:
+                  credentialsSecretRef:
+                    description: |-
+                      Secret with separate S3 credentials for retention, so that those of the target need no right to delete. It has
+                      the same keys as target.s3.credentialsSecretRef, and must allow listing, reading, writing and deleting. Only the
+                      operator uses it: it is neither sent to mailnodes nor included in backups. Defaults to the target's credentials.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   daily:
                     default: 7
                     description: 'Number of daily backups to keep: the last backup of each day that has one.'
@@ -415,6 +430,8 @@ spec:
             x-kubernetes-validations:
             - message: 'clusterRef cannot be changed: create another BackupPolicy, with its own prefix, for the other MailCluster'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef.name == oldSelf.clusterRef.name)
+            - message: 'retention.credentialsSecretRef applies only to target.s3: omit it for a volume'
+              rule: '!has(self.retention) || !has(self.retention.credentialsSecretRef) || has(self.target.s3)'
           status:
             default:
               observedGeneration: -1

@@ -2060,6 +2060,12 @@ spec:
             description: Observed state of a MailCluster.
             nullable: true
             properties:
+              clusterUid:
+                description: |-
+                  The cluster UID under which its mail is backed up, as the mailnodes last reported it. While it is set, mailnodes
+                  that find all volumes empty stay closed.
+                nullable: true
+                type: string
               conditions:
                 description: |-
                   Ready: a majority of mailnodes respond and every partition has a leader. Progressing: pods are being created or

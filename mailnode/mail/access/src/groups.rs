@@ -19,7 +19,7 @@ use quorumail_store::{
     decode_outcome, fetching_query,
 };
 
-use crate::read_scope;
+use crate::{empty_volumes::RecordedUid, read_scope};
 
 /// The group that holds the directory.
 pub const DIRECTORY: GroupId = GroupId(0);
@@ -69,6 +69,7 @@ pub struct Groups {
     memory: Arc<Budget>,
     /// The keys that second factors are encrypted with.
     pub keyring: Arc<crate::sealing::Keyring>,
+    recorded_uid: Arc<RecordedUid>,
     barrier: Barrier,
     spread: AtomicU64,
     pub(crate) uploads: crate::shared_body::Uploads,
@@ -101,6 +102,7 @@ impl Groups {
             partitions,
             memory: Arc::default(),
             keyring: Arc::default(),
+            recorded_uid: Arc::default(),
             barrier: Barrier::default(),
             spread: AtomicU64::new(rand::random()),
             uploads: Default::default(),
@@ -112,6 +114,24 @@ impl Groups {
     #[must_use]
     pub fn with_memory(self, memory: Arc<Budget>) -> Self {
         Self { memory, ..self }
+    }
+
+    /// Sets the file that says whether the cluster has existed before.
+    #[must_use]
+    pub fn with_recorded_uid(self, recorded_uid: RecordedUid) -> Self {
+        Self { recorded_uid: Arc::new(recorded_uid), ..self }
+    }
+
+    /// Why the cluster must stay closed, if it had mail and the local directory replica was never founded. Call
+    /// [`Groups::directory_is_current`] first.
+    pub async fn empty_volumes(&self) -> Option<String> {
+        let directory = self.directory();
+        if directory.founding().is_some() || !directory.domains().is_empty() {
+            return None;
+        }
+        let recorded = Arc::clone(&self.recorded_uid);
+        let refusal = tokio::task::spawn_blocking(move || recorded.refusal()).await;
+        refusal.unwrap_or_else(|error| Some(error.to_string()))
     }
 
     /// The node's memory budget. Callers reserve from it before they load or propose a body.
@@ -155,6 +175,9 @@ impl Groups {
     pub async fn founding(&self, within: Duration) -> Result<Founding, CommandFailure> {
         if let Some(founding) = self.known_founding().await? {
             return Ok(founding);
+        }
+        if let Some(reason) = self.empty_volumes().await {
+            return Err(CommandFailure::Unavailable(reason));
         }
         let op = Op::Found(Founding(rand::random_range(1..=u64::MAX)));
         self.propose(DIRECTORY, random_command(), op, Bytes::new(), within).await?;

@@ -10,6 +10,7 @@ pub mod auto_reply;
 pub mod credential;
 pub mod data;
 pub mod disk;
+pub mod empty_volumes;
 mod generated;
 pub mod groups;
 mod login_cache;

@@ -25,6 +25,7 @@ pub(crate) use opening::open;
 use parking_lot::Mutex;
 use problem::Problem;
 pub(crate) use promotion::load;
+use quorumail_access::empty_volumes::RecordedUid;
 use quorumail_backup::follow::LoadProgress;
 use quorumail_config::{Config, standby as settings};
 use quorumail_maintenance::mounted::Mounted;
@@ -61,6 +62,8 @@ impl Standby {
         let mut state = State::read(dir).with_context(context)?;
         if state.is_none()
             && !data.journal().try_exists()?
+            // A cluster that has opened since must not silently return to its predecessor's state.
+            && RecordedUid::beside(&config.file).refusal().is_none()
             && let Some(settings) = settings::Standby::load(&config.file)?
         {
             let volume = rand::random_range(1..=u64::MAX);

@@ -9,6 +9,7 @@ mod cluster;
 mod corruption;
 mod demotion;
 mod disk;
+mod empty_volumes;
 mod fetch;
 mod forgery;
 mod imap_model;

@@ -251,6 +251,9 @@ fn the_throw_away_cluster_is_small_alone_and_goes_with_its_policy() {
     );
     assert_eq!(spec.image_pull_secrets, like.spec.image_pull_secrets);
     assert_eq!(cluster.metadata.owner_references.as_ref().unwrap()[0].uid, "12345678-90ab");
+    let mut restored = cluster.clone();
+    restored.metadata.owner_references = None;
+    assert!(is_rehearsal(&restored), "it would deliver the queue of the backup");
     // Somebody's own, whatever its label says.
     let mut own = like;
     own.metadata.labels.clone_from(&cluster.metadata.labels);

@@ -187,7 +187,7 @@ pub fn is_ours(policy: &BackupPolicy, meta: &ObjectMeta, owned: bool) -> bool {
     match owned {
         true => {
             let mut owners = meta.owner_references.iter().flatten();
-            owners.any(|owner| Some(&owner.uid) == policy.metadata.uid.as_ref())
+            owners.any(|owner| Some(&owner.uid) == policy.metadata.uid.as_ref()) || is_orphan_of(policy, meta)
         }
         // It outlives policies, and belongs to the next one of the same name.
         false => {
@@ -195,6 +195,15 @@ pub fn is_ours(policy: &BackupPolicy, meta: &ObjectMeta, owned: bool) -> bool {
             label == Some(&policy.name_any())
         }
     }
+}
+
+/// Whether the operator created an object for a policy of this name, and it has lost its owner, as in a restore of the
+/// namespace.
+pub(crate) fn is_orphan_of(policy: &BackupPolicy, meta: &ObjectMeta) -> bool {
+    let label = |key: &str| meta.labels.as_ref().and_then(|labels| labels.get(key)).map(String::as_str);
+    meta.owner_references.as_ref().is_none_or(Vec::is_empty)
+        && label(POLICY_LABEL) == Some(&policy.name_any())
+        && label("app.kubernetes.io/managed-by") == Some(FIELD_MANAGER)
 }
 
 /// What is applied beside the Secret.

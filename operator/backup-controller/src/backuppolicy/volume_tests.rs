@@ -39,6 +39,9 @@ fn the_claim_belongs_to_nobody_and_the_rest_to_the_policy() {
     let secret = secret(&policy, None, Timestamp::now()).unwrap();
     for meta in [objects.service.metadata, objects.deployment.metadata, secret.metadata] {
         assert!(is_ours(&policy, &meta, true));
+        let restored = ObjectMeta { owner_references: None, ..meta.clone() };
+        assert!(is_ours(&policy, &restored, true));
+        assert!(!is_ours(&policy, &ObjectMeta { labels: None, ..restored }, true));
         assert_eq!(meta.owner_references.unwrap()[0].kind, "BackupPolicy");
         assert_eq!(meta.labels.unwrap()[POLICY_LABEL], "nightly");
     }

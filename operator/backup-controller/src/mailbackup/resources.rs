@@ -11,7 +11,7 @@ use quorumail_core::{
     backup_resources::{Accounts, List, Members, Wanted, cleaned, part_of},
     names::Key,
 };
-use quorumail_crds::{MailDirectory, mailbackup::KeptResources};
+use quorumail_crds::{MailDirectory, extension::merged, mailbackup::KeptResources};
 use quorumail_mail_controller::{
     accounts::{CONCURRENCY, secrets::is_ours},
     runtime::run_state::{MAX_PROBLEMS, problems},
@@ -22,6 +22,9 @@ use super::directories;
 
 /// For reading all Secrets; ten thousand take some seconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The additional spec fields of the resources in the cluster's namespace, by kind and name.
+pub(crate) type SpecExtensions = BTreeMap<(String, String), serde_json::Value>;
 
 /// What was gathered.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,6 +46,7 @@ struct Bounds {
 pub(crate) async fn gather(
     client: &Client,
     members: &Members,
+    extensions: &SpecExtensions,
     include_secrets: bool,
     deadline: Duration,
 ) -> Gathered {
@@ -51,7 +55,8 @@ pub(crate) async fn gather(
         async move { api.get_opt(&name).await.map_err(|error| in_words(&error)) }
     };
     let bounds = Bounds { bytes: MAX_RESOURCES, time: READ_TIMEOUT.min(deadline / 4) };
-    gather_from(members, &directories::of(client, members).await, include_secrets, bounds, read).await
+    gather_from(members, (&directories::of(client, members).await, extensions), include_secrets, bounds, read)
+        .await
 }
 
 /// Of an answer that is not understood nothing is shown: it may hold what the Secret does.
@@ -84,7 +89,7 @@ impl LeftOut {
 
 async fn gather_from<R, F>(
     members: &Members,
-    directories: &[Result<MailDirectory, String>],
+    (directories, extensions): (&[Result<MailDirectory, String>], &SpecExtensions),
     include_secrets: bool,
     bounds: Bounds,
     read: R,
@@ -95,7 +100,11 @@ where
 {
     let mut list = List::new(bounds.bytes);
     let mut kept = KeptResources::default();
-    for object in members.objects() {
+    for mut object in members.objects() {
+        let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
+        if let Some(extension) = extensions.get(&(text(&object["kind"]), text(&object["metadata"]["name"]))) {
+            object["spec"] = merged(&object["spec"], extension);
+        }
         if let Err(error) = list.add(&object) {
             let text = format!("all resources: {error}. Keep a copy of their manifests elsewhere");
             let kept = KeptResources { left_out: Some(text), ..KeptResources::default() };
@@ -238,6 +247,7 @@ mod tests {
 
     use super::*;
 
+    const NO_MORE: (&[Result<MailDirectory, String>], &SpecExtensions) = (&[], &SpecExtensions::new());
     const BOUNDS: Bounds = Bounds { bytes: 1 << 20, time: Duration::from_secs(5) };
 
     fn members(mailboxes: usize) -> Members {
@@ -280,14 +290,34 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_policy_keeps_its_additional_fields_but_the_credentials_of_retention_are_not_read() {
+        let (mut members, mut extensions) = (members(0), SpecExtensions::new());
+        let policy = "{apiVersion: quorumail.io/v1alpha1, kind: BackupPolicy, metadata: {name: p},
+            spec: {schedule: '@daily', target: {}, encryptionKeySecretRef: {name: key}}}";
+        members.policies.push(Arc::new(serde_yaml::from_str(policy).unwrap()));
+        let extension = serde_json::json!({"retention": {"credentialsSecretRef": {"name": "pruner"}}});
+        extensions.insert(("BackupPolicy".to_owned(), "p".to_owned()), extension);
+        let read = async |(_, name): Key| {
+            assert_ne!(name, "pruner");
+            Ok(None)
+        };
+        let json = gather_from(&members, (&[], &extensions), true, BOUNDS, read).await.json.unwrap();
+        let retention = &read_list(&json).unwrap().objects[1]["spec"]["retention"];
+        assert!(
+            retention["last"] == 3 && retention["credentialsSecretRef"]["name"] == "pruner",
+            "{retention}"
+        );
+    }
+
+    #[tokio::test]
     async fn secrets_are_read_only_when_they_are_asked_for() {
         let mut members = members(2);
-        let gathered = gather_from(&members, &[], false, BOUNDS, async |_| panic!("nobody asked")).await;
+        let gathered = gather_from(&members, NO_MORE, false, BOUNDS, async |_| panic!("nobody asked")).await;
         assert_eq!(gathered.kept, KeptResources { objects: 3, secrets: 0, left_out: None });
         assert_eq!(read_list(&gathered.json.unwrap()).unwrap().objects.len(), 3);
         members.left_out = vec!["Mailbox carol: it cannot be read".to_owned()];
         add_tenant(&mut members, "team", 2);
-        let kept = gather_from(&members, &[], false, BOUNDS, async |_| panic!("nobody asked")).await.kept;
+        let kept = gather_from(&members, NO_MORE, false, BOUNDS, async |_| panic!("nobody asked")).await.kept;
         assert_eq!((kept.objects, kept.left_out.as_deref()), (5, Some("Mailbox carol: it cannot be read")));
     }
 
@@ -311,7 +341,7 @@ mod tests {
             }
             Ok(Some(secret))
         };
-        let gathered = gather_from(&members, &[], true, BOUNDS, answer).await;
+        let gathered = gather_from(&members, NO_MORE, true, BOUNDS, answer).await;
         assert_eq!(gathered.kept, KeptResources { objects: 4, secrets: 3, left_out: None });
         let found = read_list(&gathered.json.unwrap()).unwrap();
         let keys = |name: &str| -> Option<Vec<&String>> {
@@ -330,7 +360,7 @@ mod tests {
         add_tenant(&mut members, "a-hog", 100);
         add_tenant(&mut members, "team", 2);
         let bounds = Bounds { bytes: 10_000, ..BOUNDS };
-        let gathered = gather_from(&members, &[], false, bounds, async |_| panic!("nobody asked")).await;
+        let gathered = gather_from(&members, NO_MORE, false, bounds, async |_| panic!("nobody asked")).await;
         assert_eq!(gathered.kept.objects, 5);
         assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace a-hog: "));
         let found = read_list(&gathered.json.unwrap()).unwrap();
@@ -344,7 +374,7 @@ mod tests {
         let answer =
             async |(_, name): Key| Ok(Some(secret(&name, &["tls.crt", "tls.key", "password"], 1_000)));
         // Each of the two fits with the objects of the MailCluster, and both together do not.
-        let gathered = gather_from(&members, &[], true, Bounds { bytes: 10_000, ..BOUNDS }, answer).await;
+        let gathered = gather_from(&members, NO_MORE, true, Bounds { bytes: 10_000, ..BOUNDS }, answer).await;
         assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 3));
         assert!(gathered.kept.left_out.unwrap().starts_with("all resources of namespace team: "));
     }
@@ -358,7 +388,7 @@ mod tests {
             "people-2" => Err("the API server refused the request: no".to_owned()),
             _ => Ok(Some(secret(&name, &["password", "other"], 10))),
         };
-        let gathered = gather_from(&members(4), &[], true, BOUNDS, answer).await;
+        let gathered = gather_from(&members(4), NO_MORE, true, BOUNDS, answer).await;
         let expected = "Secret people-0, referenced by Mailbox m0: it does not exist; \
              key `password` of Secret people-1, referenced by Mailbox m1: it does not exist; \
              Secret people-2, referenced by Mailbox m2: the API server refused the request: no";
@@ -374,13 +404,13 @@ mod tests {
     async fn what_is_too_large_is_left_out_and_told() {
         let answer = async |(_, name): Key| Ok(Some(secret(&name, &["tls.crt", "tls.key", "password"], 400)));
         let bounds = Bounds { bytes: 2_000, ..BOUNDS };
-        let gathered = gather_from(&members(2), &[], true, bounds, answer).await;
+        let gathered = gather_from(&members(2), NO_MORE, true, bounds, answer).await;
         assert_eq!((gathered.kept.objects, gathered.kept.secrets), (3, 0));
         assert!(
             gathered.kept.left_out.unwrap().starts_with("all Secrets of the MailCluster's own namespace: ")
         );
         assert_eq!(read_list(&gathered.json.unwrap()).unwrap().secrets(), 0);
-        let gathered = gather_from(&members(20), &[], true, bounds, answer).await;
+        let gathered = gather_from(&members(20), NO_MORE, true, bounds, answer).await;
         assert_eq!((gathered.kept.objects, gathered.json), (0, None));
         assert!(gathered.kept.left_out.unwrap().starts_with("all resources: "));
     }
@@ -389,7 +419,7 @@ mod tests {
     async fn an_api_server_that_does_not_answer_holds_nothing_up_for_long() {
         let bounds = Bounds { time: Duration::from_secs(1), ..BOUNDS };
         let gathered =
-            gather_from(&members(1), &[], true, bounds, async |_| std::future::pending().await).await;
+            gather_from(&members(1), NO_MORE, true, bounds, async |_| std::future::pending().await).await;
         let expected = "the Secrets of the MailCluster's own namespace that were not read within 1 s";
         assert_eq!(gathered.kept.left_out.as_deref(), Some(expected));
         assert!(gathered.json.is_some());

@@ -1,9 +1,6 @@
-//! The content of the Secret `<mc>-mounted-repositories`. Pure.
+//! The content of the Secrets `<mc>-mounted-repositories` and `<mc>-fence-repository`. Pure.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use quorumail_config::{repository as file, standby};
@@ -15,8 +12,8 @@ use quorumail_crds::{
 };
 use quorumail_mail_controller::{
     mailcluster::{
-        objects::{CONFIG_DIR, metadata},
-        repositories::{MountState, STATE_KEY, secret_name},
+        objects::{CONFIG_DIR, INTERNAL_TLS_DIR, metadata},
+        repositories::{MountState, STATE_KEY, fence_secret_name, secret_name},
     },
     runtime::run_state::Failure,
 };
@@ -73,19 +70,18 @@ impl Mount {
         format!("{}.{name}", self.id)
     }
 
-    fn path(&self, name: &str) -> Option<PathBuf> {
-        self.files.contains_key(name).then(|| Path::new(CONFIG_DIR).join(self.key_of(name)))
-    }
-
-    fn entry(&self) -> file::Repository {
+    /// `directory` is where the pods find the secrets.
+    fn entry(&self, directory: &str) -> file::Repository {
+        let path =
+            |name: &str| self.files.contains_key(name).then(|| Path::new(directory).join(self.key_of(name)));
         let (given, mut entry) = (self.target.s3.clone(), file::Repository::default());
-        entry.key_file = self.path(ENCRYPTION_KEY).unwrap_or_default();
+        entry.key_file = path(ENCRYPTION_KEY).unwrap_or_default();
         let s3 = entry.s3.get_or_insert_default();
         (s3.endpoint, s3.bucket, s3.region) = (given.endpoint, given.bucket, given.region);
         s3.prefix = given.prefix.trim_end_matches('/').to_owned();
         (s3.path_style, s3.web_identity) = (given.force_path_style, given.web_identity);
-        (s3.access_key_file, s3.secret_key_file) = (self.path(ACCESS_KEY), self.path(SECRET_KEY));
-        (s3.session_token_file, s3.ca_file) = (self.path(SESSION_TOKEN), self.path(CA));
+        (s3.access_key_file, s3.secret_key_file) = (path(ACCESS_KEY), path(SECRET_KEY));
+        (s3.session_token_file, s3.ca_file) = (path(SESSION_TOKEN), path(CA));
         entry
     }
 }
@@ -134,9 +130,30 @@ impl Mounts {
     }
 
     pub(super) fn to_secret(&self, cluster: &MailCluster, problem: Option<Failure>) -> Secret {
+        let mut metadata = metadata(cluster, &secret_name(cluster));
+        // It must last as long as the volumes, and survive a deletion of the certificates by label.
+        metadata.labels = None;
+        if cluster.spec.storage.deletion_policy == DeletionPolicy::Retain {
+            metadata.owner_references = None;
+        }
+        Secret { metadata, data: Some(self.data(cluster, problem, CONFIG_DIR)), ..Secret::default() }
+    }
+
+    /// No mail depends on this Secret, so it is always deleted with the MailCluster.
+    pub(super) fn to_fence_secret(&self, cluster: &MailCluster) -> Secret {
+        let metadata = metadata(cluster, &fence_secret_name(cluster));
+        Secret { metadata, data: Some(self.data(cluster, None, INTERNAL_TLS_DIR)), ..Secret::default() }
+    }
+
+    fn data(
+        &self,
+        cluster: &MailCluster,
+        problem: Option<Failure>,
+        directory: &str,
+    ) -> BTreeMap<String, ByteString> {
         let mut repositories = file::Repositories::default();
-        repositories.backups = self.backups.as_ref().map(Mount::entry);
-        repositories.source = self.source.as_ref().map(Mount::entry);
+        repositories.backups = self.backups.as_ref().map(|mount| mount.entry(directory));
+        repositories.source = self.source.as_ref().map(|mount| mount.entry(directory));
         let cold = cluster.spec.cold_storage.as_ref().filter(|_| self.all().next().is_some());
         repositories.cold_after_seconds = cold.map(|cold| cold.after.duration().as_secs());
         let mut state = MountState::default();
@@ -152,13 +169,7 @@ impl Mounts {
         for mount in self.all() {
             data.extend(mount.files.iter().map(|(name, value)| (mount.key_of(name), value.clone())));
         }
-        let mut metadata = metadata(cluster, &secret_name(cluster));
-        // It must last as long as the volumes, and survive a deletion of the certificates by label.
-        metadata.labels = None;
-        if cluster.spec.storage.deletion_policy == DeletionPolicy::Retain {
-            metadata.owner_references = None;
-        }
-        Secret { metadata, data: Some(data), ..Secret::default() }
+        data
     }
 }
 

@@ -1,10 +1,11 @@
-//! Gives mailnodes their own access to the repositories of a standby, a recovery or cold storage.
+//! Gives mailnodes their own access to the repositories of a standby, a recovery, cold storage or a fence.
 //!
 //! One task for each such MailCluster copies the keys and credentials into a Secret that its pods mount. A copy is
 //! replaced only by one that opens a repository, so deleting or breaking a BackupPolicy or its Secrets leaves mail
 //! readable.
 
 mod content;
+mod fence;
 mod update;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -40,7 +41,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         for cluster in context.stores.clusters.state() {
             if cluster.metadata.deletion_timestamp.is_none()
                 && !is_paused(&*cluster)
-                && is_mounted(&cluster, &context)
+                && (is_mounted(&cluster, &context) || fence::is_relevant(&context, &cluster))
             {
                 // A corrected spec does not wait for a request to the wrong endpoint.
                 let version = (cluster.uid(), cluster.metadata.generation);
@@ -56,11 +57,13 @@ pub(crate) async fn run(context: Arc<Context>) {
 
 async fn maintain(context: Arc<Context>, reference: ObjectRef<MailCluster>) {
     while let Some(cluster) = context.stores.clusters.get(&reference) {
-        if let Err(error) = refresh(&context, &cluster).await {
+        let is_mounted = is_mounted(&cluster, &context);
+        let mounted = if is_mounted { refresh(&context, &cluster).await } else { Ok(()) };
+        if let Err(error) = mounted.and(fence::refresh(&context, &cluster, is_mounted).await) {
             tracing::warn!(
                 error = redacted(&error),
-                secret = secret_name(&cluster),
-                "failed to update a Secret; retrying"
+                cluster = cluster.name_any(),
+                "failed to update the Secret with a cluster's repositories; retrying"
             );
         }
         tokio::time::sleep(REFRESH_INTERVAL).await;

@@ -59,6 +59,17 @@ pub(super) async fn update(
     }
 }
 
+/// The repository of a policy. It is opened unless `known` has opened it with the same secrets.
+pub(super) async fn mount_policy(
+    context: &Context,
+    cluster: &MailCluster,
+    policy: &BackupPolicy,
+    known: &Mounts,
+) -> Result<Mount, Failure> {
+    let updater = Updater { context, cluster, namespace: cluster.namespace().unwrap_or_default() };
+    updater.mount(target_of(policy)?, known).await
+}
+
 struct Updater<'a> {
     context: &'a Context,
     cluster: &'a MailCluster,

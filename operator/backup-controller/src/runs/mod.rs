@@ -8,6 +8,7 @@
 
 mod archives;
 mod reconcile;
+mod records;
 mod rehearsals;
 mod retention;
 mod volumes;

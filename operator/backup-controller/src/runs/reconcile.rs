@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use super::{
     Ended, Kind, MAX_BACKUPS, MAX_RESTORES, RESTORE_DEADLINE, RunProgress, Running, Supervisor, TELL,
-    archives, until, with_written,
+    archives, records, until, with_written,
 };
 use crate::{
     backuppolicy::{
@@ -42,7 +42,7 @@ use crate::{
     },
     mailbackup::{
         self, BackingUp, Own as OfBackup, StatusUpdate as BackupUpdate,
-        job::{Backup, back_up},
+        job::{Backup, back_up_extended},
     },
     mailrestore::{
         self, Own as OfRestore, Restoring, StatusUpdate as RestoreUpdate,
@@ -117,6 +117,13 @@ impl Supervisor {
         for policy in &policies {
             let shown = self.policy(policy, &backups).await;
             pause = pause.min(or_again(shown, &**policy, &mut failed));
+        }
+        let restores = with_written(&mut self.restores, stores.restores.state());
+        let (client, owner) =
+            (&self.context.client, |backup: &MailBackup| records::lost_owner(backup, &policies));
+        let recorded = records::write(client, &restores, &self.unwritten, |_| None).await;
+        if let Err(error) = recorded.and(records::write(client, &backups, &self.unwritten, owner).await) {
+            tracing::warn!(%error, "failed to record a run in its annotation; retrying");
         }
         self.measure(&policies, &backups);
         failed.map_or(Ok(pause), Err)
@@ -233,6 +240,10 @@ impl Supervisor {
         if let Some(ended) = self.ended.remove(&run) {
             return self.backup_ended(backup, ended, now);
         }
+        if let Some(recalled) = records::recall(&**backup) {
+            let failed = |failure| mailbackup::status(backup, &BackupUpdate::Failed(&failure), now);
+            return Some(recalled.unwrap_or_else(failed));
+        }
         if phase(backup).is_final() {
             return self.backup_pruned(backup, policy, now);
         }
@@ -318,6 +329,7 @@ impl Supervisor {
     ) {
         let progress = Arc::new(Mutex::new(BackingUp::default()));
         let place = place_of(&policy);
+        let extensions = self.context.stores.spec_extensions(&cluster.namespace().unwrap_or_default());
         let job = Backup {
             client: self.context.client.clone(),
             clients: self.context.clients.clone(),
@@ -328,7 +340,7 @@ impl Supervisor {
         };
         let task = self.jobs.spawn({
             let progress = progress.clone();
-            async move { Ended::Backup(back_up(job, progress).await) }
+            async move { Ended::Backup(back_up_extended(job, extensions, progress).await) }
         });
         let run = Running {
             name: format!("MailBackup {}", backup.name_any()),
@@ -419,6 +431,10 @@ impl Supervisor {
         let run = (Kind::Restore, uid);
         if let Some(ended) = self.ended.remove(&run) {
             return self.restore_ended(restore, ended, now);
+        }
+        if let Some(recalled) = records::recall(&**restore) {
+            let failed = |failure| mailrestore::status(restore, &RestoreUpdate::Failed(&failure), now);
+            return Some(recalled.unwrap_or_else(failed));
         }
         if old.phase.is_final() {
             return None;

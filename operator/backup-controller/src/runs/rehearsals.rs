@@ -20,6 +20,9 @@ use crate::backuppolicy::{
     target::{bucket_of, place_of},
 };
 
+/// How long a rehearsal cluster from a restored namespace gets to adopt its objects, so that they are deleted with it.
+const ADOPTION_DELAY: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
+
 impl Supervisor {
     /// What is to be told of the rehearsals of a policy; begins one when it is time.
     pub(super) fn rehearsal(
@@ -117,7 +120,9 @@ impl Supervisor {
     /// operator was lost in. Answers whether one could not be deleted.
     pub(super) async fn clear_rehearsals(&self) -> bool {
         let left = self.context.stores.clusters.state_filter(|cluster| {
+            let age = cluster.creation_timestamp().map(|created| Timestamp::now().duration_since(created.0));
             is_rehearsal(cluster)
+                && (!cluster.owner_references().is_empty() || age.is_none_or(|age| age >= ADOPTION_DELAY))
                 && cluster.metadata.deletion_timestamp.is_none()
                 && !self.running.values().any(|run| run.cluster == key(cluster))
         });

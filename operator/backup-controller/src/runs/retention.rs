@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::{Timestamp, tz::TimeZone};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt as _;
+use kube::{ResourceExt as _, runtime::reflector::ObjectRef};
 use quorumail_backup::{
     Limits, Repository, RepositoryConfig, RepositoryError, Trigger,
     retention::{self, ArchiveKept},
 };
 use quorumail_core::names::key;
 use quorumail_crds::{
-    BackupPolicy, MailCluster,
+    BackupPolicy, MailCluster, SecretRef,
     backup::{RecoveryWindow, S3},
     condition::reason,
     is_paused,
@@ -125,7 +125,10 @@ impl Supervisor {
         let archive =
             archived_since.map(|since| Archived { since, inventory: self.inventory(policy, &cluster) });
         let stop = Arc::new(Notify::new());
+        let reference = ObjectRef::new(&policy.name_any()).within(&policy.namespace().unwrap_or_default());
+        let extended = self.context.stores.extended_policies.get(&reference);
         let job = Retention {
+            credentials: extended.and_then(|all| all.spec_extension.retention.credentials_secret_ref.clone()),
             client: self.context.client.clone(),
             clients: self.context.clients.clone(),
             policy: policy.clone(),
@@ -201,6 +204,8 @@ struct Retention {
     client: kube::Client,
     clients: Clients,
     policy: Arc<BackupPolicy>,
+    /// `spec.retention.credentialsSecretRef`.
+    credentials: Option<SecretRef>,
     /// None where no BackupPolicy asks for one.
     archive: Option<Archived>,
     cluster: Arc<MailCluster>,
@@ -223,7 +228,10 @@ impl Retention {
 
     async fn apply(&self) -> Result<Stock, Failure> {
         let (namespace, spec) = (self.policy.namespace().unwrap_or_default(), &self.policy.spec);
-        let s3 = target::bucket_of(&self.policy)?;
+        let mut s3 = target::bucket_of(&self.policy)?;
+        if let Some(credentials) = &self.credentials {
+            (s3.credentials_secret_ref, s3.web_identity) = (credentials.clone(), false);
+        }
         let wanted = Wanted { s3: &s3, key: &spec.encryption_key_secret_ref };
         let config = target::open(&self.client, &namespace, wanted, Limits::default()).await?;
         let connection = connect(&self.clients, &self.cluster).await?;
@@ -235,7 +243,25 @@ impl Retention {
             return Err(Failure::new(reason::FAILED, text));
         }
         let applied = apply(&config, &status.cluster, &self.policy, self.archive.as_ref()).await;
-        applied.map_err(|error| in_repository(&error))
+        applied.map_err(|error| self.explain(&error))
+    }
+
+    /// Says which credentials were denied, and where others can be set.
+    fn explain(&self, error: &RepositoryError) -> Failure {
+        let mut failure = in_repository(error);
+        if matches!(error, RepositoryError::AccessDenied { .. }) && self.policy.spec.target.s3.is_some() {
+            failure.message += &match &self.credentials {
+                Some(secret) => format!(
+                    ". Retention uses Secret {} of spec.retention.credentialsSecretRef, which must allow listing, \
+                     reading, writing and deleting",
+                    secret.name
+                ),
+                None => ". If the target's credentials may not delete, set spec.retention.credentialsSecretRef to a \
+                         Secret with credentials that may"
+                    .to_owned(),
+            };
+        }
+        failure
     }
 }
 

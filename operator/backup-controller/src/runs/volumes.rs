@@ -170,7 +170,7 @@ impl Supervisor {
                 made.map(drop).map_err(|error| failed("create", &what, &error))
             }
             Some(stored) if !volume::is_ours(policy, &stored.metadata, true) => Err(not_ours(&what)),
-            Some(stored) if stored.data == secret.data => Ok(()),
+            Some(stored) if stored.data == secret.data && !stored.owner_references().is_empty() => Ok(()),
             Some(_) => {
                 let params = PatchParams::apply(FIELD_MANAGER).force();
                 let applied = secrets.patch(&name, &params, &Patch::Apply(&secret)).await;

@@ -14,10 +14,10 @@ use std::{collections::BTreeSet, sync::LazyLock};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
-use kube::{CustomResourceExt as _, core::Selector};
+use kube::core::Selector;
 use quorumail_crds::{
     MailCluster, MailClusterSpec, MailDirectory, MailDomain, MailDomainSpec, MailIncident, MailMigration,
-    Mailbox, MailboxSpec, MailingList, MailingListSpec, SupportDesk, SupportDeskSpec,
+    Mailbox, MailboxSpec, MailingList, MailingListSpec, SupportDesk, SupportDeskSpec, extension::definition,
 };
 use quorumail_desk::{
     assessment::calendar_problems,
@@ -29,14 +29,14 @@ use serde_json::Value;
 pub(crate) use self::rules::problems;
 
 // Generating a definition takes longer than checking an object against it.
-pub(crate) static CLUSTER: LazyLock<CustomResourceDefinition> = LazyLock::new(MailCluster::crd);
-pub(crate) static DOMAIN: LazyLock<CustomResourceDefinition> = LazyLock::new(MailDomain::crd);
-pub(crate) static MAILBOX: LazyLock<CustomResourceDefinition> = LazyLock::new(Mailbox::crd);
-pub(crate) static LIST: LazyLock<CustomResourceDefinition> = LazyLock::new(MailingList::crd);
-pub(crate) static DESK: LazyLock<CustomResourceDefinition> = LazyLock::new(SupportDesk::crd);
-pub(crate) static MIGRATION: LazyLock<CustomResourceDefinition> = LazyLock::new(MailMigration::crd);
-pub(crate) static DIRECTORY: LazyLock<CustomResourceDefinition> = LazyLock::new(MailDirectory::crd);
-pub(crate) static INCIDENT: LazyLock<CustomResourceDefinition> = LazyLock::new(MailIncident::crd);
+pub(crate) static CLUSTER: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<MailCluster>);
+pub(crate) static DOMAIN: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<MailDomain>);
+pub(crate) static MAILBOX: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<Mailbox>);
+pub(crate) static LIST: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<MailingList>);
+pub(crate) static DESK: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<SupportDesk>);
+pub(crate) static MIGRATION: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<MailMigration>);
+pub(crate) static DIRECTORY: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<MailDirectory>);
+pub(crate) static INCIDENT: LazyLock<CustomResourceDefinition> = LazyLock::new(definition::<MailIncident>);
 
 fn spec_schema(crd: &CustomResourceDefinition) -> Option<&JSONSchemaProps> {
     crd.spec.versions.first()?.schema.as_ref()?.open_api_v3_schema.as_ref()?.properties.as_ref()?.get("spec")

@@ -11,7 +11,7 @@ fn parse<T: DeserializeOwned>(fields: &str) -> T {
 fn a_misspelt_field_is_named() {
     let resource = json!({"spec": {"adress": "a@example.org", "suspended": "yes", "quota": {"messages": 0},
             "permissions": {"fly": true}, "deletionPolicy": "Maybe"}, "data": {}});
-    let problems = schema(&Mailbox::crd(), &resource);
+    let problems = schema(&MAILBOX, &resource);
     for expected in [
         "spec.adress is not a field of this kind",
         "spec.address is missing",
@@ -31,7 +31,7 @@ fn a_full_mailbox_is_taken() {
     let resource = json!({"spec": {"address": "a@example.org", "displayName": "A", "aliases": ["b@example.org"],
             "passwordSecretRef": {"name": "s", "key": "k"}, "quota": {"storage": "1Gi", "messages": 5},
             "suspended": true, "permissions": {"send": false}, "deletionPolicy": "Delete", "gracePeriod": "1h"}});
-    assert_eq!(schema(&Mailbox::crd(), &resource), Vec::<String>::new());
+    assert_eq!(schema(&MAILBOX, &resource), Vec::<String>::new());
 }
 
 #[test]

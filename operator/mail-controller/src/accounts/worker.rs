@@ -43,6 +43,7 @@ use super::{
     statuses::{Round, Statuses},
     tombstones::{self, Departed},
 };
+use crate::mailcluster::identity;
 use crate::runtime::{
     clients::{ClientError, Connection},
     context::{Context, members},
@@ -53,6 +54,8 @@ use crate::runtime::{
 const RESYNC: Duration = Duration::from_secs(60);
 /// How often a rename is tried while the format level is too low.
 const RENAME_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the status of a closed MailCluster is checked; a change of it wakes no worker.
+const CLOSED_INTERVAL: Duration = Duration::from_secs(3);
 /// Longest wait after errors, which double it from half a second.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Mailboxes of probes that are there for longer are nobody's any more.
@@ -176,6 +179,14 @@ impl Worker {
         if let Some(why) = accounts_paused(&cluster.spec) {
             self.statuses.unreachable(&members, why).await.map_err(unwritten)?;
             return Ok(Progress::All);
+        }
+        if identity::is_closed(&cluster) {
+            let why = format!(
+                "MailCluster {name} is closed because its volumes are empty; see its condition Ready"
+            );
+            self.statuses.unreachable(&members, why).await.map_err(unwritten)?;
+            self.listing = None;
+            return Ok(Progress::Until(Instant::now() + CLOSED_INTERVAL));
         }
         if self.listing.as_ref().is_none_or(|(at, _)| at.elapsed() >= RESYNC) {
             // What was refused is tried again.

@@ -2,10 +2,12 @@
 
 pub mod anti_affinity;
 pub mod certificates;
+mod claims;
 pub mod disruption;
 mod filters;
 mod growth;
 pub mod hosts;
+pub(crate) mod identity;
 pub mod issuance;
 pub mod network;
 pub mod objects;
@@ -57,7 +59,9 @@ use quorumail_core::{
 use quorumail_crds::{
     MailCluster,
     condition::{Observed, find, kind, reason},
+    extension::{Extended, merged},
     is_paused,
+    mailcluster::extension::MailClusterStatusExtension,
 };
 use quorumail_proto::admin::{ClusterStatus, StandbyPhase};
 use serde::Serialize;
@@ -65,6 +69,7 @@ use serde::Serialize;
 pub use self::standby::has_finished;
 use self::{
     certificates::Stored,
+    claims::ObservedClaims,
     disruption::Drains,
     objects::{CONFIG_FILE, Objects, Surroundings},
     rollout::Rollout,
@@ -140,24 +145,31 @@ pub async fn run(context: Arc<Context>, stop: impl Future<Output = ()> + Send + 
     let config = kube::runtime::controller::Config::default()
         .debounce(Duration::from_millis(100))
         .concurrency(CONCURRENCY);
-    Controller::new(api::<DeserializeGuard<MailCluster>>(&client, &namespace), watcher::Config::default())
-        .owns(api::<StatefulSet>(&client, &namespace), ours())
-        .owns(api::<Service>(&client, &namespace), ours())
-        .owns(api::<ConfigMap>(&client, &namespace), ours())
-        .owns(api::<Secret>(&client, &namespace), ours())
-        .owns(api::<PodDisruptionBudget>(&client, &namespace), ours())
-        .owns(api::<NetworkPolicy>(&client, &namespace), ours())
-        .owns(api::<ServiceAccount>(&client, &namespace), ours())
-        .watches(api::<Pod>(&client, &namespace), ours(), of_pod)
-        .with_config(config)
-        .trigger_backoff(WatchBackoff::default())
-        .graceful_shutdown_on(stop)
-        .run(reconcile, on_error, context)
-        .for_each(|_| async {})
-        .await;
+    Controller::new(
+        api::<DeserializeGuard<Extended<MailCluster>>>(&client, &namespace),
+        watcher::Config::default(),
+    )
+    .owns(api::<StatefulSet>(&client, &namespace), ours())
+    .owns(api::<Service>(&client, &namespace), ours())
+    .owns(api::<ConfigMap>(&client, &namespace), ours())
+    .owns(api::<Secret>(&client, &namespace), ours())
+    .owns(api::<PodDisruptionBudget>(&client, &namespace), ours())
+    .owns(api::<NetworkPolicy>(&client, &namespace), ours())
+    .owns(api::<ServiceAccount>(&client, &namespace), ours())
+    .watches(api::<Pod>(&client, &namespace), ours(), of_pod)
+    .with_config(config)
+    .trigger_backoff(WatchBackoff::default())
+    .graceful_shutdown_on(stop)
+    .run(reconcile, on_error, context)
+    .for_each(|_| async {})
+    .await;
 }
 
-fn on_error(cluster: Arc<DeserializeGuard<MailCluster>>, error: &Error, context: Arc<Context>) -> Action {
+fn on_error(
+    cluster: Arc<DeserializeGuard<Extended<MailCluster>>>,
+    error: &Error,
+    context: Arc<Context>,
+) -> Action {
     let mut failures = context.failures.lock();
     let count = failures.entry(key(&*cluster)).or_default();
     *count = count.saturating_add(1);
@@ -166,7 +178,7 @@ fn on_error(cluster: Arc<DeserializeGuard<MailCluster>>, error: &Error, context:
 }
 
 async fn reconcile(
-    cluster: Arc<DeserializeGuard<MailCluster>>,
+    cluster: Arc<DeserializeGuard<Extended<MailCluster>>>,
     context: Arc<Context>,
 ) -> Result<Action, Error> {
     // One that cannot be read is left as it is; the stores tell of it.
@@ -180,7 +192,8 @@ async fn reconcile(
     result
 }
 
-async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error> {
+async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Action, Error> {
+    let (cluster, mut extension) = (&extended.resource, extended.status_extension.clone());
     if cluster.metadata.deletion_timestamp.is_some() {
         // What it owns goes with it by owner references.
         return Ok(Action::await_change());
@@ -189,7 +202,7 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         // Nobody follows the replicas any more: one node at a time is what can be said without.
         let budget = disruption::budget(cluster, mailnodes(cluster), Drains::One);
         guard(cluster, context, budget.as_ref()).await?;
-        report(cluster, context, &status::paused(cluster, Timestamp::now())).await?;
+        report(extended, context, &status::paused(cluster, Timestamp::now()), &extension).await?;
         return Ok(Action::await_change());
     }
     let cluster = &filters::resolved(cluster);
@@ -245,6 +258,19 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         // The time that the pods spent unready as a standby does not count against the progress deadline.
         rollout.notes.resumed = Some(promoted.as_second());
     }
+    let claims = ObservedClaims::read(cluster, context, shape.running).await?;
+    // Until a standby has finished, an empty node must still be able to load the source.
+    let reported = told_status.filter(|_| rollout.is_founded(cluster) && !standby.is_unfinished);
+    let sources = identity::Sources {
+        reported: reported.map(|reported| reported.cluster.as_str()),
+        status: extended.status_extension.cluster_uid.as_deref(),
+        config: map.as_ref(),
+        claims: &claims.used,
+    };
+    extension.cluster_uid = identity::uid(cluster, &sources);
+    let uid = extension.cluster_uid.as_deref();
+    // Also while other changes are blocked; and a refusal must not block them.
+    let protected = claims.protect(cluster, context, rollout.existing.as_ref(), uid).await;
     let ending = rollout.existing.is_none().then(|| rollout::waits_for(&pods, now)).flatten();
     let surroundings = Surroundings {
         configs: rollout.configs(map.as_ref(), &pods),
@@ -257,6 +283,11 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         drains: if standby.is_closed { Drains::Unready } else { Drains::of(told_status) },
     };
     let mut objects = objects::build(cluster, &certificates, &surroundings);
+    let files = objects.config.data.get_or_insert_default();
+    files.insert(identity::FILE.to_owned(), uid.unwrap_or_default().to_owned());
+    if !standby.is_mounted {
+        repositories::add_fence_repository(cluster, context, &mut objects).await?;
+    }
     if context.settings.assigned_user_ids
         && let Some(spec) = &mut objects.nodes.spec
     {
@@ -328,10 +359,13 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
         if seen.step == Some(Step::Idle) && rollout.notes.failed.is_none() {
             remove_certificate(cluster, context).await?;
         }
+        if let Some(reported) = reported {
+            claims.delete_removed(cluster, context, (&shape, reported), &pods).await?;
+        }
         Ok(())
     };
     // Told in the status, and tried again as what failed: nothing but a change by somebody mends it.
-    let refused = match done.await {
+    let refused = match done.await.and(protected) {
         Ok(()) => None,
         Err(error) => {
             seen.held_up = error.refused();
@@ -348,6 +382,7 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     let there = (&places, &seen.volumes.uids());
     seen.apart = anti_affinity::condition(cluster, told_status, there, &before, kubernetes_nodes.is_some());
     seen.failed_update = rollout.notes.failed.map(|failed| failed.message);
+    seen.problem = seen.problem.take().or_else(|| identity::closed(cluster, uid, told_status?));
     seen.shape = Some(shape);
     seen.pods = pods;
     seen.told = Some(told);
@@ -366,7 +401,7 @@ async fn step(cluster: &MailCluster, context: &Context) -> Result<Action, Error>
     status.conditions.extend(context.dns.reverse_condition(cluster, now));
     let ready = status.conditions.iter().any(|c| c.type_ == kind::READY && c.status == "True");
     let is_growing = status.conditions.iter().any(|c| c.reason == reason::ADDING_PARTITIONS);
-    report(cluster, context, &status).await?;
+    report(extended, context, &status, &extension).await?;
     if let Some(error) = refused {
         return Err(error);
     }
@@ -638,16 +673,23 @@ async fn pods(cluster: &MailCluster, context: &Context) -> Result<Vec<Pod>, Erro
 }
 
 async fn report(
-    cluster: &MailCluster,
+    extended: &Extended<MailCluster>,
     context: &Context,
     status: &quorumail_crds::MailClusterStatus,
+    extension: &MailClusterStatusExtension,
 ) -> Result<(), Error> {
-    if cluster.status.as_ref() == Some(status) {
+    let cluster = &extended.resource;
+    if cluster.status.as_ref() == Some(status) && extended.status_extension == *extension {
         return Ok(());
     }
-    write(&context.client, cluster, status)
-        .await
-        .map_err(failed("write the status of", cluster.name_any()))?;
+    let written = match write(&context.client, cluster, &merged(status, extension)).await {
+        // The operator may have been upgraded without its CRDs.
+        Err(kube::Error::Api(refusal)) if refusal.message.contains("field not declared in schema") => {
+            write(&context.client, cluster, status).await
+        }
+        written => written,
+    };
+    written.map_err(failed("write the status of", cluster.name_any()))?;
     let old = cluster.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
     context.events.transition(cluster, old, &status.conditions).await;
     Ok(())

@@ -226,13 +226,13 @@ fn zones_are_told_and_replace_no_pods() {
 }
 
 #[test]
-fn volumes_outlive_the_cluster_unless_told_otherwise() {
+fn the_stateful_set_never_deletes_a_claim() {
     let policy = |spec| {
         let set = objects(spec).nodes.spec.unwrap();
         set.persistent_volume_claim_retention_policy.unwrap().when_deleted.unwrap()
     };
     assert_eq!(policy("{}"), "Retain");
-    assert_eq!(policy("{storage: {deletionPolicy: Delete}}"), "Delete");
+    assert_eq!(policy("{storage: {deletionPolicy: Delete}}"), "Retain", "the MailCluster owns the claims");
 }
 
 #[test]

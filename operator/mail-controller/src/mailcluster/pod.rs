@@ -26,7 +26,7 @@ use quorumail_core::{
     names::{Names, public_secret},
     sso_config::SsoSecret,
 };
-use quorumail_crds::{DeletionPolicy, MailCluster};
+use quorumail_crds::MailCluster;
 
 use super::{
     objects::{
@@ -62,10 +62,6 @@ pub fn stateful_set(
     surroundings: &Surroundings,
 ) -> StatefulSet {
     let names = Names::new(&cluster.name_any());
-    let when_deleted = match cluster.spec.storage.deletion_policy {
-        DeletionPolicy::Retain => "Retain",
-        DeletionPolicy::Delete => "Delete",
-    };
     let labels = metadata(cluster, &names.main).labels;
     StatefulSet {
         metadata: metadata(cluster, &names.main),
@@ -79,10 +75,7 @@ pub fn stateful_set(
                 type_: Some("OnDelete".to_owned()),
                 rolling_update: None,
             }),
-            persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
-                when_deleted: Some(when_deleted.to_owned()),
-                when_scaled: Some(when_deleted.to_owned()),
-            }),
+            persistent_volume_claim_retention_policy: Some(retention_policy()),
             selector: LabelSelector { match_labels: Some(selector(cluster)), ..LabelSelector::default() },
             template: PodTemplateSpec {
                 metadata: Some(ObjectMeta {
@@ -97,6 +90,12 @@ pub fn stateful_set(
         }),
         ..StatefulSet::default()
     }
+}
+
+/// The StatefulSet never deletes a claim; `deletionPolicy` is implemented in `claims`.
+pub(super) fn retention_policy() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
+    let retain = || Some("Retain".to_owned());
+    StatefulSetPersistentVolumeClaimRetentionPolicy { when_deleted: retain(), when_scaled: retain() }
 }
 
 fn claim(cluster: &MailCluster, labels: Option<BTreeMap<String, String>>) -> PersistentVolumeClaim {

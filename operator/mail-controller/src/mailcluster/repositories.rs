@@ -1,14 +1,16 @@
-//! The Secret `<mc>-mounted-repositories`, as this controller reads it. The backup controller writes it, because only
-//! that one can open a repository.
+//! The Secrets `<mc>-mounted-repositories` and `<mc>-fence-repository`, as this controller reads them. The backup
+//! controller writes them, because only that one can open a repository.
 
 use k8s_openapi::api::core::v1::{
     ConfigMapProjection, PodTemplateSpec, ProjectedVolumeSource, Secret, SecretProjection, VolumeProjection,
 };
 use kube::{Api, ResourceExt as _};
+use quorumail_config::repository::FILE;
+use quorumail_core::names::Names;
 use quorumail_crds::MailCluster;
 use serde::{Deserialize, Serialize};
 
-use super::{Error, failed, pod::SECRET_MODE};
+use super::{Error, failed, objects::Objects, pod::SECRET_MODE};
 use crate::runtime::context::Context;
 
 /// The key of the [`MountState`] in the Secret.
@@ -37,6 +39,37 @@ impl MountState {
 /// The name of the Secret.
 pub fn secret_name(cluster: &MailCluster) -> String {
     format!("{}-mounted-repositories", cluster.name_any())
+}
+
+/// The name of the Secret with the repository in which a cluster without mounted repositories reads its fence.
+pub fn fence_secret_name(cluster: &MailCluster) -> String {
+    format!("{}-fence-repository", cluster.name_any())
+}
+
+/// Copies that Secret into volumes that every pod has, so that the pod template does not depend on a BackupPolicy:
+/// `repository.yaml` beside the configuration, and the secrets that it names beside the internal certificate.
+pub(super) async fn add_fence_repository(
+    cluster: &MailCluster,
+    context: &Context,
+    objects: &mut Objects,
+) -> Result<(), Error> {
+    let name = fence_secret_name(cluster);
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
+    let secret = api.get_opt(&name).await.map_err(failed("read Secret", &name))?;
+    let secret = secret.filter(|secret| MountState::of(secret).is_some());
+    let mut files = secret.and_then(|secret| secret.data).unwrap_or_default();
+    let Some(settings) = files.remove(FILE).and_then(|file| String::from_utf8(file.0).ok()) else {
+        return Ok(());
+    };
+    objects.config.data.get_or_insert_default().insert(FILE.to_owned(), settings);
+    // The others are the operator's own records.
+    files.retain(|key, _| !key.ends_with(".json"));
+    let mounted = Names::new(&cluster.name_any()).internal_tls;
+    if let Some(secret) = objects.secrets.iter_mut().find(|secret| secret.name_any() == mounted) {
+        files.append(secret.data.get_or_insert_default());
+        secret.data = Some(files);
+    }
+    Ok(())
 }
 
 /// Whether the spec needs a repository, or an earlier spec did: mail may still be only there.

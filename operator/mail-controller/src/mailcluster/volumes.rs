@@ -185,7 +185,7 @@ impl Before {
     }
 }
 
-fn claim_name(cluster: &MailCluster, number: u64) -> String {
+pub(super) fn claim_name(cluster: &MailCluster, number: u64) -> String {
     format!("data-{}-{number}", cluster.name_any())
 }
 

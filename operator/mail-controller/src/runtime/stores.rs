@@ -31,6 +31,7 @@ use quorumail_crds::{
     Mailbox, MailingList, PAUSED_ANNOTATION, SupportDesk,
     backup::is_rehearsal,
     condition::{Observed, kind, reason},
+    extension::{Extended, Extensible},
 };
 use serde::de::DeserializeOwned;
 use tokio::sync::{broadcast, watch};
@@ -98,6 +99,8 @@ pub struct Stores {
     watched: String,
     /// All MailClusters.
     pub clusters: Store<MailCluster>,
+    /// The same with their additional fields.
+    pub extended_clusters: Store<Extended<MailCluster>>,
     /// All MailDomains.
     pub domains: Store<MailDomain>,
     /// All Mailboxes.
@@ -106,6 +109,8 @@ pub struct Stores {
     pub lists: Store<MailingList>,
     /// All BackupPolicies.
     pub policies: Store<BackupPolicy>,
+    /// The same with their additional fields.
+    pub extended_policies: Store<Extended<BackupPolicy>>,
     /// All MailBackups.
     pub backups: Store<MailBackup>,
     /// All MailRestores.
@@ -147,7 +152,10 @@ impl Stores {
         let (migrations, directories) = (Writer::default(), Writer::default());
         let (lists, desks) = (Writer::default(), Writer::default());
         let (policies, backups, restores) = (Writer::default(), Writer::default(), Writer::default());
+        let (extended_clusters, extended_policies) = (Writer::default(), Writer::default());
         let stores = Arc::new(Self {
+            extended_clusters: extended_clusters.as_reader(),
+            extended_policies: extended_policies.as_reader(),
             watched: namespace.to_owned(),
             clusters: clusters.as_reader(),
             domains: domains.as_reader(),
@@ -167,7 +175,12 @@ impl Stores {
             secrets_ready: tokio::sync::watch::Sender::new(false),
             changes: broadcast::Sender::new(CHANGES),
         });
-        tokio::spawn(stores.clone().follow(clusters, api(client, namespace), |c| Changed::Cluster(key(c))));
+        tokio::spawn(stores.clone().follow_with(
+            extended_clusters,
+            api(client, namespace),
+            |c| Changed::Cluster(key(c)),
+            mirror(clusters),
+        ));
         tokio::spawn(
             stores.clone().follow(domains, api(client, namespace), |d| account(d, &d.spec.cluster_ref)),
         );
@@ -177,7 +190,12 @@ impl Stores {
         tokio::spawn(
             stores.clone().follow(lists, api(client, namespace), |l| account(l, &l.spec.cluster_ref)),
         );
-        tokio::spawn(stores.clone().follow(policies, api(client, namespace), |_| Changed::Backups));
+        tokio::spawn(stores.clone().follow_with(
+            extended_policies,
+            api(client, namespace),
+            |_| Changed::Backups,
+            mirror(policies),
+        ));
         tokio::spawn(stores.clone().follow(backups, api(client, namespace), |_| Changed::Backups));
         tokio::spawn(stores.clone().follow(restores, api(client, namespace), |_| Changed::Backups));
         tokio::spawn(
@@ -304,6 +322,22 @@ impl Stores {
         }
     }
 
+    /// The additional spec fields of every MailCluster and BackupPolicy in a namespace, by kind and name.
+    pub fn spec_extensions(&self, namespace: &str) -> BTreeMap<(String, String), serde_json::Value> {
+        fn of<K>(store: &Store<Extended<K>>, namespace: &str) -> Vec<((String, String), serde_json::Value)>
+        where
+            K: Extensible + Clone + 'static,
+        {
+            let found = store.state_filter(|object| object.namespace().as_deref() == Some(namespace));
+            let name = |object: &K| (K::kind(&()).into_owned(), object.name_any());
+            found.iter().map(|one| (name(&one.resource), serde_json::json!(one.spec_extension))).collect()
+        }
+        of(&self.extended_clusters, namespace)
+            .into_iter()
+            .chain(of(&self.extended_policies, namespace))
+            .collect()
+    }
+
     /// The MailCluster that a BackupPolicy is for.
     pub fn cluster_for(&self, policy: &BackupPolicy) -> Result<Arc<MailCluster>, String> {
         let named = policy.spec.cluster_ref.as_ref().map(|named| &*named.name);
@@ -312,9 +346,22 @@ impl Stores {
 
     async fn follow<K>(
         self: Arc<Self>,
+        writer: Writer<K>,
+        api: Api<DeserializeGuard<K>>,
+        changed: impl Fn(&K) -> Changed,
+    ) where
+        K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
+    {
+        self.follow_with(writer, api, changed, |_| {}).await;
+    }
+
+    /// `on_event` runs after the store has been updated, and before listeners are notified.
+    async fn follow_with<K>(
+        self: Arc<Self>,
         mut writer: Writer<K>,
         api: Api<DeserializeGuard<K>>,
         changed: impl Fn(&K) -> Changed,
+        mut on_event: impl FnMut(Event<K>),
     ) where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
     {
@@ -364,6 +411,7 @@ impl Stores {
                 Event::Init | Event::InitApply(_) => None,
             };
             writer.apply_watcher_event(&event);
+            on_event(event);
             self.events.send_replace(());
             if let Some(tell) = tell {
                 // No listener yet: it will look at everything when it starts.
@@ -413,6 +461,19 @@ impl Stores {
             self.events.send_replace(());
             let _ = self.changes.send(tell);
         }
+    }
+}
+
+/// Keeps a store of objects without their additional fields in step with the watch.
+fn mirror<K: Extensible + Clone + 'static>(mut writer: Writer<K>) -> impl FnMut(Event<Extended<K>>) {
+    move |event| {
+        writer.apply_watcher_event(&match event {
+            Event::Apply(object) => Event::Apply(object.resource),
+            Event::Delete(object) => Event::Delete(object.resource),
+            Event::InitApply(object) => Event::InitApply(object.resource),
+            Event::Init => Event::Init,
+            Event::InitDone => Event::InitDone,
+        });
     }
 }
 
@@ -467,6 +528,8 @@ mod tests {
         let unreadable = IntGaugeVec::new(Opts::new("unreadable", "help"), &["kind"]).unwrap();
         Stores {
             watched: String::new(),
+            extended_clusters: Writer::default().as_reader(),
+            extended_policies: Writer::default().as_reader(),
             clusters: clusters.as_reader(),
             domains: Writer::default().as_reader(),
             mailboxes: Writer::default().as_reader(),

@@ -1,0 +1,197 @@
+//! Fields of a resource that its released Rust structs cannot gain, because that would break callers' struct literals.
+//!
+//! In YAML they are ordinary fields. In Rust they live in `#[non_exhaustive]` types that mirror the nesting of the spec
+//! or the status, and [`Extended`] reads both from the same object. They can be nested in objects, but not in lists.
+
+use std::{borrow::Cow, fmt::Debug, ops::Deref};
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::{
+    CustomResourceExt, Resource,
+    core::{
+        ObjectMeta,
+        schema::{OptionalEnum, OptionalIntOrString, StructuralSchemaRewriter},
+    },
+};
+use schemars::{JsonSchema, generate::SchemaSettings, transform::AddNullable};
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned, de::Error as _};
+use serde_json::{Value, json};
+
+use crate::{BackupPolicy, MailCluster};
+
+/// The additional fields of a spec or a status. All are optional.
+pub trait Fields:
+    Debug + Clone + Default + PartialEq + Serialize + DeserializeOwned + JsonSchema + Send + Sync
+{
+}
+
+impl<T> Fields for T where
+    T: Debug + Clone + Default + PartialEq + Serialize + DeserializeOwned + JsonSchema + Send + Sync
+{
+}
+
+/// For a spec or a status that has no additional fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NoFields {}
+
+/// A kind with additional fields. List it in [`definition`] too.
+pub trait Extensible: Resource<DynamicType = ()> + CustomResourceExt {
+    /// Those of the spec.
+    type SpecExtension: Fields;
+    /// Those of the status.
+    type StatusExtension: Fields;
+}
+
+/// An object with its additional fields. Use it in place of `K` in an `Api` or a watch.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Extended<K: Extensible> {
+    /// The released fields.
+    pub resource: K,
+    /// The additional fields of the spec.
+    pub spec_extension: K::SpecExtension,
+    /// The additional fields of the status.
+    pub status_extension: K::StatusExtension,
+}
+
+impl<K: Extensible> Deref for Extended<K> {
+    type Target = K;
+
+    fn deref(&self) -> &K {
+        &self.resource
+    }
+}
+
+impl<'de, K: Extensible + DeserializeOwned> Deserialize<'de> for Extended<K> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        fn read<T: Fields>(part: &Value) -> serde_json::Result<T> {
+            Option::<T>::deserialize(part).map(Option::unwrap_or_default)
+        }
+        let object = Value::deserialize(deserializer)?;
+        Ok(Self {
+            spec_extension: read(&object["spec"]).map_err(D::Error::custom)?,
+            status_extension: read(&object["status"]).map_err(D::Error::custom)?,
+            resource: serde_json::from_value(object).map_err(D::Error::custom)?,
+        })
+    }
+}
+
+impl<K: Extensible> Resource for Extended<K> {
+    type DynamicType = ();
+    type Scope = K::Scope;
+
+    fn kind(dynamic: &()) -> Cow<'_, str> {
+        K::kind(dynamic)
+    }
+
+    fn group(dynamic: &()) -> Cow<'_, str> {
+        K::group(dynamic)
+    }
+
+    fn version(dynamic: &()) -> Cow<'_, str> {
+        K::version(dynamic)
+    }
+
+    fn plural(dynamic: &()) -> Cow<'_, str> {
+        K::plural(dynamic)
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        self.resource.meta()
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        self.resource.meta_mut()
+    }
+}
+
+/// A spec or a status together with its additional fields, as it is written.
+pub fn merged(released: &impl Serialize, extension: &impl Serialize) -> Value {
+    let mut all = json!(released);
+    merge(&mut all, json!(extension));
+    all
+}
+
+/// Adds what `base` lacks. The lists that both may have are those of schemas: required fields and validation rules.
+fn merge(base: &mut Value, extension: Value) {
+    match (base, extension) {
+        (Value::Object(base), Value::Object(extension)) => {
+            for (name, value) in extension {
+                match base.get_mut(&name) {
+                    Some(existing) => merge(existing, value),
+                    None => drop(base.insert(name, value)),
+                }
+            }
+        }
+        (Value::Array(base), Value::Array(extension)) => base.extend(extension),
+        _ => {}
+    }
+}
+
+/// The definition of a kind, with its additional fields. `K::crd()` lacks them.
+pub fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
+    let mut definition = K::crd();
+    extend::<BackupPolicy>(&mut definition);
+    extend::<MailCluster>(&mut definition);
+    definition
+}
+
+fn extend<K: Extensible>(definition: &mut CustomResourceDefinition) {
+    if definition.spec.names.kind != K::kind(&()) {
+        return;
+    }
+    let parts = json!({"spec": schema::<K::SpecExtension>(), "status": schema::<K::StatusExtension>()});
+    for version in &mut definition.spec.versions {
+        let all = merged(&version.schema, &json!({"openAPIV3Schema": {"properties": parts}}));
+        version.schema = serde_json::from_value(all).expect("two merged schemas are a schema");
+    }
+}
+
+/// Generated with the settings of `#[derive(CustomResource)]`.
+fn schema<T: JsonSchema>() -> Value {
+    let mut settings = SchemaSettings::openapi3()
+        .with_transform(AddNullable::default())
+        .with_transform(StructuralSchemaRewriter)
+        .with_transform(OptionalEnum)
+        .with_transform(OptionalIntOrString);
+    (settings.inline_subschemas, settings.meta_schema) = (true, None);
+    let mut schema = settings.into_generator().into_root_schema_for::<T>();
+    schema.remove("title");
+    schema.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn additional_fields_are_read_from_the_same_object_and_written_back_in_place() {
+        let text = "{apiVersion: quorumail.io/v1alpha1, kind: BackupPolicy, metadata: {name: p}, spec: {
+            schedule: '@daily', target: {}, encryptionKeySecretRef: {name: key},
+            retention: {last: 9, credentialsSecretRef: {name: pruner}}}}";
+        let policy: Extended<BackupPolicy> = serde_yaml::from_str(text).unwrap();
+        assert_eq!(policy.spec.retention.last, 9);
+        assert_eq!(policy.spec_extension.retention.credentials_secret_ref.as_ref().unwrap().name, "pruner");
+        let retention = &merged(&policy.spec, &policy.spec_extension)["retention"];
+        assert_eq!(
+            (&retention["last"], &retention["credentialsSecretRef"]["name"]),
+            (&json!(9), &json!("pruner"))
+        );
+        let invalid = text.replace("{name: pruner}", "3");
+        assert!(serde_yaml::from_str::<Extended<BackupPolicy>>(&invalid).is_err());
+    }
+
+    #[test]
+    fn a_definition_keeps_its_released_fields_and_rules() {
+        let spec = |definition: CustomResourceDefinition| {
+            json!(definition.spec.versions[0].schema)["openAPIV3Schema"]["properties"]["spec"].take()
+        };
+        let mut extended = spec(definition::<BackupPolicy>());
+        let retention = extended["properties"]["retention"]["properties"].as_object_mut().unwrap();
+        assert_eq!(retention.remove("credentialsSecretRef").unwrap()["required"], json!(["name"]));
+        let rule = extended["x-kubernetes-validations"].as_array_mut().unwrap().pop().unwrap();
+        assert!(rule["message"].as_str().unwrap().contains("retention.credentialsSecretRef"));
+        assert_eq!(extended, spec(BackupPolicy::crd()));
+    }
+}

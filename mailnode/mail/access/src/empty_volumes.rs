@@ -1,0 +1,38 @@
+//! Keeps a cluster closed that had mail and finds all its volumes empty. ADR 23.
+//!
+//! The volumes cannot tell a new cluster from a lost one, so the operator writes the cluster UID into a file beside the
+//! configuration. While that file has content, an empty directory is not founded. Account changes, backups and the
+//! archive all need the founding number.
+
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
+
+/// The name of the file.
+const FILE: &str = "cluster-uid";
+
+/// The file that says whether the cluster has existed before. The default says that it has not.
+#[derive(Debug, Default)]
+pub struct RecordedUid(Option<PathBuf>);
+
+impl RecordedUid {
+    /// For the node with this configuration file. Reads nothing yet.
+    pub fn beside(config_file: &Path) -> Self {
+        Self(Some(config_file.with_file_name(FILE)))
+    }
+
+    /// Why empty volumes must not be used; `None` if the cluster is new. The operator matches the prefix.
+    pub fn refusal(&self) -> Option<String> {
+        let path = self.0.as_ref()?;
+        let why = match std::fs::read_to_string(path) {
+            Ok(uid) if uid.trim().is_empty() => return None,
+            Err(error) if error.kind() == ErrorKind::NotFound => return None,
+            Ok(uid) => format!("{} says that cluster {} had mail", path.display(), uid.trim()),
+            Err(error) => {
+                format!("{} cannot be read ({error}), so the cluster may have had mail", path.display())
+            }
+        };
+        Some(format!("empty volumes: {why}; see docs/how-to/disaster-recovery.md"))
+    }
+}

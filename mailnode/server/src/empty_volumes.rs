@@ -1,0 +1,40 @@
+//! Delays the mail listeners while the directory cannot answer for the cluster's users.
+
+use std::time::{Duration, Instant};
+
+use quorumail_access::groups::Groups;
+
+/// Between two reads of the directory.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a cluster that starts afresh waits for its first accounts. The operator retries within 30 s.
+const ACCOUNTS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns once the local directory replica is current, unless the cluster has lost all its volumes. Before that, every
+/// recipient would be rejected as unknown.
+pub(crate) async fn wait_for_directory(groups: &Groups) {
+    let mut last_closed: Option<Instant> = None;
+    loop {
+        if groups.directory_is_current().await.is_ok() {
+            let has_accounts = || {
+                let directory = groups.directory();
+                directory.expected().is_some() || !directory.mailboxes().is_empty()
+            };
+            if let Some(reason) = groups.empty_volumes().await {
+                if last_closed.replace(Instant::now()).is_none() {
+                    tracing::error!(reason, "not serving mail");
+                }
+            } else if last_closed.is_none_or(|at| at.elapsed() >= ACCOUNTS_TIMEOUT || has_accounts()) {
+                return;
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Why [`wait_for_directory`] has not returned.
+pub(crate) async fn reason(groups: &Groups) -> String {
+    // A node that merely waits to be refilled is empty too.
+    let is_current = groups.directory_is_current().await.is_ok();
+    let closed = groups.empty_volumes().await.filter(|_| is_current);
+    closed.unwrap_or_else(|| "the local directory replica is not up to date yet".to_owned())
+}

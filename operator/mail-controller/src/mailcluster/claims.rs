@@ -1,0 +1,233 @@
+//! The life cycle of the mailnodes' claims.
+//!
+//! Neither the StatefulSet nor a pod owns a claim, so deleting or scaling them deletes no mail. With `deletionPolicy:
+//! Delete` the MailCluster owns the claims, and the operator deletes those of nodes whose removal has finished.
+
+use k8s_openapi::{
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{PersistentVolumeClaim, Pod},
+    },
+    apimachinery::pkg::apis::meta::v1::OwnerReference,
+};
+use kube::{
+    Api, Resource as _, ResourceExt as _,
+    api::{DeleteParams, Patch, PatchParams, Preconditions},
+};
+use quorumail_core::{
+    names::{CLUSTER_LABEL, FIELD_MANAGER},
+    scaling::{MAX_NODES, Shape, Stage},
+};
+use quorumail_crds::{DeletionPolicy, MailCluster};
+use quorumail_proto::admin::ClusterStatus;
+use serde_json::json;
+
+use super::{Error, failed, identity, pod, volumes::claim_name};
+use crate::runtime::context::Context;
+
+/// The claims of a cluster.
+#[derive(Debug, Default)]
+pub(super) struct ObservedClaims {
+    /// Those of its nodes.
+    pub(super) used: Vec<PersistentVolumeClaim>,
+    /// Those with higher ordinals, and the names of their pods.
+    surplus: Vec<(String, PersistentVolumeClaim)>,
+}
+
+fn api(cluster: &MailCluster, context: &Context) -> Api<PersistentVolumeClaim> {
+    Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default())
+}
+
+impl ObservedClaims {
+    /// Reads those of the `running` nodes, and further ones up to the first gap.
+    pub(super) async fn read(cluster: &MailCluster, context: &Context, running: u64) -> Result<Self, Error> {
+        let (api, mut claims) = (api(cluster, context), Self::default());
+        for number in 0..MAX_NODES {
+            let name = claim_name(cluster, number);
+            match api.get_opt(&name).await.map_err(failed("read PersistentVolumeClaim", &name))? {
+                claim if number < running => claims.used.extend(claim),
+                Some(claim) if claim.labels().get(CLUSTER_LABEL) == cluster.metadata.name.as_ref() => {
+                    claims.surplus.push((format!("{}-{number}", cluster.name_any()), claim));
+                }
+                _ => break,
+            }
+        }
+        Ok(claims)
+    }
+
+    /// Corrects the owners of the claims, and records the cluster UID on those in use.
+    pub(super) async fn protect(
+        &self,
+        cluster: &MailCluster,
+        context: &Context,
+        set: Option<&StatefulSet>,
+        uid: Option<&str>,
+    ) -> Result<(), Error> {
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        // First, or the StatefulSet controller would add its references again.
+        let policy = Some(pod::retention_policy());
+        let mut spec = set.iter().filter_map(|set| set.spec.as_ref());
+        if spec.any(|spec| spec.persistent_volume_claim_retention_policy != policy) {
+            let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+            let patch = Patch::Merge(json!({"spec": {"persistentVolumeClaimRetentionPolicy": policy}}));
+            let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &namespace);
+            sets.patch(&name, &params, &patch).await.map_err(failed("patch StatefulSet", &name))?;
+        }
+        let used = self.used.iter().map(|claim| (claim, uid));
+        for (claim, uid) in used.chain(self.surplus.iter().map(|(_, claim)| (claim, None))) {
+            if claim.metadata.deletion_timestamp.is_some() || identity::is_of_predecessor(claim, cluster) {
+                continue;
+            }
+            let owners = owners(cluster, claim);
+            let recorded = claim.annotations().get(identity::ANNOTATION).map(String::as_str);
+            if owners == claim.owner_references() && recorded == uid {
+                continue;
+            }
+            // One write replaces the old owner by the new one.
+            let patch = Patch::Merge(json!({"metadata": {
+                "resourceVersion": claim.resource_version(),
+                "ownerReferences": owners,
+                "annotations": {identity::ANNOTATION: uid},
+            }}));
+            let name = claim.name_any();
+            match api(cluster, context).patch_metadata(&name, &params, &patch).await {
+                // It has changed since it was read; the next reconciliation tries again.
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+                patched => drop(patched.map_err(failed("patch PersistentVolumeClaim", name))?),
+            }
+        }
+        Ok(())
+    }
+
+    /// The claims of nodes whose removal the mailnodes have confirmed, and whose pods are gone.
+    fn removable(
+        &self,
+        cluster: &MailCluster,
+        (shape, reported): (&Shape, &ClusterStatus),
+        pods: &[Pod],
+    ) -> Vec<&PersistentVolumeClaim> {
+        let is_finished = cluster.spec.storage.deletion_policy == DeletionPolicy::Delete
+            && shape.generation > 1
+            && shape.stage(reported) == Stage::Settled
+            && !reported.cluster.is_empty();
+        let is_removable = |(pod, claim): &&(String, PersistentVolumeClaim)| {
+            is_finished
+                && claim.metadata.deletion_timestamp.is_none()
+                && pods.iter().all(|running| running.name_any() != *pod)
+        };
+        // The highest first, so that an interruption leaves no gap.
+        self.surplus.iter().rev().take_while(is_removable).map(|(_, claim)| claim).collect()
+    }
+
+    /// Deletes the [`removable`](Self::removable) claims.
+    pub(super) async fn delete_removed(
+        &self,
+        cluster: &MailCluster,
+        context: &Context,
+        nodes: (&Shape, &ClusterStatus),
+        pods: &[Pod],
+    ) -> Result<(), Error> {
+        for claim in self.removable(cluster, nodes, pods) {
+            let name = claim.name_any();
+            tracing::info!(
+                cluster = cluster.name_any(),
+                claim = name,
+                "deleting the claim of a removed node"
+            );
+            let exactly = Preconditions { uid: claim.uid(), resource_version: None };
+            let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
+            match api(cluster, context).delete(&name, &params).await {
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+                deleted => drop(deleted.map_err(failed("delete PersistentVolumeClaim", name))?),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The owners that a claim should have. Those that another party has added stay.
+fn owners(cluster: &MailCluster, claim: &PersistentVolumeClaim) -> Vec<OwnerReference> {
+    let mut owners = claim.owner_references().to_vec();
+    owners.retain(|owner| match owner.kind.as_str() {
+        "StatefulSet" | "MailCluster" => owner.name != cluster.name_any(),
+        "Pod" => format!("data-{}", owner.name) != claim.name_any(),
+        _ => true,
+    });
+    let has_controller = owners.iter().any(|owner| owner.controller == Some(true));
+    if cluster.spec.storage.deletion_policy == DeletionPolicy::Delete && !has_controller {
+        // The StatefulSet controller adds no reference to a claim that has another controller, whatever its policy.
+        owners.extend(cluster.controller_owner_ref(&()));
+    }
+    owners
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumail_proto::admin::{NodeReport, NodeStatus, Plan};
+
+    use super::*;
+
+    fn cluster(policy: &str) -> MailCluster {
+        let text = format!(
+            "{{apiVersion: quorumail.io/v1alpha1, kind: MailCluster, metadata: {{name: mc, uid: u}},
+              spec: {{storage: {{deletionPolicy: {policy}}}}}}}"
+        );
+        serde_yaml::from_str(&text).unwrap()
+    }
+
+    fn claim(number: u64, owners: &[(&str, &str)]) -> PersistentVolumeClaim {
+        let owner =
+            |(kind, name): &(&str, &str)| json!({"apiVersion": "v", "kind": kind, "name": name, "uid": "u"});
+        let owners: Vec<_> = owners.iter().map(owner).collect();
+        let metadata = json!({"name": format!("data-mc-{number}"), "ownerReferences": owners});
+        serde_json::from_value(json!({"metadata": metadata})).unwrap()
+    }
+
+    #[test]
+    fn only_the_mailcluster_owns_a_claim_and_only_with_deletion_policy_delete() {
+        let kinds = |policy, before: &[(&str, &str)]| -> Vec<String> {
+            owners(&cluster(policy), &claim(0, before)).into_iter().map(|owner| owner.kind).collect()
+        };
+        for before in [&[][..], &[("StatefulSet", "mc")], &[("Pod", "mc-0")], &[("MailCluster", "mc")]] {
+            assert_eq!(kinds("Delete", before), ["MailCluster"], "{before:?}");
+            assert_eq!(kinds("Retain", before), [""; 0], "{before:?}");
+        }
+        assert_eq!(kinds("Retain", &[("Other", "mc"), ("StatefulSet", "mc")]), ["Other"]);
+    }
+
+    #[test]
+    fn a_claim_is_deleted_only_after_the_removal_of_its_node_has_finished() {
+        let claims = ObservedClaims {
+            used: vec![claim(0, &[])],
+            surplus: [1, 2].map(|number| (format!("mc-{number}"), claim(number, &[]))).into(),
+        };
+        let reported = |generation| {
+            let plan = Some(Plan { generation, ..Plan::default() });
+            let status = Some(NodeStatus { generation, plan, ..NodeStatus::default() });
+            let nodes = vec![NodeReport { status, ..NodeReport::default() }];
+            ClusterStatus { nodes, cluster: "mail/mc_1".to_owned(), ..ClusterStatus::default() }
+        };
+        let removable = |policy, shape: Shape, reported: ClusterStatus, pods: &[Pod]| -> Vec<String> {
+            let found = claims.removable(&cluster(policy), (&shape, &reported), pods);
+            found.into_iter().map(|claim| claim.name_any()).collect()
+        };
+        let shrunk = Shape { generation: 3, founders: 3, staying: 1, running: 1 };
+        assert_eq!(removable("Delete", shrunk, reported(3), &[]), ["data-mc-2", "data-mc-1"]);
+        let pod = serde_yaml::from_str("metadata: {name: mc-1}").unwrap();
+        assert_eq!(removable("Delete", shrunk, reported(3), &[pod]), ["data-mc-2"]);
+        for (why, policy, shape, reported) in [
+            ("they are retained", "Retain", shrunk, reported(3)),
+            ("no node was removed", "Delete", Shape::founded(1), reported(1)),
+            ("the mailnodes have not confirmed it", "Delete", shrunk, reported(2)),
+            ("replicas are moving", "Delete", shrunk, ClusterStatus { moving: 1, ..reported(3) }),
+            (
+                "the others are empty",
+                "Delete",
+                shrunk,
+                ClusterStatus { cluster: String::new(), ..reported(3) },
+            ),
+        ] {
+            assert_eq!(removable(policy, shape, reported, &[]), [""; 0], "{why}");
+        }
+    }
+}
