@@ -44,7 +44,7 @@ async fn keep_last(repository: &Repository) -> Result<Pruned, RepositoryError> {
     repository.prune(|_| true, &last, &TimeZone::UTC, NO_GRACE, false).await
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_need_no_deletions_and_only_a_prune_that_deletes_succeeds() {
     for deletions in [DENIED, IGNORED] {
         let (bucket, mut node) = (Bucket::new(deletions).await, Node::new());
