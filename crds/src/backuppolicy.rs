@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     LocalClusterRef, SecretRef, Size, Span,
     backup::{EncryptionKeyRef, Phase, RecoveryWindow, S3},
-    extension::{Extensible, NoFields},
+    extension::Extensible,
+    verification::{Verification, VerificationStatus},
 };
 
 /// Scheduled, encrypted backups of a MailCluster to a bucket or a volume, with a retention policy.
@@ -50,6 +51,12 @@ use crate::{
         type_ = "string",
         json_path = ".status.conditions[?(@.type=='RehearsalSucceeded')].status"
     ),
+    printcolumn(
+        name = "Verified",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type=='CopiesVerified')].status",
+        priority = 1
+    ),
     printcolumn(name = "Last-Rehearsed", type_ = "date", json_path = ".status.lastRehearsedTime", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
@@ -83,7 +90,7 @@ pub struct BackupPolicySpec {
     #[x_kube(validation = Rule::new(r"self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')").message("timeZone must be an IANA time zone name, as in Europe/Berlin"))]
     pub time_zone: String,
 
-    /// Suspends scheduled backups and rehearsals. Existing backups are kept.
+    /// Suspends scheduled backups, rehearsals and verifications. Existing backups are kept.
     #[serde(default)]
     pub suspend: bool,
 
@@ -134,7 +141,7 @@ pub struct BackupPolicySpec {
 
 impl Extensible for BackupPolicy {
     type SpecExtension = BackupPolicySpecExtension;
-    type StatusExtension = NoFields;
+    type StatusExtension = BackupPolicyStatusExtension;
 }
 
 /// The [additional fields](crate::extension) of the spec.
@@ -149,6 +156,21 @@ pub struct BackupPolicySpecExtension {
     /// Extends [`Retention`].
     #[serde(default)]
     pub retention: RetentionExtension,
+
+    /// When the operator compares the replicas, the newest backup, the archive and standbys by content, as
+    /// `quorumail verify` does. If unset, the default schedules apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<Verification>,
+}
+
+/// The [additional fields](crate::extension) of the status.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BackupPolicyStatusExtension {
+    /// The results of the last verification. The condition CopiesVerified sums them up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<VerificationStatus>,
 }
 
 /// The additional fields of [`Retention`].

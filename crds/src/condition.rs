@@ -51,6 +51,8 @@ pub mod kind {
     pub const ARCHIVING_HEALTHY: &str = "ArchivingHealthy";
     /// The last rehearsal of a policy succeeded, and none is overdue.
     pub const REHEARSAL_SUCCEEDED: &str = "RehearsalSucceeded";
+    /// The last verification found all copies of the mail equal, and none is overdue.
+    pub const COPIES_VERIFIED: &str = "CopiesVerified";
     /// A standby or a recovery has not taken over yet. The message says up to when its mail is complete.
     pub const STANDBY: &str = "Standby";
     /// The accounts of a standby or a recovered cluster are not reconciled. Present only while True.
@@ -101,6 +103,8 @@ pub mod reason {
     pub const UPDATE_FAILED: &str = "UpdateFailed";
     /// Volumes are smaller than requested, and Kubernetes refuses to expand them.
     pub const VOLUMES_NOT_GROWN: &str = "VolumesNotGrown";
+    /// A copy of the mail lacks something, or holds something else.
+    pub const DIFFERS: &str = "Differs";
     /// The cluster had mail, but all its volumes are empty. It stays closed.
     pub const VOLUMES_EMPTY: &str = "VolumesEmpty";
     /// Volumes are being expanded.

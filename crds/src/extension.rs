@@ -190,6 +190,7 @@ mod tests {
         let mut extended = spec(definition::<BackupPolicy>());
         let retention = extended["properties"]["retention"]["properties"].as_object_mut().unwrap();
         assert_eq!(retention.remove("credentialsSecretRef").unwrap()["required"], json!(["name"]));
+        extended["properties"].as_object_mut().unwrap().remove("verification").unwrap();
         let rule = extended["x-kubernetes-validations"].as_array_mut().unwrap().pop().unwrap();
         assert!(rule["message"].as_str().unwrap().contains("retention.credentialsSecretRef"));
         assert_eq!(extended, spec(BackupPolicy::crd()));

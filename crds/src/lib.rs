@@ -34,6 +34,7 @@ pub mod sharing;
 pub mod supportdesk;
 pub mod unit;
 pub mod verdicts;
+pub mod verification;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSON};
 use schemars::JsonSchema;

@@ -475,6 +475,47 @@ tests:
               description: "It is not confirmed that the backups can be restored. Mail service and backups continue."
               runbook_url: RUNBOOKS/RehearsalFailed.md
 
+  - name: a standby that stays unproven, and replicas that are proven by a retry
+    interval: 10m
+    input_series:
+      - {series: 'quorumail_verification_result{namespace="mail", mailcluster="mc", policy="p", copy="standby", result="unknown"}', values: '1x150'}
+      - {series: 'quorumail_verification_result{namespace="mail", mailcluster="mc", policy="p", copy="replicas", result="unknown"}', values: '1x12 0x138'}
+    alert_rule_test:
+      - {eval_time: 15h, alertname: CopyUnproven}
+      - eval_time: 17h
+        alertname: CopyUnproven
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: mail, mailcluster: mc, copy: standby}
+            exp_annotations:
+              summary: "The standby of mail/mc could not be verified"
+              description: "It is not known whether this copy holds the recent mail."
+              runbook_url: RUNBOOKS/CopyDiffers.md
+
+  - name: a backup that differs, and a fork that is reported for a day
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_verification_result{namespace="mail", mailcluster="mc", policy="p", copy="backup", result="differs"}', values: '0x5 1x20 0x20'}
+      - {series: 'quorumail_history_fork_timestamp_seconds{namespace="mail", mailcluster="mc", policy="p"}', values: '-85000x45'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: CopyDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: mail, mailcluster: mc, copy: backup}
+            exp_annotations:
+              summary: "A verification found a difference in the backup of mail/mc"
+              description: "This copy lacks mail or other records, or holds wrong ones."
+              runbook_url: RUNBOOKS/CopyDiffers.md
+      - {eval_time: 35m, alertname: CopyDiffers}
+      - eval_time: 15m
+        alertname: HistoryForked
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
+            exp_annotations:
+              summary: "The volumes of mail/mc were rolled back"
+              description: "The cluster lacks mail that it had accepted. What was backed up or archived can be salvaged."
+              runbook_url: RUNBOOKS/HistoryForked.md
+      - {eval_time: 35m, alertname: HistoryForked}
+
   - name: an operator that is gone, and one of which a part only fails
     interval: 1m
     input_series:

@@ -398,6 +398,31 @@ groups:
           runbook_url: RUNBOOKS/RehearsalFailed.md
   - name: quorumail-recovery
     rules:
+      - alert: CopyDiffers
+        expr: max by (namespace, mailcluster, copy) (quorumail_verification_result{result="differs"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A verification found a difference in the {{ $labels.copy }} of {{ $labels.namespace }}/{{ $labels.mailcluster }}"
+          description: "This copy lacks mail or other records, or holds wrong ones."
+          runbook_url: RUNBOOKS/CopyDiffers.md
+      - alert: CopyUnproven
+        # The operator retries four times within this time. A restart of the operator does not reset it.
+        expr: max by (namespace, mailcluster, copy) (last_over_time(quorumail_verification_result{result="unknown"}[15m])) == 1
+        for: 16h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.copy }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} could not be verified"
+          description: "It is not known whether this copy holds the recent mail."
+          runbook_url: RUNBOOKS/CopyDiffers.md
+      - alert: HistoryForked
+        expr: time() - max by (namespace, mailcluster) (quorumail_history_fork_timestamp_seconds) < 86400
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The volumes of {{ $labels.namespace }}/{{ $labels.mailcluster }} were rolled back"
+          description: "The cluster lacks mail that it had accepted. What was backed up or archived can be salvaged."
+          runbook_url: RUNBOOKS/HistoryForked.md
       - alert: StandbyLagging
         expr: max by (namespace, mailcluster) (quorumail_standby_lag_seconds) > 900
         for: 5m

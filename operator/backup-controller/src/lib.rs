@@ -9,3 +9,4 @@ pub mod mailbackup;
 pub mod mailrestore;
 mod mounts;
 pub mod runs;
+mod verify_job;

@@ -1,13 +1,14 @@
-//! The progress of a standby, a recovery and the copy-back, for `quorumail standby status` and `quorumail status`.
+//! The progress of a standby, a recovery and the copy-back, and the proven copies, for `quorumail standby status` and
+//! `quorumail status`.
 
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorumail_client::admin::AdminClient;
+use quorumail_client::{admin::AdminClient, proofs::Proofs};
 use quorumail_core::{remote_bodies::RemoteSummary, standby::StandbySummary};
-use quorumail_desk::health::{Problem, Severity};
+use quorumail_desk::health::{Problem, Severity, copies};
 use quorumail_proto::admin::{ClusterStatus, StandbyPhase};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,6 +23,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Keeps `quorumail status` below a second while a node is unreachable.
 const DEGRADED_TIMEOUT: Duration = Duration::from_millis(100);
+/// The results of verifications need a leader, which a cluster whose nodes all answer may lack.
+const PROOFS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
@@ -145,6 +148,8 @@ pub(super) struct RecoveryStatus {
     standby: Option<StandbyFacts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remote_bodies: Option<RemoteFacts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verification: Option<Proofs>,
 }
 
 impl RecoveryStatus {
@@ -164,6 +169,7 @@ impl RecoveryStatus {
         Self {
             standby: (!is_active || !standby.source.is_empty()).then(|| StandbyFacts::new(standby, now)),
             remote_bodies: is_active.then(|| RemoteFacts::new(remote)),
+            verification: None,
         }
     }
 
@@ -183,7 +189,11 @@ impl RecoveryStatus {
             }
         };
         // Older nodes lack these services.
-        let read = async { Self::read(admin).await.unwrap_or_default() };
+        let read = async {
+            let (status, proofs) =
+                tokio::join!(Self::read(admin), timeout(PROOFS_TIMEOUT, admin.current_proofs()));
+            Self { verification: proofs.ok().and_then(Result::ok), ..status.unwrap_or_default() }
+        };
         let mut status = match cluster.nodes.iter().all(|node| node.reachable) {
             true => read.await,
             false => timeout(DEGRADED_TIMEOUT, read).await.unwrap_or_default(),
@@ -237,6 +247,7 @@ impl RecoveryStatus {
                 format!("remote mail cannot be read or copied back ({reason}): {message}"),
             );
         }
+        problems.extend(self.verification.iter().flat_map(|proofs| copies::problems(&proofs.copies)));
         problems
     }
 
@@ -245,6 +256,7 @@ impl RecoveryStatus {
         let standby = self.standby.iter().map(|standby| format!("standby: {}\n", standby.description));
         standby
             .chain(self.remote_bodies.iter().map(|remote| format!("remote mail: {}\n", remote.text())))
+            .chain(self.verification.iter().map(|proofs| crate::verify::summary(proofs, Timestamp::now())))
             .collect()
     }
 

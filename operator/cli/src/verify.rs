@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use clap::Args;
-use quorumail_client::proofs::{CopyKind, CopyProof, Verdict};
+use quorumail_client::proofs::{CopyKind, CopyProof, Proofs, Verdict};
 use quorumail_restore::verification::{Verified, VerifyOptions, verify};
 
 use crate::{
@@ -61,8 +61,24 @@ pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> R
     }
 }
 
+/// The lines for `quorumail status`.
+pub(super) fn summary(proofs: &Proofs, now: jiff::Timestamp) -> String {
+    let copy = |proof: &CopyProof| match proof.proven_until {
+        Some(at) => format!("{} until {at:.0}", proof.copy.name()),
+        None => format!("{} not proven", proof.copy.name()),
+    };
+    let mut text = match &proofs.copies[..] {
+        [] => "proven: no copy yet; see `quorumail verify`\n".to_owned(),
+        copies => format!("proven: {}\n", copies.iter().map(copy).collect::<Vec<_>>().join(", ")),
+    };
+    if let Some(fork) = proofs.fork.as_ref().filter(|fork| fork.is_recent(now)) {
+        let _ = writeln!(text, "note: {fork}");
+    }
+    text
+}
+
 /// One row for each copy.
-pub(super) fn table(copies: &[CopyProof]) -> String {
+fn table(copies: &[CopyProof]) -> String {
     let instant =
         |at: Option<jiff::Timestamp>| at.map_or_else(|| "never".to_owned(), |at| format!("{at:.0}"));
     let rows = copies.iter().map(|proof| {

@@ -1,7 +1,10 @@
 //! The results of verifications. They are kept in the cluster, so that every tool reports the same instants.
 
+use std::fmt;
+
 use jiff::Timestamp;
 use quorumail_proto::admin::{
+    HistoryStatus,
     commit_records_request::Write,
     read_records_request::{Query, Scan},
 };
@@ -13,6 +16,8 @@ use crate::admin::{AdminClient, AdminError};
 pub const SPACE: &str = "verification@quorumail.invalid";
 /// Results that are read; there are three for each repository.
 const MAX_PROOFS: u32 = 100;
+/// Mailboxes that a summary names.
+const SUMMARY_MAILBOXES: usize = 5;
 
 /// A copy of the mail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -110,12 +115,82 @@ impl CopyProof {
         }
     }
 
+    /// The first finding, and the first mailboxes that differ, in one line. Empty for a copy that is equal.
+    pub fn summary(&self) -> String {
+        let mut text = self.findings.first().cloned().unwrap_or_default();
+        if self.findings.len() > 1 {
+            text += &format!(" ({} findings in all)", self.findings.len());
+        }
+        if !self.mailboxes.is_empty() {
+            let named = &self.mailboxes[..self.mailboxes.len().min(SUMMARY_MAILBOXES)];
+            let others = if named.len() < self.mailboxes.len() { " and others" } else { "" };
+            text += &format!(" Mailboxes: {}{others}", named.join(", "));
+        }
+        text
+    }
+
     fn key(&self) -> String {
         format!("{}/{}", self.copy.name(), &blake3::hash(self.repository.as_bytes()).to_hex()[..16])
     }
 }
 
+/// The fork that gave a cluster its current UID.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct HistoryFork {
+    /// The UID under which the repository keeps the abandoned history.
+    pub abandoned: String,
+    /// The cluster's UID since.
+    pub cluster: String,
+    /// When it was found.
+    pub found_at: Timestamp,
+}
+
+impl HistoryFork {
+    /// `None` if the cluster has not forked.
+    pub fn of(status: Option<HistoryStatus>) -> Option<Self> {
+        let HistoryStatus { cluster, fork } = status?;
+        let fork = fork?;
+        let found_at = Timestamp::from_millisecond(fork.found_at).unwrap_or_default();
+        Some(Self { abandoned: fork.predecessor, cluster, found_at })
+    }
+
+    /// Whether a status still mentions it.
+    pub fn is_recent(&self, now: Timestamp) -> bool {
+        now.duration_since(self.found_at) < jiff::SignedDuration::from_hours(30 * 24)
+    }
+}
+
+impl fmt::Display for HistoryFork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the history forked, found at {:.0}: the volumes were rolled back, and the repository holds changes under {} \
+             that this cluster lacks. It continues as {}. Run `quorumail standby salvage` to get that mail back",
+            self.found_at, self.abandoned, self.cluster
+        )
+    }
+}
+
+/// What is known about the copies of a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Proofs {
+    /// Empty if it was never verified.
+    pub copies: Vec<CopyProof>,
+    /// The fork that gave the cluster its UID.
+    pub fork: Option<HistoryFork>,
+}
+
 impl AdminClient {
+    /// The results under the cluster's current UID. Mailnodes before version 0.4.0 have none.
+    pub async fn current_proofs(&self) -> Result<Proofs, AdminError> {
+        let Some(history) = self.history(None).await? else { return Ok(Proofs::default()) };
+        Ok(Proofs { copies: self.proofs(&history.cluster).await?, fork: HistoryFork::of(Some(history)) })
+    }
+
     /// The last result for each copy of the cluster with this UID, by kind of copy.
     pub async fn proofs(&self, cluster: &str) -> Result<Vec<CopyProof>, AdminError> {
         let page =

@@ -15,7 +15,7 @@ const MODIFIED_PRECISION_MILLIS: i64 = 1000;
 
 /// The facts that determine a backup's place in the order.
 #[derive(Debug, Clone)]
-pub(crate) struct Lineage {
+pub(crate) struct Descent {
     pub(crate) id: BackupId,
     pub(crate) cluster_uid: String,
     parent: Option<BackupId>,
@@ -26,7 +26,7 @@ pub(crate) struct Lineage {
     stored: Timestamp,
 }
 
-impl Lineage {
+impl Descent {
     pub(crate) fn new(manifest: &Manifest, stored: Timestamp) -> Self {
         Self {
             id: manifest.id.clone(),
@@ -63,19 +63,19 @@ pub(crate) fn supersedes(newest: &Manifest, base: &Manifest) -> bool {
 }
 
 /// Sorts values by the backups that they describe. The backups of different clusters are interleaved by time.
-pub(crate) fn oldest_first<T>(backups: impl IntoIterator<Item = (Lineage, T)>) -> Vec<T> {
-    let (lineages, values): (Vec<Lineage>, Vec<T>) = backups.into_iter().unzip();
+pub(crate) fn oldest_first<T>(backups: impl IntoIterator<Item = (Descent, T)>) -> Vec<T> {
+    let (descents, values): (Vec<Descent>, Vec<T>) = backups.into_iter().unzip();
     let mut clusters = BTreeMap::<&str, Vec<usize>>::new();
-    for (number, lineage) in lineages.iter().enumerate() {
-        clusters.entry(&lineage.cluster_uid).or_default().push(number);
+    for (number, descent) in descents.iter().enumerate() {
+        clusters.entry(&descent.cluster_uid).or_default().push(number);
     }
-    let mut keys = vec![None; lineages.len()];
+    let mut keys = vec![None; descents.len()];
     for members in clusters.into_values() {
         let mut latest = None;
-        for (rank, number) in order_cluster(&lineages, members).into_iter().enumerate() {
-            let lineage = &lineages[number];
-            let time = if lineage.is_from_the_future() { lineage.stored } else { lineage.started };
-            latest = latest.max(Some((time, &lineage.id)));
+        for (rank, number) in order_cluster(&descents, members).into_iter().enumerate() {
+            let descent = &descents[number];
+            let time = if descent.is_from_the_future() { descent.stored } else { descent.started };
+            latest = latest.max(Some((time, &descent.id)));
             keys[number] = Some((latest, rank));
         }
     }
@@ -85,7 +85,7 @@ pub(crate) fn oldest_first<T>(backups: impl IntoIterator<Item = (Lineage, T)>) -
 }
 
 /// A topological sort of `members`, which are indexes of `all`.
-fn order_cluster(all: &[Lineage], mut members: Vec<usize>) -> Vec<usize> {
+fn order_cluster(all: &[Descent], mut members: Vec<usize>) -> Vec<usize> {
     members.sort_by_key(|number| &all[*number].id);
     let mut children: HashMap<&BackupId, Vec<usize>> =
         members.iter().map(|number| (&all[*number].id, Vec::new())).collect();
@@ -116,11 +116,11 @@ mod tests {
     const EPOCH: i64 = 1_795_600_000_000;
 
     /// One backup a minute. Each is the error of its clock in minutes, its progress, and the number of its parent.
-    fn history(backups: &[(i64, u128, Option<usize>)]) -> Vec<Lineage> {
-        let mut all: Vec<Lineage> = Vec::new();
+    fn history(backups: &[(i64, u128, Option<usize>)]) -> Vec<Descent> {
+        let mut all: Vec<Descent> = Vec::new();
         for (minute, (error, progress, parent)) in (0..).zip(backups) {
             let started = Timestamp(EPOCH + (minute + error) * MINUTE);
-            all.push(Lineage {
+            all.push(Descent {
                 id: BackupId::new(started),
                 cluster_uid: "c".to_owned(),
                 parent: parent.map(|parent| all[parent].id.clone()),
@@ -132,7 +132,7 @@ mod tests {
         all
     }
 
-    fn order(all: &[Lineage], present: &[usize]) -> Vec<usize> {
+    fn order(all: &[Descent], present: &[usize]) -> Vec<usize> {
         oldest_first(present.iter().rev().map(|number| (all[*number].clone(), *number)))
     }
 
@@ -160,8 +160,8 @@ mod tests {
     #[test]
     fn parents_decide_in_a_copy_of_the_repository() {
         let mut all = history(&[(0, 50, None), (10, 90, Some(0)), (0, 60, Some(1)), (0, 70, Some(2))]);
-        for lineage in &mut all {
-            lineage.stored = Timestamp(2 * EPOCH);
+        for descent in &mut all {
+            descent.stored = Timestamp(2 * EPOCH);
         }
         assert_eq!(order(&all, &[0, 1, 2, 3]), [0, 1, 2, 3]);
     }

@@ -87,7 +87,18 @@ impl Repository {
             )));
         };
         let cut = fork.abandoned.map_or(fork.at, |(common, _)| common);
-        Ok(Some(Fence { positions, ..Fence::new(&fork.predecessor, cluster_uid, base.id, cut) }))
+        // The state at the fork can be loaded only from a backup that precedes it.
+        let mut base = base.id;
+        for backup in self.list().await?.backups.iter().rev() {
+            if backup.cluster.uid == fork.predecessor {
+                let groups = self.base_manifest(&backup.id).await?.groups;
+                if groups.iter().all(|group| positions.get(&group.group) >= Some(&group.log_index)) {
+                    base = backup.id.clone();
+                    break;
+                }
+            }
+        }
+        Ok(Some(Fence { positions, ..Fence::new(&fork.predecessor, cluster_uid, base, cut) }))
     }
 }
 

@@ -13,7 +13,7 @@ use quorumail_store::Timestamp;
 
 use crate::{
     ArchiveEnd, ArchiveGap, Manifest, Repository, RepositoryError,
-    ancestry::{Lineage, oldest_first},
+    ancestry::{Descent, oldest_first},
     archive::{Point, RunInfo, Window, intersect, join, runs_below, windows},
     gaps::{covered_gaps, open_gaps},
     growth::added_until,
@@ -151,7 +151,7 @@ impl Inventory {
     fn manifests(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
         let known = self.listed.iter().filter_map(|listed| {
             let manifest = self.backups.get(&listed.name)?.as_ref()?;
-            Some((Lineage::new(manifest, listed.modified), manifest))
+            Some((Descent::new(manifest, listed.modified), manifest))
         });
         oldest_first(known).into_iter()
     }

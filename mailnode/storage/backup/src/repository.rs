@@ -17,7 +17,7 @@ use self::key_check::Lockout;
 use crate::{
     BackupId, BackupInfo, BackupKey, BlobRef, Lease, Manifest, ManifestDraft, PackId, PackUse,
     RepositoryConfig, RepositoryError, Resources,
-    ancestry::{Lineage, oldest_first},
+    ancestry::{Descent, oldest_first},
     background::background,
     format::{self, FORMAT, decode, encode, instant},
     keys::Slot,
@@ -345,7 +345,7 @@ impl Repository {
                     Err(error) => return Ok(Err(Unreadable { id, reason: error.to_string() })),
                 };
                 match manifest {
-                    Ok(manifest) => Ok(Ok(Some((Lineage::new(&manifest, modified), manifest)))),
+                    Ok(manifest) => Ok(Ok(Some((Descent::new(&manifest, modified), manifest)))),
                     // Removed since it was listed.
                     Err(RepositoryError::NoBackup(_)) => Ok(Ok(None)),
                     Err(error) if error.is_damage() => Ok(Err(Unreadable { id, reason: error.to_string() })),

@@ -6,7 +6,7 @@ use quorumail_store::Timestamp;
 
 use crate::{
     BackupId, Manifest, Repository, RepositoryError,
-    ancestry::{Lineage, oldest_first},
+    ancestry::{Descent, oldest_first},
 };
 
 /// Backups below the cluster's highest id that are read regardless of when they were stored, because a copy of a
@@ -17,7 +17,7 @@ const NEIGHBOURS: usize = 4;
 #[derive(Debug, Default)]
 pub struct BackupWatch {
     /// The listed backups whose manifests have been read.
-    known: BTreeMap<BackupId, Lineage>,
+    known: BTreeMap<BackupId, Descent>,
 }
 
 impl BackupWatch {
@@ -40,27 +40,27 @@ impl BackupWatch {
             if !is_neighbour && Some(stored) < highest_stored {
                 continue;
             }
-            let lineage = self.lineage(repository, id, stored).await?;
-            if let Some(lineage) = lineage.filter(|lineage| lineage.cluster_uid == cluster_uid) {
+            let descent = self.descent(repository, id, stored).await?;
+            if let Some(descent) = descent.filter(|descent| descent.cluster_uid == cluster_uid) {
                 highest_stored.get_or_insert(stored);
-                candidates.push((lineage.clone(), lineage.id));
+                candidates.push((descent.clone(), descent.id));
             }
         }
         Ok(oldest_first(candidates).pop())
     }
 
     /// Returns `None` for a backup that is gone or unreadable.
-    async fn lineage(
+    async fn descent(
         &mut self,
         repository: &Repository,
         id: BackupId,
         stored: Timestamp,
-    ) -> Result<Option<Lineage>, RepositoryError> {
-        if let Some(lineage) = self.known.get(&id) {
-            return Ok(Some(lineage.clone()));
+    ) -> Result<Option<Descent>, RepositoryError> {
+        if let Some(descent) = self.known.get(&id) {
+            return Ok(Some(descent.clone()));
         }
         match repository.manifest(&id).await {
-            Ok(manifest) => Ok(Some(self.known.entry(id).or_insert(Lineage::new(&manifest, stored)).clone())),
+            Ok(manifest) => Ok(Some(self.known.entry(id).or_insert(Descent::new(&manifest, stored)).clone())),
             Err(RepositoryError::NoBackup(_)) => Ok(None),
             Err(error) if error.is_damage() => {
                 tracing::warn!(%id, %error, "a backup cannot be read");

@@ -9,6 +9,7 @@ pub mod rehearsal;
 pub(crate) mod rehearsal_job;
 pub mod retention;
 pub mod target;
+pub(crate) mod verification;
 pub mod volume;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -230,6 +231,18 @@ fn backup(policy: &BackupPolicy, due: Timestamp) -> MailBackup {
         ..ObjectMeta::default()
     };
     backup
+}
+
+/// The backup that is due because the history forked at `found_at`: nothing of the new history can be restored before it.
+pub(crate) fn backup_after_fork(
+    policy: &BackupPolicy,
+    backups: &[Arc<MailBackup>],
+    found_at: Timestamp,
+) -> Option<MailBackup> {
+    let (due, told) = (seconds(found_at), policy.status.as_ref()?.last_successful_time.as_ref());
+    let is_done = last_ended(backups).max(told.map(|time| time.0)) >= Some(due);
+    let is_begun = backups.iter().any(|backup| is_active(backup) || scheduled_at(backup) == Some(due));
+    (!policy.spec.suspend && !is_done && !is_begun).then(|| backup(policy, due))
 }
 
 /// When a MailBackup that was made by schedule was due.

@@ -12,6 +12,7 @@ use std::{
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt as _, api::PostParams, runtime::reflector::ObjectRef};
 use quorumail_backup::{BackupInfo, Limits, Repository, RepositoryConfig, RepositoryError, Trigger};
+use quorumail_client::proofs::{CopyKind, CopyProof, Verdict};
 use quorumail_core::{
     directory::{Credential, with_hasher},
     mailnode_config::port,
@@ -39,7 +40,10 @@ use super::{
     rehearsal::{Figures, name_prefix, throw_away},
     target::{self, Wanted},
 };
-use crate::job::{Progress, connect, in_repository, not_restored, told_uid};
+use crate::{
+    job::{Progress, connect, in_repository, not_restored, told_uid},
+    verify_job::Copies,
+};
 
 /// Until the mailnode serves: a volume, an image and a first start.
 const READY_TIMEOUT: Duration = Duration::from_secs(900);
@@ -92,7 +96,23 @@ impl Rehearsal {
             tracing::warn!(%error, "failed to release the pins of a rehearsal; retention will retry");
         }
         result?;
-        self.check_archive(&repository, &backup).await
+        self.check_archive(&repository, &backup).await?;
+        self.compare_with_source().await
+    }
+
+    /// The recovered cluster equals the backup, which does not show that the backup equals its source. What cannot be
+    /// compared is left to the condition CopiesVerified.
+    async fn compare_with_source(&self) -> Result<(), Failure> {
+        let (client, clients) = (self.client.clone(), self.clients.clone());
+        let copies =
+            Copies { client, clients, cluster: self.like.clone(), policy: Some(self.policy.clone()) };
+        let is_wrong = |proof: &&CopyProof| {
+            matches!(proof.copy, CopyKind::Backup | CopyKind::Archive) && proof.result == Verdict::Differs
+        };
+        let verified = copies.verify(false).await?;
+        let Some(proof) = verified.copies.iter().find(is_wrong) else { return Ok(()) };
+        let text = format!("the {} differs from the MailCluster: {}", proof.copy.name(), proof.summary());
+        Err(Failure::new(reason::DIFFERS, text))
     }
 
     /// The rehearsal loads only the backup, but a recovery also needs the archive after it.

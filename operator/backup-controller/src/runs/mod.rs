@@ -1,5 +1,5 @@
-//! Backups and restores: plans BackupPolicies, runs MailBackups, MailRestores, rehearsals and retention, and tells how far
-//! they are.
+//! Backups and restores: plans BackupPolicies, runs MailBackups, MailRestores, rehearsals, verifications and retention,
+//! and reports their progress.
 //!
 //! One pass looks at everything, which is little: it carries out what [`plan`](crate::backuppolicy::plan) and [`run::step`] decide. Runs
 //! are tasks of this process: at most one backup and one restore of a MailCluster at a time, and so many in all; one rehearsal;
@@ -11,6 +11,7 @@ mod reconcile;
 mod records;
 mod rehearsals;
 mod retention;
+mod verifications;
 mod volumes;
 
 use std::{
@@ -64,6 +65,8 @@ enum Ended {
     Rehearsal(rehearsal::Figures, Result<(), Failure>),
     /// With the generation of the policy that it was applied for.
     Retention(Option<i64>, Result<Stock, Failure>),
+    /// With whether it was a full one.
+    Verification(bool, Result<Box<quorumail_restore::verification::Verified>, Failure>),
 }
 
 /// Sorts of runs.
@@ -73,9 +76,10 @@ enum Kind {
     Restore,
     Rehearsal,
     Retention,
+    Verification,
 }
 
-/// Which run: its sort, and the uid of the MailBackup, MailRestore or, for the others, BackupPolicy.
+/// Which run: its sort, and the uid of the MailBackup, MailRestore or, for the others, BackupPolicy or MailCluster.
 type Run = (Kind, String);
 
 /// What a run tells while it is under way.
@@ -85,6 +89,8 @@ enum RunProgress {
     Rehearsal(Progress<rehearsal::Figures>, rehearsal::Figures),
     /// It tells nothing, and can be told to stop.
     Retention(Arc<Notify>),
+    /// Whether it is a full one.
+    Verification(bool),
 }
 
 impl RunProgress {
@@ -94,6 +100,7 @@ impl RunProgress {
             Self::Restore(..) => Kind::Restore,
             Self::Rehearsal(..) => Kind::Rehearsal,
             Self::Retention(..) => Kind::Retention,
+            Self::Verification(_) => Kind::Verification,
         }
     }
 }
@@ -165,6 +172,8 @@ struct Supervisor {
     unwritten: BTreeSet<String>,
     /// Archives that are kept going, by uid of the BackupPolicy.
     archives: HashMap<String, archives::Archive>,
+    /// By uid of the BackupPolicy, or of a MailCluster that has none.
+    verifications: HashMap<String, verifications::Watch>,
     /// When mailnodes were last asked for archives that nobody wants.
     strays_sought: Option<Instant>,
     /// How volumes are, by uid of the BackupPolicy.
@@ -186,6 +195,7 @@ impl Supervisor {
             restores: HashMap::new(),
             unwritten: BTreeSet::new(),
             archives: HashMap::new(),
+            verifications: HashMap::new(),
             strays_sought: None,
             volumes: HashMap::new(),
             shown: BTreeSet::new(),
@@ -216,6 +226,7 @@ impl Supervisor {
                 RunProgress::Restore(..) => Ended::Restore(Err(failure)),
                 RunProgress::Rehearsal(progress, _) => Ended::Rehearsal(progress.lock().clone(), Err(failure)),
                 RunProgress::Retention(_) => Ended::Retention(None, Err(failure)),
+                RunProgress::Verification(is_full) => Ended::Verification(is_full, Err(failure)),
             }
         });
         self.ended.insert(which, ended);
@@ -228,8 +239,9 @@ impl Supervisor {
         backups: &[Arc<MailBackup>],
         restores: &[Arc<MailRestore>],
     ) {
-        let there: BTreeSet<String> =
+        let mut there: BTreeSet<String> =
             uids_there(policies).chain(uids_there(backups)).chain(uids_there(restores)).collect();
+        there.extend(uids_there(&self.context.stores.clusters.state()));
         let rehearsed: BTreeSet<String> =
             uids_there(policies.iter().filter(|policy| policy.spec.rehearsal.is_some())).collect();
         self.running.retain(|(kind, uid), run| {

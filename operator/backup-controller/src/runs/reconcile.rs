@@ -22,13 +22,15 @@ use quorumail_crds::{
     BackupPolicy, BackupPolicyStatus, LocalClusterRef, MailBackup, MailBackupStatus, MailCluster, MailDomain,
     MailRestore, MailRestoreStatus, Mailbox, MailingList,
     backup::Phase,
-    condition::{find, kind, reason},
+    condition::{find, kind, merge, reason},
+    extension::merged,
     is_paused,
 };
 use quorumail_mail_controller::runtime::{
     run_state::{Course, Failure, Step, left, left_out, step},
     status::{Ours, write},
 };
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::{
@@ -70,7 +72,7 @@ fn or_again<K: Resource<DynamicType = ()>>(
     })
 }
 
-fn ready(found: Result<Arc<MailCluster>, String>) -> Result<Arc<MailCluster>, Failure> {
+pub(super) fn ready(found: Result<Arc<MailCluster>, String>) -> Result<Arc<MailCluster>, Failure> {
     let cluster = found.map_err(|why| {
         let text = format!(
             "{why}; create that MailCluster, or recreate this object with a clusterRef that names an existing one"
@@ -118,6 +120,7 @@ impl Supervisor {
             let shown = self.policy(policy, &backups).await;
             pause = pause.min(or_again(shown, &**policy, &mut failed));
         }
+        self.verify_other_clusters(&policies);
         let restores = with_written(&mut self.restores, stores.restores.state());
         let (client, owner) =
             (&self.context.client, |backup: &MailBackup| records::lost_owner(backup, &policies));
@@ -148,6 +151,7 @@ impl Supervisor {
         let retention = self.retention(policy, last_backup.or(last_ended(&mine)), active, problem.as_ref());
         let rehearsal = self.rehearsal(policy, last_backup, problem.as_ref());
         let archive = self.archive(policy, last_backup, problem.as_ref());
+        let verification = self.verification(policy, last_backup, !has_problem && !active).await;
         let is_archived = archive.observed.is_some();
         let rehearses = rehearsal.record.as_ref().is_some_and(|record| record.result == Phase::Running);
         if is_paused(&**policy) {
@@ -163,7 +167,16 @@ impl Supervisor {
             archive: &archive,
             now,
         };
-        let Plan { create, delete, status, again } = backuppolicy::plan(policy, &seen);
+        let Plan { mut create, delete, mut status, again } = backuppolicy::plan(policy, &seen);
+        let watch = self.verifications.get(&policy.uid().unwrap_or_default());
+        if let Some(found_at) = watch.and_then(|watch| watch.forked_at()).filter(|_| !has_problem) {
+            create = create.or_else(|| backuppolicy::backup_after_fork(policy, &mine, found_at));
+        }
+        let (verified, next_verification) = verification.unzip();
+        status.conditions.extend(match verified {
+            Some(observed) => merge(&old.conditions, &[observed], policy.metadata.generation, now),
+            None => Vec::from_iter(find(&old.conditions, kind::COPIES_VERIFIED).cloned()),
+        });
         let api: Api<MailBackup> =
             Api::namespaced(self.context.client.clone(), &policy.namespace().unwrap_or_default());
         if let Some(backup) = &create {
@@ -188,7 +201,12 @@ impl Supervisor {
         if let Some(error) = failed {
             return Err(error);
         }
-        let again = again.into_iter().chain(rehearsal.next).chain(retention.next).min();
+        let again = again
+            .into_iter()
+            .chain(rehearsal.next)
+            .chain(retention.next)
+            .chain(next_verification.flatten())
+            .min();
         Ok(match has_problem || retention.waits || retention.has_news || create.is_some() {
             true => WAITING,
             false if rehearses => TELL,
@@ -614,6 +632,7 @@ impl Supervisor {
         written: fn(&mut Self) -> &mut HashMap<String, K::Status>,
         object: &K,
         status: Option<K::Status>,
+        extension: serde_json::Value,
     ) -> Result<Option<K::Status>, kube::Error>
     where
         K: Ours + HasStatus,
@@ -628,7 +647,7 @@ impl Supervisor {
         // Kept first: what has happened has happened, also when it cannot be written now.
         written(self).insert(uid.clone(), status.clone());
         self.unwritten.insert(uid.clone());
-        write(&self.context.client, object, &status).await?;
+        write(&self.context.client, object, &merged(&status, &extension)).await?;
         self.unwritten.remove(&uid);
         Ok(Some(status))
     }
@@ -638,7 +657,8 @@ impl Supervisor {
         policy: &BackupPolicy,
         status: BackupPolicyStatus,
     ) -> Result<(), kube::Error> {
-        let Some(status) = self.show(|all| &mut all.policies, policy, Some(status)).await? else {
+        let extension = json!(self.status_extension(policy));
+        let Some(status) = self.show(|all| &mut all.policies, policy, Some(status), extension).await? else {
             return Ok(());
         };
         let old = policy.status.clone().unwrap_or_default();
@@ -658,7 +678,7 @@ impl Supervisor {
         status: Option<MailBackupStatus>,
     ) -> Result<Duration, kube::Error> {
         let before = phase(backup);
-        let Some(status) = self.show(|all| &mut all.backups, backup, status).await? else {
+        let Some(status) = self.show(|all| &mut all.backups, backup, status, json!({})).await? else {
             return Ok(pause_of(before));
         };
         let text = match &status.error {
@@ -682,7 +702,7 @@ impl Supervisor {
         status: Option<MailRestoreStatus>,
     ) -> Result<Duration, kube::Error> {
         let before = restore.status.as_ref().map(|status| status.phase).unwrap_or_default();
-        let Some(status) = self.show(|all| &mut all.restores, restore, status).await? else {
+        let Some(status) = self.show(|all| &mut all.restores, restore, status, json!({})).await? else {
             return Ok(pause_of(before));
         };
         let restored = status.restored.unwrap_or_default();

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::{Timestamp, tz::TimeZone};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::{ResourceExt as _, runtime::reflector::ObjectRef};
+use kube::ResourceExt as _;
 use quorumail_backup::{
     Limits, Repository, RepositoryConfig, RepositoryError, Trigger,
     retention::{self, ArchiveKept},
@@ -125,8 +125,7 @@ impl Supervisor {
         let archive =
             archived_since.map(|since| Archived { since, inventory: self.inventory(policy, &cluster) });
         let stop = Arc::new(Notify::new());
-        let reference = ObjectRef::new(&policy.name_any()).within(&policy.namespace().unwrap_or_default());
-        let extended = self.context.stores.extended_policies.get(&reference);
+        let extended = self.extended(policy);
         let job = Retention {
             credentials: extended.and_then(|all| all.spec_extension.retention.credentials_secret_ref.clone()),
             client: self.context.client.clone(),

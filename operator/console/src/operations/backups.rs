@@ -1,23 +1,27 @@
-//! The backup policies with their rehearsals, and the recent backups.
+//! The proven copies, the backup policies with their rehearsals, and the recent backups.
 
 use std::cmp::Reverse;
 
 use askama::Template;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
+use quorumail_client::proofs::{CopyProof, Verdict};
 use quorumail_crds::{
     BackupPolicy, MailBackup,
     backuppolicy::RehearsalRecord,
     condition::{find, kind},
 };
 
-use super::{PAGE_ROWS, badge::Badge};
+use super::{PAGE_ROWS, badge::Badge, extra};
 use crate::{Page, PageResult, Pager, Staff, render};
 
 #[derive(Template)]
 #[template(path = "operations/backups.html")]
 struct Backups {
     page: Page,
+    /// `None` if the mailnodes do not answer.
+    copies: Option<Vec<CopyRow>>,
+    fork: Option<String>,
     policies: Vec<Policy>,
     runs: Vec<Run>,
     pager: Pager,
@@ -31,6 +35,15 @@ struct Policy {
     facts: Vec<(&'static str, String)>,
     rehearsal: Option<(Badge, String)>,
     next_rehearsal: Option<String>,
+}
+
+struct CopyRow {
+    name: &'static str,
+    repository: String,
+    badge: Badge,
+    findings: String,
+    proven_until: String,
+    checked: String,
 }
 
 struct Run {
@@ -48,7 +61,11 @@ pub(super) async fn show(staff: Staff) -> PageResult {
     let mut runs: Vec<&MailBackup> = resources.backups.iter().map(|backup| &**backup).collect();
     runs.sort_by_key(|backup| Reverse(backup.creation_timestamp()));
     let (runs, pager) = Pager::slice(&page, runs, PAGE_ROWS);
+    let proofs = extra(staff.desk.admin.current_proofs()).await;
+    let fork = proofs.as_ref().and_then(|proofs| proofs.fork.as_ref());
     render(Backups {
+        fork: fork.filter(|fork| fork.is_recent(jiff::Timestamp::now())).map(ToString::to_string),
+        copies: proofs.map(|all| all.copies.iter().map(|proof| CopyRow::new(&page, proof)).collect()),
         policies: resources.policies.iter().map(|policy| Policy::new(&page, policy)).collect(),
         runs: runs.into_iter().map(|backup| Run::new(&page, backup)).collect(),
         pager,
@@ -114,6 +131,23 @@ fn rehearsal(page: &Page, record: &RehearsalRecord) -> String {
     time.unwrap_or_default() + &record.error.clone().unwrap_or_else(figures)
 }
 
+impl CopyRow {
+    fn new(page: &Page, proof: &CopyProof) -> Self {
+        Self {
+            name: proof.copy.name(),
+            repository: proof.repository.clone(),
+            badge: match proof.result {
+                Verdict::Equal => Badge("ok", "Equal"),
+                Verdict::Differs => Badge("bad", "Differs"),
+                _ => Badge("warn", "Unknown"),
+            },
+            findings: proof.summary(),
+            proven_until: proof.proven_until.map_or_else(|| "Not proven".to_owned(), |at| page.time(at)),
+            checked: page.relative(proof.checked_at),
+        }
+    }
+}
+
 impl Run {
     fn new(page: &Page, backup: &MailBackup) -> Self {
         let status = backup.status.clone().unwrap_or_default();
@@ -154,12 +188,20 @@ mod tests {
         let page = Page::blank();
         let policies = vec![Policy::new(&page, &serde_json::from_value(policy).unwrap())];
         let runs = vec![Run::new(&page, &serde_json::from_value(backup).unwrap())];
-        let html = Backups { page, policies, runs, pager: Pager::default() }.render().unwrap();
+        let mut proof =
+            CopyProof::new(quorumail_client::proofs::CopyKind::Backup, "c", "s3://b", at.parse().unwrap());
+        (proof.result, proof.mailboxes) = (Verdict::Differs, vec!["<ann>@example.org".to_owned()]);
+        let copies = Some(vec![CopyRow::new(&page, &proof)]);
+        let html =
+            Backups { page, copies, fork: None, policies, runs, pager: Pager::default() }.render().unwrap();
         for part in [
             "Needs attention",
             "the bucket &#60;b&#62; is gone",
             "1 Jul 2026, 03:00: restored 1,200 messages of 3 mailboxes in 4m",
             "out of space",
+            "Differs",
+            "Not proven",
+            "&#60;ann&#62;@example.org",
         ] {
             assert!(html.contains(part), "{part} is not in {html}");
         }

@@ -72,8 +72,9 @@ pub(super) async fn show(staff: Staff) -> PageResult {
         let has_quorum = status.as_ref().is_some_and(history::has_quorum);
         (work_tiles(desk, has_quorum, now).await, status, has_quorum)
     };
-    let ((mut tiles, status, has_quorum), resources, probes, history) = tokio::join!(
+    let ((mut tiles, status, has_quorum), proofs, resources, probes, history) = tokio::join!(
         cluster,
+        extra(desk.admin.current_proofs()),
         extra(desk.platform.resources()),
         extra(desk.platform.probe()),
         extra(history::load(desk))
@@ -81,6 +82,8 @@ pub(super) async fn show(staff: Staff) -> PageResult {
     // The nodes and their queues serve other tenants too.
     let own_status = status.as_ref().filter(|_| desk.scope == Scope::Cluster);
     let mut problems = own_status.map(|status| health::of_cluster(status, now)).unwrap_or_default();
+    let own_proofs = proofs.filter(|_| desk.scope == Scope::Cluster);
+    problems.extend(own_proofs.iter().flat_map(|proofs| health::copies::problems(&proofs.copies)));
     problems.extend(resources.iter().flat_map(|resources| of_resources(desk, resources)));
     if !problems.iter().any(|problem| problem.runbook == Some("ProbeFailing")) {
         problems.extend(probes.iter().flatten().filter_map(of_probe));
@@ -180,7 +183,9 @@ impl From<Problem> for ProblemRow {
         let link = match runbook {
             Some("QueueStuck") => Some(("/queues/", "Queues")),
             Some("BadQueueNotEmpty") => Some(("/queues/?class=bad", "Queues")),
-            Some("BackupOverdue" | "ArchiveLagging" | "RehearsalFailed") => Some(("/backups/", "Backups")),
+            Some("BackupOverdue" | "ArchiveLagging" | "RehearsalFailed" | "CopyDiffers") => {
+                Some(("/backups/", "Backups"))
+            }
             Some("DomainAuthBroken") => Some(("/domains/", "Domains")),
             Some("ProbeFailing") => Some(("/diagnose/", "Diagnose")),
             _ => None,

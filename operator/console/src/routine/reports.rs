@@ -88,11 +88,12 @@ struct ReportPage {
 
 pub(super) async fn show(staff: Staff, Path(month): Path<String>) -> PageResult {
     let report = reports::get(&staff.desk, month.parse()?, Timestamp::now()).await?;
-    let document = report.document(&staff.desk);
+    let document = report.full_document(&staff.desk).await?;
     render(ReportPage { page: staff.page.titled(&document.title), row: Row::new(report), document })
 }
 
 pub(super) async fn file(staff: Staff, Path(month): Path<String>) -> PageResult {
     let report = reports::get(&staff.desk, month.parse()?, Timestamp::now()).await?;
-    Ok(download(&report.file_name(), "text/html", document::html(&report.document(&staff.desk))))
+    let document = report.full_document(&staff.desk).await?;
+    Ok(download(&report.file_name(), "text/html", document::html(&document)))
 }

@@ -2,6 +2,7 @@
 //!
 //! `quorumail status`, `quorumail diagnose` and the console share these rules.
 
+pub mod copies;
 pub mod filters;
 
 use jiff::{SignedDuration, Timestamp};

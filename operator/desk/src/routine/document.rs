@@ -1,6 +1,7 @@
 //! Words the monthly report from its figures, for the console and for mail. Pure.
 
-use jiff::tz::TimeZone;
+use jiff::{Timestamp, tz::TimeZone};
+use quorumail_client::proofs::CopyProof;
 pub use quorumail_report::document::{Block, Document, Section, Tick, html, plain_text};
 use quorumail_report::{DELIVERABILITY_TARGET, UPTIME_TARGET, percent};
 
@@ -10,7 +11,7 @@ use super::{
     figures::{Backups, Figures},
     samples::{MECHANISMS, Share},
 };
-use crate::units;
+use crate::{health, units};
 
 const RESOLUTION_TARGET: f64 = 0.9;
 const SATISFACTION_TARGET: f64 = 0.95;
@@ -203,6 +204,20 @@ fn backups(backups: &Backups) -> Vec<Block> {
     vec![line(backups.taken, "backup"), line(backups.rehearsed, "restore rehearsal")]
 }
 
+/// The instant up to which each copy of the mail is proven.
+pub(super) fn proven_copies(copies: &[CopyProof], zone: &TimeZone) -> Section {
+    let instant = |at: Timestamp| at.to_zoned(zone.clone()).strftime("%-d %b %Y, %H:%M").to_string();
+    let row = |proof: &CopyProof| {
+        let until = proof.proven_until.map_or_else(|| "not proven".to_owned(), instant);
+        vec![health::copies::name(proof), proof.result.name().to_owned(), until]
+    };
+    let block = match copies {
+        [] => Block::Text("No copy of the mail has been verified.".to_owned()),
+        _ => table(&["Copy", "Last result", "Proven until"], copies.iter().map(row)),
+    };
+    Section { title: "Proven copies".to_owned(), blocks: vec![block] }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{super::figures::Outage, *};
@@ -217,6 +232,21 @@ mod tests {
             !plain_text(&document(&figures, "Help", &TimeZone::UTC)).contains("Backups"),
             "as for a tenant"
         );
+    }
+
+    #[test]
+    fn the_proven_instant_of_each_copy_is_reported() {
+        use quorumail_client::proofs::{CopyKind, Verdict};
+        let at: Timestamp = "2026-11-30T23:00:00Z".parse().unwrap();
+        let mut copies =
+            [CopyKind::Replicas, CopyKind::Backup].map(|copy| CopyProof::new(copy, "c", "s3://b", at));
+        (copies[0].proven_until, copies[1].result) = (Some(at), Verdict::Differs);
+        let mut report = document(&Figures::default(), "Help", &TimeZone::UTC);
+        report.sections = vec![proven_copies(&copies, &TimeZone::UTC)];
+        let text = plain_text(&report);
+        for part in ["the replicas", "30 Nov 2026, 23:00", "the backup in s3://b", "differs", "not proven"] {
+            assert!(text.contains(part), "{part} is not in\n{text}");
+        }
     }
 
     #[test]

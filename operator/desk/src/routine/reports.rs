@@ -1,6 +1,7 @@
 //! The monthly report: it is stored and mailed once, on the desk's day of the following month.
 
 use jiff::Timestamp;
+use quorumail_client::proofs::CopyProof;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use super::{
@@ -9,13 +10,15 @@ use super::{
     has_opened,
 };
 use crate::{
-    Desk, DeskError,
+    Desk, DeskError, Scope,
     audit::{self, Entry},
     outbox::{self, Attachment, Mail},
     records::{Batch, Scan},
 };
 
 const MONTHS: &str = "report/month/";
+/// The results of the verifications at the time when the report of a month was issued.
+const PROOFS: &str = "report/proofs/";
 /// The actor of scheduled work in the audit trail.
 const ACTOR: &str = "system";
 
@@ -37,10 +40,40 @@ impl Report {
         document::document(&self.figures, desk.name(), &desk.time_zone())
     }
 
+    /// The same, with the copies that were proven when it was issued, or else are proven now.
+    pub async fn full_document(&self, desk: &Desk) -> Result<Document, DeskError> {
+        let copies = match self.issued {
+            Some(_) => {
+                let stored = desk.records().get(&format!("{PROOFS}{}", self.figures.month)).await?;
+                stored.map(|stored| stored.value)
+            }
+            None => current_copies(desk).await?,
+        };
+        Ok(self.document_with(desk, copies.as_deref()))
+    }
+
+    fn document_with(&self, desk: &Desk, copies: Option<&[CopyProof]>) -> Document {
+        let mut document = self.document(desk);
+        document.sections.extend(copies.map(|copies| document::proven_copies(copies, &desk.time_zone())));
+        document
+    }
+
     /// The name of the report as an HTML file.
     pub fn file_name(&self) -> String {
         format!("mail-report-{}.html", self.figures.month)
     }
+}
+
+/// `None` for a tenant. The findings are dropped, because they name mailboxes, and a report is kept for good.
+async fn current_copies(desk: &Desk) -> Result<Option<Vec<CopyProof>>, DeskError> {
+    if desk.scope != Scope::Cluster {
+        return Ok(None);
+    }
+    let mut copies = desk.admin.current_proofs().await?.copies;
+    for proof in &mut copies {
+        (proof.findings, proof.mailboxes) = (Vec::new(), Vec::new());
+    }
+    Ok(Some(copies))
 }
 
 /// The stored report of a month, or else its figures so far.
@@ -77,16 +110,19 @@ pub(super) async fn send_due(desk: &Desk, now: Timestamp) -> Result<(), DeskErro
     let report = Report { issued: Some(now), recipients, figures };
     let mut batch = Batch::new();
     batch.expect(key.clone(), None).put(key, &report);
+    let copies = current_copies(desk).await?;
+    if let Some(copies) = &copies {
+        batch.put(format!("{PROOFS}{month}"), copies);
+    }
     if !report.recipients.is_empty() {
-        outbox::enqueue(&mut batch, desk, mail(desk, &report));
+        outbox::enqueue(&mut batch, desk, mail(desk, &report, report.document_with(desk, copies.as_deref())));
         let entry = Entry::new(ACTOR, "report.send", format!("monthly report {month}"));
         audit::record(&mut batch, entry.detail(format!("to {}", report.recipients.join(", "))));
     }
     desk.records().commit(batch).await
 }
 
-fn mail(desk: &Desk, report: &Report) -> Mail {
-    let document = report.document(desk);
+fn mail(desk: &Desk, report: &Report, document: Document) -> Mail {
     let link = desk.url(&format!("/reports/{}", report.figures.month));
     let attachment = Attachment {
         name: report.file_name(),

@@ -42,6 +42,10 @@ async fn compare_once(
 ) -> Result<Option<bool>, RepositoryError> {
     let mut nodes = Vec::new();
     for node in repository.standby_nodes().await? {
+        // The operator's temporary clusters pin their backup as a standby does.
+        if node.cluster.contains("/rehearsal-") {
+            continue;
+        }
         let is_ours = node.source == run.cluster
             || repository.forks_of(&node.source).await?.iter().any(|fork| fork.successor == run.cluster);
         nodes.extend(is_ours.then_some(node));

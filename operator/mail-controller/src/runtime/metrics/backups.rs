@@ -80,7 +80,7 @@ impl BackupMetrics {
             )?,
             running: Gauge::new(
                 "quorumail_backup_running",
-                "Backups, restores, rehearsals and retention runs in progress.",
+                "Backups, restores, rehearsals, verifications and retention runs in progress.",
             )?,
             restores: IntCounterVec::new(
                 Opts::new("quorumail_restore_runs_total", "Completed restores, by result (ok, failed)."),

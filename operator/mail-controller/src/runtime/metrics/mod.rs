@@ -3,13 +3,17 @@
 pub mod backups;
 pub mod probes;
 pub mod resources;
+pub mod verifications;
 
 use prometheus::{
     Encoder as _, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
 };
 
-use self::{backups::BackupMetrics, probes::ProbeMetrics, resources::ResourceMetrics};
+use self::{
+    backups::BackupMetrics, probes::ProbeMetrics, resources::ResourceMetrics,
+    verifications::VerificationMetrics,
+};
 
 /// All of them.
 #[derive(Clone)]
@@ -27,6 +31,8 @@ pub struct Metrics {
     pub unreadable: IntGaugeVec,
     /// Of backups and restores.
     pub backups: BackupMetrics,
+    /// Of verifications.
+    pub verifications: VerificationMetrics,
     /// Of probes.
     pub probes: ProbeMetrics,
     /// Of what resources tell.
@@ -72,9 +78,21 @@ impl Metrics {
         registry.register(Box::new(changes.clone()))?;
         registry.register(Box::new(leader.clone()))?;
         let backups = BackupMetrics::register(&registry)?;
+        let verifications = VerificationMetrics::register(&registry)?;
         let probes = ProbeMetrics::register(&registry)?;
         let resources = ResourceMetrics::register(&registry)?;
-        Ok(Self { registry, reconciles, seconds, changes, leader, unreadable, backups, probes, resources })
+        Ok(Self {
+            registry,
+            reconciles,
+            seconds,
+            changes,
+            leader,
+            unreadable,
+            backups,
+            verifications,
+            probes,
+            resources,
+        })
     }
 
     /// Counts one reconciliation.

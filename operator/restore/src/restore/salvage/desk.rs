@@ -24,7 +24,7 @@ const EVENTS: &str = "ticket-event/";
 /// Followed by the key of a ticket's event, it has the desk add that event to its text index.
 const UNINDEXED: &str = "ticket-unindexed/";
 /// Positions, indexes, rate limits and measurements that each cluster keeps for itself.
-const BOOKKEEPING: [&str; 14] = [
+const BOOKKEEPING: [&str; 15] = [
     MARKER,
     RESTORED,
     UNINDEXED,
@@ -37,6 +37,7 @@ const BOOKKEEPING: [&str; 14] = [
     "mailbox/started/",
     "report/day/",
     "report/node/",
+    "report/proofs/",
     "ticket-acknowledged/",
     "ticket-text",
 ];
@@ -117,8 +118,8 @@ pub(super) async fn salvage(
 ) -> Result<(), RestoreError> {
     for &group in groups {
         for (name, _) in history.read(move |history| history.after.record_spaces(group)).await? {
-            // The desks that are in service register themselves.
-            if name == DESK_REGISTRY {
+            // The desks that are in service register themselves, and a verification says nothing about a successor.
+            if name == DESK_REGISTRY || name == quorumail_client::proofs::SPACE {
                 continue;
             }
             let space = name.clone();

@@ -12,6 +12,9 @@ use quorumail_store::{Bodies, BodyId, BodyRef, RecordQuery, Store, StoreError, S
 
 use crate::restore::{data::join_parts, joined};
 
+/// Exceeds every log index.
+const UNBOUNDED: u64 = u64::MAX >> 1;
+
 /// Two states of the old cluster. Their calls block.
 #[derive(Clone)]
 pub(super) struct History {
@@ -49,6 +52,11 @@ impl History {
         if !last.damage().is_empty() {
             return Err("the old primary's last state is damaged".to_owned());
         }
+        // After a fork, the position of a group that has nothing to salvage is unbounded.
+        let mut fence = fence.clone();
+        for (group, position) in fence.positions.iter_mut().filter(|(_, position)| **position >= UNBOUNDED) {
+            *position = last.reached().get(group).map_or(0, |end| end.log_index);
+        }
         if fence.positions.is_empty() {
             return Err("the fence has no log positions".to_owned());
         }
@@ -63,7 +71,10 @@ impl History {
         let before = joined(tokio::task::spawn_blocking(move || Store::open(&dir, Arc::new(NoBodies))).await);
         let before = before.map_err(|error| error.to_string())?;
         let unreadable = |error| format!("the state at the cut cannot be loaded: {error}");
-        let cut = Cut::of_fence(fence, repository.base_manifest(&fence.base).await.map_err(unreadable)?);
+        let cut = Cut::of_fence(&fence, repository.base_manifest(&fence.base).await.map_err(unreadable)?);
+        if cut.base.groups.iter().any(|group| cut.positions.get(&group.group) < Some(&group.log_index)) {
+            return Err("the repository has no backup from before the cut".to_owned());
+        }
         let groups: Vec<u32> = fence.positions.keys().copied().collect();
         let follower = Follower::new(repository.clone(), before.clone(), Arc::default());
         follower.advance(&cut, &groups, Reload::IfNeeded).await.map_err(unreadable)?;

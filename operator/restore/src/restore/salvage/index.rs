@@ -61,6 +61,8 @@ fn treatment(tag: u8) -> Option<Treatment> {
         50 | 95 | 90 | 100 => Salvaged,
         // The log position, remembered commands, and the state of restores, takeovers and moves.
         1..=3 | 23 | 25 | 51 | 180..=187 | 230 | 234 | 235 | 243 => Bookkeeping,
+        // The identity of the history, and its forks.
+        250..=254 => Bookkeeping,
         // Derived from the directory's records: names, counts, former addresses and legal holds.
         10 | 12 | 13 | 15..=17 | 20 | 26 | TAGGED | 126 | 196 | 205 | 206 | 242 | 244 | 245 => Bookkeeping,
         // Derived from folders, messages, lists, quarantines and record spaces.
@@ -183,7 +185,7 @@ mod tests {
         let kind = |tag: u8, id: u64| {
             accounts.describe(&[&[tag][..], &id.to_be_bytes()].concat(), true, false).map(|(_, kind)| kind)
         };
-        assert_eq!(kind(254, 7).as_deref(), Some("records of kind 254"));
+        assert_eq!(kind(249, 7).as_deref(), Some("records of kind 249"));
         assert_eq!(kind(110, 7).as_deref(), Some("password"));
         assert_eq!(kind(81, 7), None);
         assert_eq!(kind(81, 8).as_deref(), Some("quarantined messages"), "the successor lacks the account");
