@@ -281,6 +281,34 @@ def shows(service, metric):
     return False
 
 
+def test_the_operator_verifies_on_its_schedule_and_reports_a_lost_pack_until_the_next_backup(service, s3):
+    def verified(wanted):
+        def found():
+            conditions = status(service, "backuppolicy", "verified").get("conditions", [])
+            return next((c for c in conditions if (c["type"], c["status"]) == ("CopiesVerified", wanted)), None)
+
+        return mail.wait_for(found, within=180, every=1, what=f"CopiesVerified={wanted}")
+
+    def copies():
+        return {c["copy"]: c for c in status(service, "backuppolicy", "verified")["verification"]["copies"]}
+
+    labels = f'{{copy="backup",mailcluster="kept",namespace="{NAMESPACE}",policy="verified"'
+    send(service, 1, "verified", large=True)
+    service.apply(policy(s3, "verified", prefix="verified", verification={"schedule": "* * * * *"}))
+    verified("True")
+    assert {name: copy["result"] for name, copy in copies().items()} == {"replicas": "equal", "backup": "equal"}
+    assert shows(service, f"quorumail_verified_timestamp_seconds{labels}")
+
+    max(s3.packs("verified"), key=lambda path: path.stat().st_size).unlink()
+    assert "alice@example.org" in verified("False")["message"]
+    assert "provenUntil" not in copies()["backup"]
+    assert shows(service, f'quorumail_verification_result{labels},result="differs"}} 1')
+
+    assert by_hand(service, "repair", "verified")["phase"] == "Succeeded"
+    verified("True")
+    service.kubectl("-n", NAMESPACE, "delete", "backuppolicy/verified", "mailbackup/repair", "--timeout=30s")
+
+
 def test_a_policy_for_a_missing_cluster_counts_as_overdue_and_says_what_helps(service, s3):
     service.apply(policy(s3, "astray", prefix="astray", clusterRef={"name": "nowhere"}))
     told = mail.wait_for(lambda: (c := service.condition("backuppolicy", "astray", namespace=NAMESPACE)).get("reason")

@@ -556,6 +556,8 @@ struct Verified {
     damage: Vec<Damaged>,
     /// Of the archive. Those that no backup covers are also damage.
     gaps: Vec<Gap>,
+    /// The ids of backups that predate the hashes of messages.
+    unproven: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -581,8 +583,12 @@ async fn verify(format: Format, args: &VerifyArgs) -> Result<(), Failure> {
     let findings = repository.verify(which, depth, show).await;
     bar.clear();
     let mut verified = verified(findings?, bar.elapsed());
+    let mut backups = repository.list().await?.backups;
+    backups.retain(|backup| args.id.as_ref().is_none_or(|id| backup.id == *id));
+    let unproven = backups.iter().filter(|backup| crate::verify::is_unprovable(&backup.version));
+    verified.unproven = unproven.map(|backup| backup.id.to_string()).collect();
     if args.id.is_none() {
-        let clusters = archive::windows(&repository, &repository.list().await?.backups).await?;
+        let clusters = archive::windows(&repository, &backups).await?;
         verified.gaps.extend(clusters.into_iter().flat_map(|cluster| cluster.gaps));
     }
     output::print(format, &verified, verify_text)?;
@@ -614,6 +620,7 @@ fn verified(findings: Findings, elapsed: Duration) -> Verified {
         seconds: elapsed.as_secs_f64(),
         damage: damage.collect(),
         gaps: Vec::new(),
+        unproven: Vec::new(),
     }
 }
 
@@ -633,7 +640,7 @@ fn verify_text(verified: &Verified) -> String {
         }
     }
     text.extend(verified.gaps.iter().filter_map(Gap::note));
-    text
+    text + &crate::verify::unprovable_warning(&verified.unproven)
 }
 
 #[derive(Debug, Serialize)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use jiff::{civil::DateTime, tz::TimeZone};
-use quorumail_backup::BackupId;
+use quorumail_backup::{BackupId, Repository};
 use quorumail_restore::restore::{
     self, Chosen, RestoreError, RestoreProgress, RestoreRequest, Restored, Scope, Until, Which,
     files::{Files, restore_to_files},
@@ -100,6 +100,10 @@ pub(super) async fn run(target: &Target, format: Format, args: &RestoreArgs) -> 
     request.keep_owners = target.dev.is_none();
     // Chosen first: the name of the folder that mail comes under is made of it.
     let chosen = restore::choose(&config, &request).await?;
+    let manifest = Repository::open(config.clone()).await?.manifest(&chosen.backup).await?;
+    if crate::verify::is_unprovable(&manifest.version) {
+        eprint!("{}", crate::verify::unprovable_warning(&[manifest.id.to_string()]));
+    }
     args.place(&mut request, &chosen);
     request.which = Which::Backup(chosen.backup.to_string());
     request.until = chosen.until.map(Until::Instant);

@@ -65,6 +65,9 @@ fn text(salvaged: &Salvaged) -> String {
     text + match (salvaged.stopped, salvaged.complete) {
         (true, true) => "the old primary has stopped, and has no further mail or other changes\n",
         (true, false) => "the old primary has stopped; only what is listed above remains on it\n",
+        (false, _) if salvaged.forked => {
+            "mail that the abandoned history had not backed up or archived is lost\n"
+        }
         (false, _) => {
             "the old primary may have more mail; if it returns, let it archive and run this again\n"
         }

@@ -61,6 +61,24 @@ pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> R
     }
 }
 
+/// Whether a backup that this version of Quorumail made may hold wrong bytes that only the cluster can reveal.
+pub(super) fn is_unprovable(version: &str) -> bool {
+    ["0.1.", "0.2.", "0.3."].iter().any(|old| version.starts_with(old))
+}
+
+/// The warning for such backups; empty without any.
+pub(super) fn unprovable_warning(backups: &[String]) -> String {
+    let (subject, id) = match backups {
+        [] => return String::new(),
+        [id] => (format!("backup {id}"), id.as_str()),
+        _ => (format!("{} backups", backups.len()), "ID"),
+    };
+    format!(
+        "warning: a version before 0.4.0 made {subject}, so the repository cannot prove the content. If all volumes \
+         were ever rolled back, messages may have the wrong bytes; `quorumail verify --backup {id}` finds them\n"
+    )
+}
+
 /// The lines for `quorumail status`.
 pub(super) fn summary(proofs: &Proofs, now: jiff::Timestamp) -> String {
     let copy = |proof: &CopyProof| match proof.proven_until {

@@ -58,6 +58,8 @@ pub struct Salvaged {
     pub complete: bool,
     /// Whether the old cluster had stopped and archived everything. If not, it may have more mail.
     pub stopped: bool,
+    /// Whether the old cluster is a history that was abandoned when the volumes were rolled back. It cannot return.
+    pub forked: bool,
     /// The changes that were not brought over, in up to 1,000 entries.
     pub left_behind: Vec<LeftBehind>,
     /// The number of all such changes.
@@ -78,6 +80,8 @@ pub async fn salvage(
     let begun = Instant::now();
     let fenced = Repository::open(repository.clone()).await?;
     let fence = predecessor(&fenced, &incoming::wait_for_alike(admin).await?).await?;
+    let forked =
+        fenced.forks_of(&fence.cluster_uid).await?.iter().any(|fork| fork.successor == fence.successor);
     let repository = match final_backup {
         Some(other) => Repository::open(other.clone()).await?,
         None => fenced.clone(),
@@ -137,7 +141,7 @@ pub async fn salvage(
     let (restored, (left_behind, left_behind_count)) =
         (tally.finish(&opened, begun, false), remainder.finish(MAX_PROBLEMS));
     let complete = stopped && restored.problem_count == 0 && left_behind_count == 0;
-    Ok(Salvaged { restored, complete, stopped, left_behind, left_behind_count })
+    Ok(Salvaged { restored, complete, stopped, forked, left_behind, left_behind_count })
 }
 
 /// The mailboxes that the old cluster deleted after the cut. The successor may still serve them.
