@@ -152,7 +152,9 @@ impl Supervisor {
             policies.iter().filter_map(|policy| Some(key(&*stores.cluster_for(policy).ok()?))).collect();
         for cluster in stores.clusters.state() {
             let is_other = !with_policy.contains(&key(&*cluster)) && !is_rehearsal(&cluster);
-            if let Some(uid) = super::uids_there([&cluster]).next().filter(|_| is_other) {
+            if let Some(uid) =
+                cluster.uid().filter(|_| is_other && cluster.metadata.deletion_timestamp.is_none())
+            {
                 let is_ready = super::reconcile::ready(Ok(cluster.clone())).is_ok();
                 self.verify_when_due(&uid, cluster, None, None, is_ready);
                 wanted.insert(uid);
