@@ -71,7 +71,7 @@ def test_a_recovery_and_a_promotion_stop_at_a_gap_and_name_the_way_forward(sites
     refused = sites.recovery()
     assert refused.process.wait(TIMEOUT) == 2 and "lacks log entries" in refused.stderr()
     standby = sites.start("standby", standby={"source": source(sites.bucket), "promote": True})
-    mail.wait_for(lambda: standby.nodes, TIMEOUT, what="the node")
+    mail.wait_for(lambda: standby.nodes or standby.process.poll(), TIMEOUT, what="the node")
     mail.wait_for(lambda: standby.progress()["phase"] == "Promoting", TIMEOUT, what="the promotion")
     standby.wait_for_reason("ArchiveGap")
     assert standby.is_closed() and not objects(sites.bucket, "fences/*")

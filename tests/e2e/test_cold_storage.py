@@ -1,6 +1,7 @@
 """`spec.coldStorage`: old mail is only in the bucket. In `make test`, the model test covers it."""
 
 import contextlib
+import os
 import poplib
 import shutil
 
@@ -101,7 +102,13 @@ def test_mail_in_a_lost_pack_never_looks_deleted_and_returns_with_the_pack(sites
 
 
 def test_a_lost_pack_fails_the_backup_and_is_a_problem_although_nobody_reads_its_mail(sites):
-    site, expected = cold_site(sites)
+    site = sites.primary(coldStorage=COLD)
+    for subject in SUBJECTS:
+        # Noise, so that the largest pack is that of the bodies.
+        mail.send(site.node(0)["smtp"], mail.message("x@elsewhere.example", ALICE, subject, 100, os.urandom(40_000)))
+    expected = site.contents()
+    sites.bucket.backup(site)
+    wait_until_cold(site)
     pack = max(objects(sites.bucket, "packs/*/*"), key=lambda path: path.stat().st_size)
     content = pack.read_bytes()
     pack.unlink()

@@ -21,17 +21,33 @@ pub(super) struct Choice {
     pub(super) skipped: Vec<String>,
 }
 
-/// Reads the manifest that is asked for.
+/// Reads the manifest that is asked for. The latest state is refused if a gap in the archive hides it.
 pub(super) async fn choose(
     repository: &Repository,
     request: &RestoreRequest,
+) -> Result<Choice, RestoreError> {
+    select(repository, request, without_gaps).await
+}
+
+/// [`choose`] for a standby, which follows up to a gap, and reports it until a backup covers it.
+pub(super) async fn choose_to_follow(
+    repository: &Repository,
+    request: &RestoreRequest,
+) -> Result<Choice, RestoreError> {
+    select(repository, request, |end| Ok(end.until)).await
+}
+
+async fn select(
+    repository: &Repository,
+    request: &RestoreRequest,
+    latest: fn(&ArchiveEnd) -> Result<Option<Timestamp>, RestoreError>,
 ) -> Result<Choice, RestoreError> {
     if let Which::Backup(name) = &request.which {
         let id: BackupId = name.parse().map_err(|_| RestoreError::NoBackup(format!(" {name}")))?;
         let manifest = repository.manifest(&id).await?;
         let until = match request.until {
             Some(Until::Latest) => {
-                without_gaps(&repository.inventory(&manifest.cluster.uid).await?.latest_from(&manifest))?
+                latest(&repository.inventory(&manifest.cluster.uid).await?.latest_from(&manifest))?
             }
             Some(Until::Instant(at)) => Some(at),
             None => None,
@@ -56,7 +72,7 @@ pub(super) async fn choose(
             let end = repository.inventory(&newest.cluster.uid).await?.latest();
             // Removed since they were listed.
             let end = end.ok_or_else(|| none_of(named, &listing.unreadable))?;
-            (repository.manifest(&end.backup).await?, without_gaps(&end)?)
+            (repository.manifest(&end.backup).await?, latest(&end)?)
         }
         None => (repository.manifest(&newest.id).await?, None),
     };

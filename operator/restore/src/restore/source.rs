@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     RestoreError, RestoreRequest, Until, Which,
-    choose::{Choice, choose},
+    choose::{Choice, choose, choose_to_follow},
 };
 
 /// The configuration of a standby or a recovery. Store it: the same spec may resolve differently later.
@@ -70,7 +70,11 @@ pub async fn resolve_source(
     };
     let cluster = spec.source().and_then(|source| source.cluster.clone());
     let request = RestoreRequest { which, until, cluster, ..RestoreRequest::everything() };
-    let Choice { mut manifest, until, skipped } = match choose(repository, &request).await {
+    let chosen = match spec.recovery {
+        Some(_) => choose(repository, &request).await,
+        None => choose_to_follow(repository, &request).await,
+    };
+    let Choice { mut manifest, until, skipped } = match chosen {
         Err(RestoreError::Ambiguous(clusters)) => return Err(SourceError::Ambiguous(clusters)),
         chosen => chosen?,
     };

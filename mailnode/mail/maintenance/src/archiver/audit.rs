@@ -1,7 +1,8 @@
 //! Compares what the archiver has shipped with what the repository holds, and ships lost runs again.
 //!
-//! A node reads the repository's header in every round, and lists the backups once per `max_lag`. For each group
-//! that it leads, it lists the runs since the newest backup, at an average of one page per two `max_lag`.
+//! A node reads the repository's header in every round, and lists the backups once per `max_lag`, or in every round
+//! while there is a problem. For each group that it leads, it lists the runs since the newest backup, at an average of
+//! one page per two `max_lag`.
 
 use std::time::{Duration, Instant};
 
@@ -129,7 +130,9 @@ impl Rounds<'_> {
         // A group that is checked for the first time must not be compared with an outdated backup.
         let is_new = |course: &Course| course.next.is_some() && course.audit.checked_at.is_none();
         let is_recent = |at: Instant| at.elapsed() < self.max_lag.min(BACKUPS_INTERVAL);
-        if self.audit.listed_at.is_some_and(is_recent) && !self.courses.values().any(is_new) {
+        // A new backup ends a shortfall, and a planned switch may be waiting for that.
+        let is_sound = self.inner.shortfalls.lock().is_empty();
+        if is_sound && self.audit.listed_at.is_some_and(is_recent) && !self.courses.values().any(is_new) {
             return Ok(());
         }
         let newest = self.audit.watch.newest(repository, &self.cluster).await?;
