@@ -49,6 +49,10 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='RehearsalSucceeded')].status
       name: Rehearsed
       type: string
+    - jsonPath: .status.conditions[?(@.type=='CopiesVerified')].status
+      name: Verified
+      priority: 1
+      type: string
     - jsonPath: .status.lastRehearsedTime
       name: Last-Rehearsed
       priority: 1
@@ -279,7 +283,7 @@ spec:
                   rule: self.matches('^(@(hourly|daily|weekly|monthly|yearly)|[^ @]+( [^ ]+){4})$')
               suspend:
                 default: false
-                description: Suspends scheduled backups and rehearsals. Existing backups are kept.
+                description: Suspends scheduled backups, rehearsals and verifications. Existing backups are kept.
                 type: boolean
               target:
                 description: Where backups are stored.
@@ -422,6 +426,33 @@ spec:
                 x-kubernetes-validations:
                 - message: timeZone must be an IANA time zone name, as in Europe/Berlin
                   rule: self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')
+              verification:
+                description: |-
+                  When the operator compares the replicas, the newest backup, the archive and standbys by content, as
+                  `quorumail verify` does. If unset, the default schedules apply.
+                nullable: true
+                properties:
+                  fullSchedule:
+                    default: '@monthly'
+                    description: Schedule of full verifications, which read every message on every replica, and download the whole backup.
+                    maxLength: 128
+                    minLength: 6
+                    type: string
+                    x-kubernetes-validations:
+                    - message: schedule must have five fields, as in "0 3 * * *", or be @hourly, @daily, @weekly, @monthly or @yearly
+                      rule: self.matches('^(@(hourly|daily|weekly|monthly|yearly)|[^ @]+( [^ ]+){4})$')
+                  schedule:
+                    default: '@daily'
+                    description: |-
+                      Schedule of routine verifications, which read all records, but only the mail that is new in the bucket. One that
+                      does not prove every copy is retried after one hour, then with exponential backoff up to sixteen hours.
+                    maxLength: 128
+                    minLength: 6
+                    type: string
+                    x-kubernetes-validations:
+                    - message: schedule must have five fields, as in "0 3 * * *", or be @hourly, @daily, @weekly, @monthly or @yearly
+                      rule: self.matches('^(@(hourly|daily|weekly|monthly|yearly)|[^ @]+( [^ ]+){4})$')
+                type: object
             required:
             - encryptionKeySecretRef
             - schedule
@@ -697,6 +728,47 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              verification:
+                description: The results of the last verification. The condition CopiesVerified sums them up.
+                nullable: true
+                properties:
+                  copies:
+                    description: One entry for each copy that exists.
+                    items:
+                      description: The result for one copy.
+                      properties:
+                        copy:
+                          description: '`replicas`, `backup`, `archive` or `standby`.'
+                          type: string
+                        fullyReadAt:
+                          description: When all its messages were last read and found right.
+                          format: date-time
+                          type: string
+                        message:
+                          description: What differs or could not be compared.
+                          nullable: true
+                          type: string
+                        provenUntil:
+                          description: The copy is proven to hold everything up to this instant.
+                          format: date-time
+                          type: string
+                        result:
+                          description: '`equal`, `differs`, or `unknown` if a part could not be compared or the next verification is overdue.'
+                          type: string
+                      required:
+                      - copy
+                      - result
+                      type: object
+                    type: array
+                  fork:
+                    description: Describes the fork of the cluster's history, if its volumes were rolled back.
+                    nullable: true
+                    type: string
+                  next:
+                    description: When the next verification is due. In the past while it waits or runs.
+                    format: date-time
+                    type: string
+                type: object
             type: object
         required:
         - spec
