@@ -87,14 +87,18 @@ impl Repository {
             )));
         };
         let cut = fork.abandoned.map_or(fork.at, |(common, _)| common);
-        // The state at the fork can be loaded only from a backup that precedes it.
-        let mut base = base.id;
-        for backup in self.list().await?.backups.iter().rev() {
+        // The state at the fork can be loaded only from a backup that precedes it. Even such a backup may exceed a
+        // position by log entries that hold no command, so this takes the newest of those that exceed them least.
+        let (mut base, mut least) = (base.id, u64::MAX);
+        for backup in self.list().await?.backups {
             if backup.cluster.uid == fork.predecessor {
                 let groups = self.base_manifest(&backup.id).await?.groups;
-                if groups.iter().all(|group| positions.get(&group.group) >= Some(&group.log_index)) {
-                    base = backup.id.clone();
-                    break;
+                let beyond = groups
+                    .iter()
+                    .filter_map(|group| group.log_index.checked_sub(*positions.get(&group.group)?));
+                let excess: u64 = beyond.sum();
+                if excess <= least {
+                    (base, least) = (backup.id, excess);
                 }
             }
         }

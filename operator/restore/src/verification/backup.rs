@@ -24,6 +24,7 @@ use super::{
 use crate::archive::{Wish, archive};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const CONTINUES_DAMAGE: &str = "the backup that it continues differs";
 const NEW_BACKUP: &str = "Take a new backup, and verify again.";
 
 /// Why a group was not compared.
@@ -162,6 +163,17 @@ impl<'a> Backups<'a> {
                 }
             };
             if let Err(failure) = result {
+                if matches!(&failure, Failure::Repository(error) if error.is_damage()) {
+                    // Without its records, no mailbox of the group can be restored.
+                    let lost =
+                        references.get(&group).and_then(|all| all.digest.difference(&StateDigest::default()));
+                    self.backup
+                        .mailboxes
+                        .extend(lost.iter().flat_map(|lost| &lost.mailboxes).map(|mailbox| mailbox.0));
+                    if let Some(archive) = &mut self.archive {
+                        archive.add(Verdict::Differs, Some(group), CONTINUES_DAMAGE);
+                    }
+                }
                 failure.record(group, &mut self.backup);
             }
             self.run.report(CopyKind::Backup, group + 1);
@@ -198,7 +210,7 @@ impl<'a> Backups<'a> {
         self.digests.insert(group, digest(&store, group).await?);
         if let Some(mut evidence) = self.archive.take() {
             if !bad.is_empty() {
-                evidence.add(Verdict::Differs, Some(group), "the backup that it continues differs");
+                evidence.add(Verdict::Differs, Some(group), CONTINUES_DAMAGE);
             }
             if let Err(failure) = self.replay(examination, &store, (group, reference), &mut evidence).await {
                 failure.record(group, &mut evidence);

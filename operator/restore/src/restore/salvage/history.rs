@@ -71,14 +71,27 @@ impl History {
         let before = joined(tokio::task::spawn_blocking(move || Store::open(&dir, Arc::new(NoBodies))).await);
         let before = before.map_err(|error| error.to_string())?;
         let unreadable = |error| format!("the state at the cut cannot be loaded: {error}");
-        let cut = Cut::of_fence(&fence, repository.base_manifest(&fence.base).await.map_err(unreadable)?);
-        if cut.base.groups.iter().any(|group| cut.positions.get(&group.group) < Some(&group.log_index)) {
-            return Err("the repository has no backup from before the cut".to_owned());
+        let mut cut = Cut::of_fence(&fence, repository.base_manifest(&fence.base).await.map_err(unreadable)?);
+        // A fork lies at a command, and its backup may have further log entries that hold none.
+        for group in &cut.base.groups {
+            cut.positions
+                .entry(group.group)
+                .and_modify(|position| *position = group.log_index.max(*position));
         }
         let groups: Vec<u32> = fence.positions.keys().copied().collect();
         let follower = Follower::new(repository.clone(), before.clone(), Arc::default());
         follower.advance(&cut, &groups, Reload::IfNeeded).await.map_err(unreadable)?;
-        Ok(Self { before, after: last.store().clone() })
+        let history = Self { before, after: last.store().clone() };
+        let is_at_cut = history.read(move |history| {
+            let mut positions = fence.positions.iter();
+            positions.try_fold(true, |all, (group, cut)| {
+                Ok(all && history.before.history(*group)?.last().index <= *cut)
+            })
+        });
+        if !is_at_cut.await.map_err(|error| error.to_string())? {
+            return Err("the repository has no backup from before the cut".to_owned());
+        }
+        Ok(history)
     }
 
     /// Runs blocking reads.
