@@ -107,7 +107,7 @@ def test_a_standby_warns_when_its_key_is_removed(sites):
     standby = sites.standby()
     standby.wait_until("following")
     (old,), new = bucket.run("backup", "key", "list"), bucket.directory / "new.key"
-    bucket.run("backup", "key", "new", str(new))
+    new.write_text("cd" * 32)
     bucket.run("backup", "key", "add", str(new))
     bucket.key = new
 
