@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 # The tests of all checkouts share one build, so that CI, in a new clone, reuses the developer's.
-ifneq ($(filter test test-all check check-programs api-check lint unit% e2e% sim% chaos% model% manifests,$(MAKECMDGOALS)),)
+ifneq ($(filter test test-all check check-programs api-check lint unit% e2e% sim% chaos% model% disaster% manifests,$(MAKECMDGOALS)),)
 CARGO_TARGET_DIR ?= $(HOME)/.cache/quorumail/target
 $(shell CARGO_TARGET_DIR='$(CARGO_TARGET_DIR)' tests/claim-build.sh >&2)
 endif
@@ -60,7 +60,7 @@ suite = @mkdir -p $(OUT); rm -rf $(OUT)/stages $(OUT)/reports; \
 	$(MAKE) --no-print-directory $(addprefix stage-,packages tools build image-archive) $(2); \
 	STAGE_KEY=$$key $(MAKE) --no-print-directory --jobs --output-sync=target $(1) $(2) SEED=$(or $(SEED),101) PREPARED=1
 # A stage that passed with other values of these is not skipped.
-SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS MODEL PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
+SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS MODEL DISASTER PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
 
 .PHONY: test
 test: ## What CI runs: lint, crate and end-to-end tests, short simulation, chaos and model test, the core promises on Kubernetes
@@ -314,7 +314,7 @@ e2e-kubernetes-2: cluster
 # Faults of a run come from its seed; MINUTES are those of faults. CHAOS takes further options (tests/chaos/chaos.py --help).
 MINUTES ?= 5
 WITH_S3 = QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin)
-chaos model: EXTRAS = versitygw
+chaos model disaster: EXTRAS = versitygw
 CHAOS_RUN = $(WITH_S3) $(PYTHON) tests/chaos/chaos.py --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(CHAOS)
 
 .PHONY: chaos
@@ -346,6 +346,19 @@ model-short model-long: model
 
 model-check: packages
 	$(PYTHON) -m pytest -q -p no:cacheprovider tests/model
+
+# DISASTER takes further options (tests/disaster/disaster.py --help).
+.PHONY: disaster disaster-short disaster-long disaster-check
+disaster: packages cluster disaster-check build ## Chains of rollbacks, takeovers and bucket faults: no loss goes unreported (MINUTES=5 SEED=n)
+	$(call say,Disaster test: $(MINUTES) minutes)
+	$(WITH_S3) $(PYTHON) tests/disaster/disaster.py --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(DISASTER)
+
+disaster-short: override MINUTES = 1
+disaster-long: MINUTES = 10
+disaster-short disaster-long: disaster
+
+disaster-check: packages
+	$(PYTHON) -m pytest -q -p no:cacheprovider tests/disaster
 
 # Test tools to build besides the cluster: all, none, or some of certmanager,prometheusoperator,versitygw.
 EXTRAS ?= all

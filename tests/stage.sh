@@ -38,12 +38,13 @@ case $name in
 lint) unused='' ;;
 sim*) unused='[^/]*\.md|(docs|charts|manifests|tests/e2e)/.*|(operator|crds)/.*\.rs' ;;
 unit* | check-programs) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/[^/]*\.py' ;;
-chaos*) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/test_[^/]*\.py' ;;
+chaos* | disaster*) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/test_[^/]*\.py' ;;
 model*) unused='CONTRIBUTING.md|CHANGELOG.md|tests/e2e/test_(?!remote|domain_auth)[^/]*\.py' ;;
 e2e-dev* | e2e-upgrade) unused='CONTRIBUTING.md|tests/e2e/test_kubernetes[^/]*\.py' ;;
 *) unused='CONTRIBUTING.md' ;;
 esac
-[[ $name == lint || $name == model* ]] || unused+='|tests/model/.*'
+[[ $name == lint || $name == disaster* ]] || unused+='|tests/disaster/.*'
+[[ $name == lint || $name == model* || $name == disaster* ]] || unused+='|tests/model/.*'
 [[ $name == lint || $name == sim* ]] || unused+='|tests/sim/.*\.rs'
 [[ $name == lint || $name == model* || $name == chaos* ]] || unused+='|tests/chaos/.*'
 [[ $name == lint ]] || unused+='|tests/bench/[^/]*\.py'

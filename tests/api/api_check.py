@@ -24,18 +24,8 @@ RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format=json --d
 # The keys of rustdoc's JSON under which a number, or each number of a list, is the id of an item.
 ID_KEYS = {"id", "parent", "items", "fields", "tuple", "variants", "impls", "implementations"}
 Json = dict[str, Any]
-# Only the specs of resources and gRPC messages may gain fields. The changelog names those since the last release.
-ADDED_FIELDS = {
-    ("quorumail_crds", "MailboxSpec"): {"holder", "legal_hold", "previous_addresses", "delivery", "room"},
-    ("quorumail_crds", "MailClusterSpec"): {"standby", "recovery", "cold_storage", "allowed_hosts"},
-    ("quorumail_crds", "MailDomainSpec"): {"previous_domains", "legacy_route"},
-    ("quorumail_crds", "Smtp"): {"relay_bounce_sender", "trusted_gateways"},
-    ("quorumail_crds", "Sso"): {"token_address_claim", "subject_claim", "trust_unverified_addresses"},
-    ("quorumail_proto", "Mailbox"): {"holder", "legal_hold", "legacy_delivery", "room"},
-    ("quorumail_proto", "Domain"): {"legacy_route"},
-    ("quorumail_proto", "NodeActivity"): {"warnings"},
-    ("quorumail_crds", "SupportDeskSpec"): {"reset_facts"},
-}
+# By crate and struct: the fields that it may gain since the last release. The changelog names them.
+ADDED_FIELDS: dict[tuple[str, str], set[str]] = {}
 
 
 def document(workspace: Path, target: Path) -> list[Path]:

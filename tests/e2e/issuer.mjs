@@ -1,5 +1,6 @@
 // The npm package oauth2-mock-server behind HTTPS on loopback, for issuer.py. Arguments: the directory with
-// node_modules, a key file and a certificate file. Prints its URL, then answers each JSON line on standard input.
+// node_modules, a key file, a certificate file, and optionally an IP address and a port. Prints its URL, then answers
+// each JSON line on standard input.
 
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
@@ -7,7 +8,7 @@ import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
 
-const [tools, keyFile, certificateFile] = process.argv.slice(2);
+const [tools, keyFile, certificateFile, host, port = 0] = process.argv.slice(2);
 const entry = createRequire(`${tools}/`).resolve("oauth2-mock-server");
 const { OAuth2Issuer, OAuth2Service } = await import(pathToFileURL(entry));
 
@@ -41,8 +42,8 @@ const server = createServer(tls, (request, response) => {
     service.requestHandler(request, response);
   }
 });
-await new Promise((listening) => server.listen(0, "127.0.0.1", listening));
-issuer.url = forger.url = `https://localhost:${server.address().port}`;
+await new Promise((listening) => server.listen(Number(port), host ?? "127.0.0.1", listening));
+issuer.url = forger.url = `https://${host ?? "localhost"}:${server.address().port}`;
 console.log(JSON.stringify(issuer.url));
 
 for await (const line of createInterface({ input: process.stdin })) {

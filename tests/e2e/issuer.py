@@ -13,15 +13,19 @@ CLIENT_ID, CLIENT_SECRET, AUDIENCE = "quorumail", "client-secret-marker", "mail-
 
 
 class Issuer:
-    """Has a self-signed certificate for `localhost`, which browsers take for another site than 127.0.0.1."""
+    """Has a self-signed certificate for `localhost`, which browsers take for another site than 127.0.0.1.
 
-    def __init__(self, directory):
+    With `address`, a loopback IP address and a port, it has that URL instead."""
+
+    def __init__(self, directory, address=()):
         key, self.certificate = directory / "issuer.key", directory / "issuer.crt"
         command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=localhost"
-        command += " -addext subjectAltName=DNS:localhost -addext basicConstraints=critical,CA:FALSE"
+        name = f"IP:{address[0]}" if address else "DNS:localhost"
+        command += f" -addext subjectAltName={name} -addext basicConstraints=critical,CA:FALSE"
         subprocess.run([*command.split(), "-keyout", key, "-out", self.certificate], check=True, capture_output=True)
         tools = subprocess.run([ROOT / "tests" / "node-tools.sh"], check=True, stdout=subprocess.PIPE, text=True)
         command = ["node", Path(__file__).with_suffix(".mjs"), tools.stdout.strip(), key, self.certificate]
+        command += map(str, address)
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.url = json.loads(self.process.stdout.readline())
         self.tokens = []

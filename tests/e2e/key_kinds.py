@@ -2,6 +2,7 @@
 
 import re
 import struct
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -27,20 +28,26 @@ def writes(index: Path) -> Iterator[tuple[bytes, bool]]:
         offset += key_length + value_length
 
 
-def coverage(index: Path) -> dict[str, list[str]]:
-    """The constants of the store's keys.rs, by whether such keys are `present`, were all `removed`, or are `absent`."""
-    source = (ROOT / "mailnode/storage/store/src/keys.rs").read_text()
-    tags = {name: int(tag) for name, tag in re.findall(r"const (\w+): u8 = (\d+);", source)}
-    history = list(writes(index))
+def tags(commit: str) -> dict[str, int]:
+    """The constants of the store's keys.rs in a commit."""
+    command = ["git", "grep", "-h", "const ", commit, "--", "*/store/src/keys.rs"]
+    source = subprocess.check_output(command, cwd=ROOT, text=True)
+    return {name: int(tag) for name, tag in re.findall(r"const (\w+): u8 = (\d+);", source)}
+
+
+def coverage(commit: str, indexes: list[Path]) -> dict[str, list[str]]:
+    """A commit's kinds of keys, by whether they are `present` in some index, were all `removed`, or are `absent`."""
+    known, histories = tags(commit), [list(writes(index)) for index in indexes]
 
     def has(name: str, keys: list[tuple[bytes, bool]]) -> bool:
         # A key starts with the number of its space, which is 0 for the root.
-        prefixes = (bytes([tags[name]]), bytes([tags["TAGGED"], tags[name]]))
+        prefixes = (bytes([known[name]]), bytes([known["TAGGED"], known[name]]))
         return any(key[4:].startswith(prefixes) and any(key[:4]) != name.startswith("ROOT_")
                    for key, is_removal in keys if not is_removal)
 
-    final = list(dict(history).items())
+    written = [write for history in histories for write in history]
+    final = [write for history in histories for write in dict(history).items()]
     found: dict[str, list[str]] = {"present": [], "removed": [], "absent": []}
-    for name in tags:
-        found["present" if has(name, final) else "removed" if has(name, history) else "absent"].append(name)
+    for name in known:
+        found["present" if has(name, final) else "removed" if has(name, written) else "absent"].append(name)
     return found

@@ -1,7 +1,8 @@
 """A data directory and a backup repository written by each released version, and what clients saw in them.
 
 write_released_data.py writes the files in `samples/`, and test_released_data.py reads them. This is the part that all
-samples have, and none of it expires. released_features.py adds the records of format level 3.
+samples have, and none of it expires. released_features.py adds the records of format level 3, and
+released_level4.py and released_takeover.py those of level 4.
 """
 
 import hashlib
@@ -28,7 +29,7 @@ def resource(kind: str, name: str, **spec: Any) -> str:
     return json.dumps({"apiVersion": "quorumail.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec})
 
 
-def cluster(release: Release, relay_port: int, partitions: int = 2) -> str:
+def cluster(release: Release, relay_port: int, partitions: int = 2, **more: Any) -> str:
     """A MailCluster of one node that relays to a port on loopback."""
     spec: dict[str, Any] = {"smtp": {"relay": {"host": "127.0.0.1", "port": relay_port}}}
     if release.level >= 3:
@@ -37,7 +38,7 @@ def cluster(release: Release, relay_port: int, partitions: int = 2) -> str:
             "greylisting": {"exemptNetworks": ["127.0.0.1/32"]},
             "quarantine": {"digest": {"enabled": False}},
         }
-    return resource("MailCluster", "dev", nodes=1, partitions=partitions, **spec)
+    return resource("MailCluster", "dev", nodes=1, partitions=partitions, **spec, **more)
 
 
 def accounts() -> str:
@@ -143,7 +144,7 @@ def repository(directory: Path) -> Directory:
 
 
 def unpack(release: Release, name: str, parent: Path) -> None:
-    """Extracts the sample `data` or `repository` as a directory of that name."""
+    """Extracts the sample `data`, `repository` or `takeover` as a directory of that name."""
     archive = SAMPLES / release.commit / f"{name}.tar.xz"
     subprocess.run(["tar", "-xf", archive, "--touch", "--no-same-owner", "-C", parent], check=True)
 

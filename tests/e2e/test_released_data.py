@@ -4,6 +4,7 @@ import contextlib
 import shutil
 import subprocess
 import time
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -13,15 +14,19 @@ import yaml
 import mail
 import released_data as sample
 import released_features as features
-from console import DESK
+import released_level4 as level4
+import released_takeover as takeover
+from console import DESK, documents
 from dev import BIN, Dev, people
+from issuer import Issuer
 from release import CURRENT_LEVEL, RELEASES
 from released_data import PASSWORD, ask
 from test_domain_auth import Dns, verify_all
 from test_lists import FAKETIME
 from test_remote import sink
 
-pytestmark = pytest.mark.parametrize("release", RELEASES, ids=str)
+each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
+from_level_4 = pytest.mark.parametrize("release", [release for release in RELEASES if release.level >= 4], ids=str)
 
 
 @pytest.fixture
@@ -51,20 +56,24 @@ def relay():
 
 
 @contextlib.contextmanager
-def mailnode(dev):
-    """Runs the node of a stopped `quorumail dev` alone, so that no resources are applied to its accounts."""
+def mailnode(dev, until=None):
+    """Runs the node of a stopped `quorumail dev` alone, so that no resources are applied to its accounts.
+
+    Waits until the node is ready, or for the condition `until`."""
     directory = dev.directory / "data" / "node-0"
     with open(directory / "mailnode.log", "ab") as log:
         process = subprocess.Popen([BIN / "mailnode", "--config", directory / "mailnode.yaml"], stdout=log, stderr=log)
 
-    def is_ready():
+    def has_started():
         if process.poll() is not None:
             pytest.fail(f"the mailnode exited:\n{(directory / 'mailnode.log').read_text()[-4000:]}")
+        if until:
+            return until()
         with urllib.request.urlopen(f"http://{dev.node(0)['http']}/readyz", timeout=10):
             return True
 
     try:
-        mail.wait_for(is_ready, within=90, what="a ready mailnode")
+        mail.wait_for(has_started, within=90, what="a ready mailnode")
         yield
     finally:
         process.kill()
@@ -74,9 +83,18 @@ def mailnode(dev):
 
 
 @pytest.fixture
-def empty(tmp_path, relay, release, clock_offset):
+def issuer(request, tmp_path, clock_offset):
+    """The identity provider of the sample, if a test asks for it by a parameter."""
+    with Issuer(tmp_path, level4.ISSUER) if hasattr(request, "param") else contextlib.nullcontext() as issuer:
+        yield issuer
+
+
+@pytest.fixture
+def empty(tmp_path, relay, release, clock_offset, issuer):
     """A stopped cluster of one node without accounts, with fresh certificates and free ports."""
     files = {"cluster.yaml": sample.cluster(release, relay[1])}
+    if issuer:
+        files["cluster.yaml"] = documents([sample.cluster(release, relay[1], sso=issuer.spec()), issuer.secret()])
     if release.level >= 3:
         # The CLI finds a desk through the state directory of `quorumail dev`.
         files["desk.yaml"] = f"{people(['support'])}---\n{sample.resource('SupportDesk', 'support', address=DESK)}"
@@ -97,6 +115,23 @@ def place(tmp_path, release):
 def install_sample(release, dev):
     node = dev.directory / "data" / "node-0"
     sample.unpack(release, "data", node)
+    if release.level >= 4:
+        level4.sealing_key(dev).write_text(sample.expected(release)["kept"]["sealingKey"])
+    return adopt_data(node)
+
+
+def install_site(release, dev, name):
+    """Installs a cluster of the sample `takeover`, and returns the repository that it has mounted."""
+    node, place = dev.directory / "data" / "node-0", sample.repository(dev.directory / "takeover")
+    sample.unpack(release, "takeover", dev.directory)
+    (place.directory / name).rename(node / "data")
+    adopt_data(node)
+    mounted = {"backups": {"keyFile": str(place.key), "directory": str(place.objects)}}
+    (node / "repository.yaml").write_text(yaml.safe_dump(mounted))
+    return place
+
+
+def adopt_data(node):
     config = yaml.safe_load((node / "mailnode.yaml").read_text())
     config["cluster"] = yaml.safe_load((node / "data" / "identity.yaml").read_text())["cluster"]
     # A higher generation replaces the addresses in the sample. Its deleted mail must not expire.
@@ -113,6 +148,13 @@ def check_same(found, expected):
     assert features.comparable(found, expected) == expected
 
 
+def check_level_4(dev, expected):
+    """Call it before `check_accounts_and_queue`."""
+    if "backedUp4" in expected:
+        check_same(level4.backed_up(dev), expected["backedUp4"])
+        level4.check_settings(dev)
+
+
 def check_accounts_and_queue(dev, relayed, expected):
     """Routing, suspension, the queued message and the DKIM keys are those of the sample."""
     sample.check_routing(dev)
@@ -127,6 +169,7 @@ def check_accounts_and_queue(dev, relayed, expected):
     assert verify_all(relayed[1].content, expected["dkim"]) == [True, True]
 
 
+@each_release
 @pytest.mark.parametrize("index", ["kept", "rebuilt from the journal"])
 def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_offset, empty, relay, index):
     data = install_sample(release, empty)
@@ -139,10 +182,15 @@ def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_of
             assert expected["keyKinds"]["absent"] == []
             check_same(features.backed_up(empty), expected["backedUp"])
             check_same(features.on_disk(empty, expected["kept"]), expected["onDisk"])
+        if release.level >= 4:
+            check_same(level4.on_disk(empty, expected["kept"]), expected["onDisk4"])
+        check_level_4(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
         if release.level >= 3:
             features.check_settings(empty, expected["kept"], clock_offset)
             features.check_limits(empty)
+        if release.level >= 4:
+            level4.check_limits(empty)
         ask(empty, "mailbox", "undelete", "alice@example.org", "--all")
         client = sample.login(empty, "alice")
         assert mail.tokens(client, "Projects/2026") == {f"note-{number}": 1 for number in range(5)}
@@ -153,6 +201,7 @@ def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_of
         assert sample.mailboxes(empty) == before
 
 
+@each_release
 @pytest.mark.parametrize(("until", "state"), [
     pytest.param([], "mailboxesInBackup", marks=pytest.mark.long),
     (["--until", "latest"], "mailboxes"),
@@ -168,9 +217,11 @@ def test_a_backup_and_an_archive_of_the_release_restore_whole(
         if release.level >= 3:
             check_same(features.backed_up(empty), expected["backedUp"])
             features.check_settings(empty, expected["kept"], clock_offset)
+        check_level_4(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
 
 
+@each_release
 @pytest.mark.long
 def test_a_backup_and_an_archive_of_the_release_recover_whole(release, expected, clock_offset, empty, relay, place):
     # From a directory, because an S3 server refuses requests from a clock that is set back.
@@ -182,6 +233,7 @@ def test_a_backup_and_an_archive_of_the_release_recover_whole(release, expected,
         if release.level >= 3:
             check_same(features.backed_up(empty), expected["backedUp"])
             check_same(ask(empty, "mailbox", "deleted"), expected["onDisk"]["mailbox deleted"])
+        check_level_4(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
         if release.level >= 3:
             features.check_settings(empty, expected["kept"], clock_offset)
@@ -190,6 +242,7 @@ def test_a_backup_and_an_archive_of_the_release_recover_whole(release, expected,
     assert place.run("backup", "verify", "--depth", "full")["damage"] == []
 
 
+@each_release
 @pytest.mark.long
 def test_a_repository_of_the_release_takes_new_backups(release, expected, empty, place, tmp_path):
     install_sample(release, empty)
@@ -203,3 +256,50 @@ def test_a_repository_of_the_release_takes_new_backups(release, expected, empty,
         for backup in [expected["backup"], new]
     )
     assert (restored["problems"], restored["messages"]) == ([], old["messages"] + 1)
+
+
+@from_level_4
+@pytest.mark.long
+@pytest.mark.parametrize("issuer", ["provider"], indirect=True)
+def test_a_mailbox_of_the_release_stays_bound_to_its_user_at_the_identity_provider(release, issuer, empty, place):
+    data = install_sample(release, empty)
+    with mailnode(empty):
+        assert level4.admitted(empty, issuer) == ["lea"]
+    shutil.rmtree(data)
+    with mailnode(empty):
+        wait_for_current_level(empty)
+        assert place.run("restore", "--all", dev=empty)["problems"] == []
+        assert level4.admitted(empty, issuer) == ["lea"]
+
+
+@from_level_4
+def test_a_promoted_standby_of_the_release_keeps_its_cold_mail_pins_fence_and_erasure(release, expected, empty):
+    place, expected = install_site(release, empty, "standby"), expected["takeover"]
+    check_same(place.run("backup", "pin", "list"), expected["pins"])
+    assert takeover.pending_erasure(place, expected["backup"]) == expected["purgedBefore"]
+    assert "pin" in place.run("backup", "delete", expected["backup"], "--force", fails=True)
+    assert place.run("backup", "verify", "--depth", "full")["damage"] == []
+    with mailnode(empty):
+        wait_for_current_level(empty)
+        assert takeover.inbox(empty) == expected["inbox"]
+        assert ask(empty, "standby", "status")["standby"]["completeUntil"] == expected["completeUntil"]
+        # Only the fence says where the old primary's log was cut.
+        assert place.run("standby", "salvage", dev=empty)["messages"] == 1
+        client = sample.login(empty, "alice")
+        assert sorted(mail.tokens(client).elements()) == ["in-archive", "in-backup", "new", "stray"]
+        client.logout()
+        ask(empty, "standby", "status", "--wait", "copied")
+
+
+@from_level_4
+@pytest.mark.long
+def test_a_fenced_primary_of_the_release_stays_closed_without_its_repository(release, empty):
+    shutil.rmtree(install_site(release, empty, "primary").objects)
+
+    def is_fenced():
+        with pytest.raises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(f"http://{empty.node(0)['http']}/readyz", timeout=10)
+        return b"fenced:" in refusal.value.read()
+
+    with mailnode(empty, until=is_fenced), pytest.raises(OSError):
+        mail.send(empty.node(0)["smtp"], mail.message("x@elsewhere.example", "alice@example.org", "refused"))

@@ -14,7 +14,12 @@ from typing import Any
 import key_kinds
 import mail
 import released_features as features
+import released_level4 as level4
+import released_takeover as takeover
+from console import documents
 from dev import BIN, Dev, people
+from imap_wire import metric
+from issuer import Issuer
 from release import RELEASES, Release
 from released_data import SAMPLES, accounts, ask, cluster, fill, login, mailboxes, note, repository
 from repository import Directory
@@ -55,40 +60,61 @@ def pack(directory: Path, target: Path) -> None:
 
 
 def restore_lost_cluster(dev: Dev, scratch: Path, dns: Dns) -> None:
-    """Only a restore from another cluster writes the record that announces accounts."""
-    place, files = repository(scratch / "backups"), {"people.yaml": people(["ida"], domain="lost.example")}
+    """Only a restore from another cluster writes the records that announce accounts and restore deleted mailboxes."""
+    place, files = repository(scratch / "backups"), {"people.yaml": people(["ida", "leaver"], domain="lost.example")}
     with Dev(scratch, files, nodes=1, extra=["--dns-server", dns.address]) as lost:
+        wait_for_level(lost)
+        lost.write("people.yaml", people(["ida"], domain="lost.example"))
+        mail.wait_for(lambda: "leaver@" in str(ask(lost, "mailbox", "deleted")), within=90, every=1, what="a deletion")
         place.backup(lost)
     place.run("restore", "--all", dev=dev)
 
 
-def generate(release: Release, scratch: Path, dns: Dns) -> None:
-    place, facts, has_features = repository(scratch / "backups"), {}, release.level >= 3
+def wait_for_level(dev: Dev) -> None:
+    def is_newest() -> bool:
+        return metric(dev.node(0), "quorumail_format_level") == metric(dev.node(0), "quorumail_format_level_known")
+
+    mail.wait_for(is_newest, within=60, what="the newest format level")
+
+
+def generate(release: Release, scratch: Path, dns: Dns, issuer: Issuer) -> None:
+    place, facts = repository(scratch / "backups"), {}
+    has_features, has_level4 = release.level >= 3, release.level >= 4
+    sso = {"sso": issuer.spec()} if has_level4 else {}
     # Nothing listens on port 1, so outgoing mail stays in the queue.
-    files = {"accounts.yaml": accounts(), "cluster.yaml": cluster(release, 1)}
+    files = {"accounts.yaml": documents([accounts(), issuer.secret()]), "cluster.yaml": cluster(release, 1, **sso)}
     with Dev(scratch / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev:
         if has_features:
+            wait_for_level(dev)
             restore_lost_cluster(dev, scratch / "lost", dns)
             dev.write("features.yaml", features.accounts(*features.doomed()))
-            dev.write("cluster.yaml", cluster(release, 1, partitions=3))
+            dev.write("cluster.yaml", cluster(release, 1, partitions=3, **sso))
             mail.wait_for(lambda: len(ask(dev, "partition", "list")) == 3, within=120, every=1, what="growth")
             mail.wait_for(lambda: features.rcpt(dev, features.ERIN, features.GONE) == 250, within=120, every=1)
-            facts["kept"] = features.fill(dev)
+            facts["kept"] = features.fill(dev) | (level4.fill(dev, issuer) if has_level4 else {})
             time.sleep(SETTLE)
         fill(dev)
         if has_features:
             facts |= {"backedUp": features.backed_up(dev), "onDisk": features.on_disk(dev, facts["kept"])}
+        if has_level4:
+            level4.fill_queue(dev)
+            facts |= {"backedUp4": level4.backed_up(dev), "onDisk4": level4.on_disk(dev, facts["kept"])}
         facts |= back_up(dev, place)
         facts["mailboxes"] = mailboxes(dev)
-        assert len(ask(dev, "queue", "list", "--class", "held")) == 1
+        assert len(ask(dev, "queue", "list", "--class", "held")) == 1 + has_level4
         records = ask(dev, "domain", "dns")
         facts["dkim"] = {row["name"]: row["value"] for row in records if "._domainkey." in row["name"]}
-    data, target = scratch / "dev" / "data" / "node-0" / "data", SAMPLES / release.commit
+    written, target = int(time.time()), SAMPLES / release.commit
+    parts = [scratch / "dev" / "data" / "node-0" / "data", place.objects]
+    if has_level4:
+        parts.append(scratch / "takeover")
+        facts["takeover"] = takeover.write(scratch / "sites", parts[-1])
     if has_features:
-        facts |= {"written": int(time.time()), "keyKinds": key_kinds.coverage(data / "index")}
+        indexes = [index for part in parts for index in part.rglob("index") if index.is_dir()]
+        facts |= {"written": written, "keyKinds": key_kinds.coverage(release.commit, indexes)}
     target.mkdir(parents=True, exist_ok=True)
-    pack(data, target)
-    pack(place.objects, target)
+    for part in parts:
+        pack(part, target)
     lines = (f"{json.dumps(name)}: {json.dumps(value, sort_keys=True)}" for name, value in sorted(facts.items()))
     (target / "expected.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
@@ -99,8 +125,12 @@ def main() -> None:
     if programs != BIN:
         # The test helpers read QUORUMAIL_BIN when they are imported.
         os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "QUORUMAIL_BIN": str(programs)})
-    with tempfile.TemporaryDirectory() as scratch, contextlib.closing(Dns(NAMES)) as dns:
-        generate(release, Path(scratch), dns)
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        contextlib.closing(Dns(NAMES)) as dns,
+        Issuer(Path(scratch), level4.ISSUER) as issuer,
+    ):
+        generate(release, Path(scratch), dns, issuer)
 
 
 if __name__ == "__main__":
