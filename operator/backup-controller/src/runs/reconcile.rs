@@ -23,12 +23,11 @@ use quorumail_crds::{
     MailRestore, MailRestoreStatus, Mailbox, MailingList,
     backup::Phase,
     condition::{find, kind, merge, reason},
-    extension::merged,
     is_paused,
 };
 use quorumail_mail_controller::runtime::{
     run_state::{Course, Failure, Step, left, left_out, step},
-    status::{Ours, write},
+    status::{Ours, write_extended},
 };
 use serde_json::json;
 use tokio::time::Instant;
@@ -647,7 +646,7 @@ impl Supervisor {
         // Kept first: what has happened has happened, also when it cannot be written now.
         written(self).insert(uid.clone(), status.clone());
         self.unwritten.insert(uid.clone());
-        write(&self.context.client, object, &merged(&status, &extension)).await?;
+        write_extended(&self.context.client, object, &status, &extension).await?;
         self.unwritten.remove(&uid);
         Ok(Some(status))
     }

@@ -59,7 +59,7 @@ use quorumail_core::{
 use quorumail_crds::{
     MailCluster,
     condition::{Observed, find, kind, reason},
-    extension::{Extended, merged},
+    extension::Extended,
     is_paused,
     mailcluster::extension::MailClusterStatusExtension,
 };
@@ -81,7 +81,7 @@ use self::{
 use crate::runtime::{
     clients::Connection,
     context::Context,
-    status::{Ours, refused, write},
+    status::{Ours, refused, write_extended},
     stores::{WatchBackoff, api},
     user_ids,
 };
@@ -682,13 +682,7 @@ async fn report(
     if cluster.status.as_ref() == Some(status) && extended.status_extension == *extension {
         return Ok(());
     }
-    let written = match write(&context.client, cluster, &merged(status, extension)).await {
-        // The operator may have been upgraded without its CRDs.
-        Err(kube::Error::Api(refusal)) if refusal.message.contains("field not declared in schema") => {
-            write(&context.client, cluster, status).await
-        }
-        written => written,
-    };
+    let written = write_extended(&context.client, cluster, status, extension).await;
     written.map_err(failed("write the status of", cluster.name_any()))?;
     let old = cluster.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
     context.events.transition(cluster, old, &status.conditions).await;

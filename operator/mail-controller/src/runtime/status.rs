@@ -102,6 +102,21 @@ pub async fn write<K: Ours>(client: &Client, object: &K, status: &impl Serialize
     }
 }
 
+/// Applies a status with its additional fields, or without them if the operator was upgraded without its CRDs.
+pub async fn write_extended<K: Ours>(
+    client: &Client,
+    object: &K,
+    status: &impl Serialize,
+    extension: &impl Serialize,
+) -> Result<(), kube::Error> {
+    match write(client, object, &quorumail_crds::extension::merged(status, extension)).await {
+        Err(kube::Error::Api(refusal)) if refusal.message.contains("field not declared in schema") => {
+            write(client, object, status).await
+        }
+        written => written,
+    }
+}
+
 /// Whether our finalizer is there.
 pub fn has_finalizer<K: Resource>(object: &K) -> bool {
     object.finalizers().iter().any(|f| f == DIRECTORY_FINALIZER)
