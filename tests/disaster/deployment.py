@@ -287,5 +287,6 @@ class Deployment(Sites):
     def is_verified(self) -> bool:
         """Whether either verification vouches for the newest backup and its archive."""
         copies = (self.run("verify", "--wait", "5", site=self.live).json or {}).get("copies", [])
-        results = {copy["result"] for copy in copies if copy["copy"] in ("backup", "archive")}
-        return results == {"equal"} or self.run("backup", "verify").is_success
+        equal = {copy["copy"] for copy in copies if copy["result"] == "equal"}
+        needed = {"backup", "archive"} if self.archives else {"backup"}
+        return equal >= needed or self.run("backup", "verify").is_success

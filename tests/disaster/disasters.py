@@ -49,7 +49,7 @@ def await_copy_back(deployment: Deployment) -> None:
 
 
 def lost_run(deployment: Deployment, random: Random) -> None:
-    """A run of the archive vanishes, and later ones remain."""
+    """A run of the archive vanishes, and later ones remain. The cluster may be lost before it ships the run again."""
     deployment.need_archive()
     deployment.save()
     earlier = objects(deployment.bucket, "archive/*/[0-9]*/*")
@@ -58,7 +58,13 @@ def lost_run(deployment: Deployment, random: Random) -> None:
     run = max(objects(deployment.bucket, "archive/*/[0-9]*/*") - earlier, key=lambda path: path.stat().st_size)
     deployment.work(random)
     deployment.save()
+    if random.random() < 0.5:
+        deployment.lose([run])
+        return
+    deployment.run("backup", "archive", "stop", site=deployment.live, uses_bucket=False)
     deployment.lose([run])
+    deployment.drill()
+    takeovers.replace_lost_cluster(deployment, random)
 
 
 def lost_pack(deployment: Deployment, random: Random) -> None:

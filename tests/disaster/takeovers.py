@@ -1,6 +1,7 @@
 """The disasters that end a history: rollbacks, recoveries and promotions, and the salvage after them."""
 
 import math
+import shutil
 import time
 from datetime import UTC, datetime
 from random import Random
@@ -9,7 +10,7 @@ import mail
 from checks import Violation
 from deployment import Abandoned, Deployment, Reply
 from expectations import Json, Required, claimed_by_salvage
-from refusals import MAX_REFUSALS, exhausted, take_way
+from refusals import MAX_REFUSALS, Ways, exhausted, take_way
 from sites import TIMEOUT, Site, seconds
 
 OTHER_TARGET = r"`(pointInTime|backup): ([^\s`]+)`"
@@ -65,15 +66,23 @@ def redirect_to_end() -> None:
     raise Redirected({})
 
 
-def lose_cluster(deployment: Deployment, random: Random) -> None:
+def replace_lost_cluster(deployment: Deployment, random: Random) -> None:
+    """Kills the live cluster, and recovers it or promotes a standby that starts only now."""
+    deployment.live.destroy()
+    deployment.drop_standby()
+    if random.random() < 0.5:
+        recover(deployment, deployment.required, {})
+    else:
+        start_standby(deployment, {})
+        promote(deployment)
+    deployment.protect()
+
+
+def recovery(deployment: Deployment, random: Random) -> None:
     """Half of the losses are sudden, with changes that the repository may lack."""
     if random.random() < 0.5:
         deployment.save()
     deployment.live.destroy()
-
-
-def recovery(deployment: Deployment, random: Random) -> None:
-    lose_cluster(deployment, random)
     recover(deployment, deployment.required, {})
     deployment.protect()
 
@@ -108,19 +117,22 @@ def repeated_recovery(deployment: Deployment, random: Random) -> None:
     deployment.protect()
 
 
+def start_standby(deployment: Deployment, ways: Ways) -> Site:
+    for _ in range(MAX_REFUSALS):
+        site = deployment.start_site(standby={"source": deployment.source()})
+        if site.nodes:
+            deployment.standby_site = site
+            return site
+        take_way("a standby", site.stderr(), {**ways, **deployment.ways()})
+    raise exhausted("a standby", site.stderr())
+
+
 def standby(deployment: Deployment, _: Random) -> None:
     """Starts a standby unless there is one, and waits until it has everything."""
     deployment.need_archive()
     deployment.save()
     ways = {"take (?:one|a backup)": deployment.back_up}
-    for _attempt in range(MAX_REFUSALS):
-        site = deployment.standby_site or deployment.start_site(standby={"source": deployment.source()})
-        if site.nodes:
-            break
-        take_way("a standby", site.stderr(), ways | deployment.ways())
-    else:
-        raise exhausted("a standby", site.stderr())
-    deployment.standby_site, now = site, time.time()
+    site, now = deployment.standby_site or start_standby(deployment, ways), time.time()
 
     def poll() -> tuple[bool, str | None]:
         status, problem = deployment.takeover_status(site)
@@ -192,6 +204,8 @@ def failback(deployment: Deployment, random: Random) -> None:
 
 
 def snapshot(deployment: Deployment, _: Random) -> None:
+    for earlier in deployment.live.data.glob("node-*/snapshot"):
+        shutil.rmtree(earlier)
     deployment.live, deployment.at_snapshot = deployment.snapshot(deployment.live), dict(deployment.required)
     if deployment.archives:
         deployment.start_archive(deployment.live)
