@@ -83,6 +83,23 @@ def test_a_damaged_archive_differs_until_the_next_backup(sites):
 
 
 @pytest.mark.long
+def test_a_gap_in_an_archive_that_was_stopped_differs_until_the_next_backup(sites):
+    primary = sites.primary()
+    primary.start_archive()
+    sites.bucket.backup(primary)
+    for subject, size in [("lost", 500_000), ("later", 1000)]:
+        primary.deliver(subject, size=size)
+        primary.wait_archived()
+    primary.command("backup", "archive", "stop")
+    max(objects(sites.bucket, "archive/*/[0-9]*/*"), key=lambda path: path.stat().st_size).unlink()
+
+    assert results(primary.verify()) == {"replicas": "equal", "backup": "equal", "archive": "differs"}
+
+    sites.bucket.backup(primary)
+    assert results(primary.verify()) == {"replicas": "equal", "backup": "equal"}
+
+
+@pytest.mark.long
 def test_a_standby_without_an_archive_is_proven_up_to_its_backup(sites):
     primary = sites.primary()
     primary.deliver("kept")

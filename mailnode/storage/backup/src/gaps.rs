@@ -160,8 +160,10 @@ pub(crate) fn open_gaps(manifest: &Manifest, runs: &Runs) -> Vec<ArchiveGap> {
     let last_change = last_changes.max();
     for (&group, &start) in &starts {
         let end = reach(start, of(group));
-        // Each group that is archived has a report, and trails the others by the configured lag at most.
-        let tolerance = if of(group).iter().any(is_report) { MAX_LAG.as_millis() as i64 } else { 0 };
+        // Each group that is archived has a report, and trails the others by the configured lag at most. Older versions
+        // wrote no report for a group that was never idle.
+        let is_archived = of(group).iter().any(|run| is_report(run) || manifest.is_before_0_4());
+        let tolerance = if is_archived { MAX_LAG.as_millis() as i64 } else { 0 };
         let is_left_behind = last_change.is_some_and(|at| at.0.saturating_sub(end.at.0) > tolerance);
         let first = end.log_index.saturating_add(1);
         let unbounded = ArchiveGap { group, first, last: None, from: end.at, to: last_change };

@@ -390,6 +390,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_busy_group_of_an_older_version_needs_no_progress_report() {
+        let dir = tempfile::tempdir().unwrap();
+        let (location, key) =
+            (Location::Directory(dir.path().to_owned()), BackupKey::parse(&[b'k'; 32]).unwrap());
+        let config = RepositoryConfig { location, key, limits: Limits::default() };
+        let repository = Repository::create_or_open(config).await.unwrap();
+        let mut manifest = repository.manifest(&back_up(&repository, [2, 2]).await).await.unwrap();
+        ship(&repository, 0, 2, 9).await;
+        ship(&repository, 1, 2, 5).await;
+        let runs = repository.inventory(UID).await.unwrap().runs();
+        assert_eq!(open_gaps(&manifest, &runs).len(), 1);
+        manifest.version = "0.3.0".to_owned();
+        assert_eq!(open_gaps(&manifest, &runs), []);
+    }
+
+    #[tokio::test]
     async fn who_looks_again_and_again_knows_what_who_looks_for_the_first_time_finds() {
         let seed: u64 =
             std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);

@@ -228,6 +228,11 @@ impl Manifest {
         self.groups.iter().map(|group| group.applied_at).max().unwrap_or(self.finished)
     }
 
+    /// Whether a version before 0.4.0 made it.
+    pub(crate) fn is_before_0_4(&self) -> bool {
+        ["0.1.", "0.2.", "0.3."].iter().any(|old| self.version.starts_with(old))
+    }
+
     /// The backup of a group.
     pub fn group(&self, group: u32) -> Option<&GroupManifest> {
         self.groups.iter().find(|found| found.group == group)

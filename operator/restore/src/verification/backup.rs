@@ -58,6 +58,8 @@ pub(super) struct Backups<'a> {
     backup: Evidence,
     /// `None` if there is no archive.
     archive: Option<Evidence>,
+    /// An archive that no longer runs, but whose gap would fail a recovery.
+    stopped_archive: Option<Evidence>,
     /// Packs that were written before this have been read by an earlier verification.
     read_from: Option<Timestamp>,
     /// Shrinks by the time spent waiting for the archive.
@@ -77,6 +79,7 @@ impl<'a> Backups<'a> {
             examination: None,
             backup: Evidence::new(CopyKind::Backup),
             archive: has_archive.then(|| Evidence::new(CopyKind::Archive)),
+            stopped_archive: None,
             read_from: old(CopyKind::Backup).and_then(|proof| proof.packs_read_until).filter(|_| is_routine),
             wait: run.options.wait,
             digests: BTreeMap::new(),
@@ -102,7 +105,11 @@ impl<'a> Backups<'a> {
     }
 
     pub(super) fn evidence(&self) -> Vec<Evidence> {
-        [self.backup.clone()].into_iter().chain(self.archive.clone()).collect()
+        [self.backup.clone()]
+            .into_iter()
+            .chain(self.archive.clone())
+            .chain(self.stopped_archive.clone())
+            .collect()
     }
 
     /// Neither the backup nor the archive can be compared.
@@ -149,6 +156,14 @@ impl<'a> Backups<'a> {
                 "backup {} is of {}, not of {cluster}",
                 manifest.id, manifest.cluster.uid
             )));
+        }
+        if self.archive.is_none() && self.run.options.backup.is_none() {
+            let problem = repository.inventory(cluster).await?.latest_from(&manifest).problem();
+            self.stopped_archive = problem.map(|problem| {
+                let mut evidence = Evidence::new(CopyKind::Archive);
+                evidence.add(Verdict::Differs, None, problem);
+                evidence
+            });
         }
         Ok(repository.examine(manifest, self.run.partitions).await?)
     }

@@ -80,8 +80,12 @@ pub async fn salvage(
     let begun = Instant::now();
     let fenced = Repository::open(repository.clone()).await?;
     let fence = predecessor(&fenced, &incoming::wait_for_alike(admin).await?).await?;
-    let forked =
-        fenced.forks_of(&fence.cluster_uid).await?.iter().any(|fork| fork.successor == fence.successor);
+    let (forks, others): (Vec<_>, Vec<_>) = fenced
+        .forks_of(&fence.cluster_uid)
+        .await?
+        .into_iter()
+        .partition(|fork| fork.successor == fence.successor);
+    let forked = !forks.is_empty();
     let repository = match final_backup {
         Some(other) => Repository::open(other.clone()).await?,
         None => fenced.clone(),
@@ -108,6 +112,15 @@ pub async fn salvage(
     let tally = Tally::new(progress, &parts);
     opened.tell_damage(&tally);
     gaps.iter().for_each(|gap| tally.problem(gap.clone()));
+    // The volumes were rolled back more than once.
+    for other in others.iter().map(|fork| &fork.successor).filter(|_| forked) {
+        if fenced.newest(other).await?.is_some() {
+            tally.problem(format!(
+                "another abandoned history, {other}, was not salvaged; copy its mail with `quorumail restore --of {other} \
+                 --until latest --mailbox ADDRESS --in-place`, and then delete its backups"
+            ));
+        }
+    }
     if let Err(reason) = &history {
         tally.problem(format!(
             "only mail was salvaged, and other changes are unknown, because {reason}; `quorumail restore --mailbox \
