@@ -63,7 +63,7 @@ suite = @mkdir -p $(OUT); rm -rf $(OUT)/stages $(OUT)/reports; \
 SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS MODEL DISASTER PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
 
 .PHONY: test
-test: ## What CI runs: lint, crate and end-to-end tests, short simulation, chaos and model test, the core promises on Kubernetes
+test: ## What CI runs: lint, crate and end-to-end tests, short simulation, chaos, model and disaster test, the core promises on Kubernetes
 	$(call suite,lane-tests lane-compute,EXTRAS=versitygw)
 
 .PHONY: test-all
@@ -89,7 +89,7 @@ lane-tests:
 	+@status=0; for lanes in stage-e2e-dev-short 'stage-e2e-kubernetes-core lane-faults' stage-unit-short; do \
 	  $(MAKE) --no-print-directory --keep-going $$lanes || status=1; done; exit $$status
 lane-faults:
-	+@$(call lane,chaos-short model-short)
+	+@$(call lane,chaos-short model-short disaster-short)
 lane-compute:
 	+@$(call lane,lint sim-short)
 # What `make test` leaves out comes first, because it is the most likely to fail.
@@ -103,7 +103,7 @@ lane-e2e:
 lane-kubernetes:
 	+@$(call lane,e2e-kubernetes-1$(if $(QUORUMAIL_E2E_CONTEXT), ,+)e2e-kubernetes-2)
 lane-all-local:
-	+@$(call lane,e2e-upgrade chaos model-long)
+	+@$(call lane,e2e-upgrade chaos model-long disaster-long)
 lane-all-compute:
 	+@$(call lane,lint sim check-programs)
 
