@@ -261,7 +261,7 @@ lint: packages lint-version $(DENY) $(RUFF) cluster ## Formatting, clippy, crate
 # the others on two clusters (one after the other on a cluster that the user named). PYTEST takes further options; it is
 # no failure when they select no test of a part.
 SECOND := $(foreach part,upgrade backup volumes certificates certmanager recovery tenants namespaced console onboarding,tests/e2e/test_kubernetes_$(part).py)
-UPGRADE := tests/e2e/test_rolling_upgrade.py
+UPGRADE := tests/e2e/test_rolling_upgrade.py tests/e2e/test_upgrade_after_fork.py
 E2E_JOBS := $(if $(QUORUMAIL_E2E_CONTEXT),1,3)
 E2E_WORKERS ?= 4
 pytest = $(PYTHON) -m pytest -q -ra --junit-xml=$(OUT)/reports/$@.xml -p no:cacheprovider $(1) $(PYTEST) || $(if $(PYTEST),[ $$? = 5 ],exit $$?)
@@ -283,7 +283,7 @@ e2e-dev-long: E2E_WORKERS = 2
 e2e-dev-built e2e-dev-short e2e-dev-long: axe-core node-tools python-tools
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
-	$(call pytest,tests/e2e --ignore=$(UPGRADE) -n $(E2E_WORKERS) --dist loadfile $(MARKED))
+	$(call pytest,tests/e2e $(addprefix --ignore=,$(UPGRADE)) -n $(E2E_WORKERS) --dist loadfile $(MARKED))
 
 # Built once and cached; before the suite, because the build would starve the tests beside it.
 .PHONY: released-programs
