@@ -1,6 +1,7 @@
 """Volumes that return to a snapshot, and recoveries that are repeated: each history has its own identity."""
 
 import imaplib
+import json
 
 import pytest
 
@@ -29,6 +30,7 @@ def test_a_backup_after_a_rollback_has_the_right_bytes_and_reports_the_fork(site
     primary = sites.primary()
     primary.deliver("common")
     assert "fork" not in sites.bucket.backup(primary)
+    primary.deliver("between", to=BOB)
     primary = sites.snapshot(primary)
     for number in range(old):
         primary.deliver(f"old-{number}", size=LARGE)
@@ -53,7 +55,10 @@ def test_a_backup_after_a_rollback_has_the_right_bytes_and_reports_the_fork(site
     expected = bodies(primary)
 
     for _ in range(2):
-        sites.bucket.run("standby", "salvage", dev=primary)
+        salvage = sites.bucket.start(["standby", "salvage"], primary)
+        # Without an archive, the repository lacks the state at the fork, with which other changes are found.
+        [problem] = json.loads(salvage.communicate(timeout=TIMEOUT)[0])["problems"]
+        assert salvage.returncode == 1 and problem.startswith("only mail was salvaged"), problem
         assert primary.tokens() == ["common", *(f"new-{n}" for n in range(new)), *(f"old-{n}" for n in range(old))]
 
     primary.destroy()
