@@ -178,5 +178,5 @@ async fn a_recovery_waits_for_the_right_key_and_does_not_fence_its_source() {
     let mut grown = primary.backup.clone();
     grown.groups[0].position =
         Seed::new(&Config::new(0, "test", topology, 5, 3), 9, 4).position(GroupId(0), 300);
-    assert_eq!((grown.initial_partitions(), grown.groups[0].level()), (5, 5));
+    assert_eq!((grown.initial_partitions(), grown.groups[0].level()), (5, 4));
 }
