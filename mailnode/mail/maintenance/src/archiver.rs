@@ -5,7 +5,7 @@
 //! memory only). Each group is shipped by its leader, in runs of its committed log, oldest first. Where to go on is read from
 //! the repository, so a change of leaders costs a listing and leaves no gap; two that take each other for deposed ship
 //! the same runs. Replicas that do not lead keep their log from there on, for they may lead next. What has been purged
-//! before it was shipped is a gap: it is told, and the next backup ends it. The module `audit` checks that what was
+//! before it was shipped is a gap: it is reported, and the next backup ends it. The module `audit` checks that what was
 //! shipped can still be restored.
 //!
 //! When everything of a group is shipped, the node asks a majority whether there is more, as a read does. Only then

@@ -64,7 +64,7 @@ impl Report {
     }
 }
 
-/// `None` for a tenant. The findings are dropped, because they name mailboxes, and a report is kept for good.
+/// `None` for a tenant. The findings are dropped, because they name mailboxes, and a report is never deleted.
 async fn current_copies(desk: &Desk) -> Result<Option<Vec<CopyProof>>, DeskError> {
     if desk.scope != Scope::Cluster {
         return Ok(None);
