@@ -296,8 +296,12 @@ def test_what_is_over_quota_is_told_and_the_rest_is_imported(tmp_path):
     with Dev(tmp_path / "dev", {"people.yaml": small}, nodes=1) as dev:
         told = refused(dev, ALICE, "--from-mbox", tmp_path / "Old.mbox")
         assert "3 messages, the first message 3 of" in told and "quota" in told, told
-        dev.write("people.yaml", people(["alice"]))
-        done = mail.wait_for(lambda: imported(dev, ALICE, "--from-mbox", tmp_path / "Old.mbox"), what="a larger quota")
+        with mail.login(dev.node(0)["imaps"], ALICE, PASSWORD) as client:
+            assert "MESSAGE 2 2" in str(client.getquotaroot("INBOX"))
+            dev.write("people.yaml", people(["alice"]))
+            # An import that overlapped the change would bring only some of the three.
+            mail.wait_for(lambda: "MESSAGE" not in str(client.getquotaroot("INBOX")), what="the removal of the quota")
+        done = imported(dev, ALICE, "--from-mbox", tmp_path / "Old.mbox")
         assert (done["messages"], done["alreadyThere"]) == (3, 2)
         assert os.path.getsize(tmp_path / "Old.mbox") > 0 and len(here(dev, ALICE)["Old"]) == 5
 
