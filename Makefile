@@ -144,6 +144,7 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release
 	$(WITH_S3) $(BENCH) $(PYTHON) tests/bench/recovery.py
+	$(WITH_S3) $(BENCH) $(PYTHON) tests/bench/verification.py
 	$(ON_CLUSTER) $(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 100,1000,10000 --credentials hash --with-finalizers || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 10000 --credentials hash --unrelated 10000 --applied-first --passwords 3 || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py --losses 4 || status=$$?; \
