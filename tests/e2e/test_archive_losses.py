@@ -89,6 +89,7 @@ def test_the_archive_reports_an_emptied_prefix_and_follows_the_new_repository(si
     status = archive_status(primary)
     assert status["through"] is None and status["lagSeconds"] > 0, status
     assert primary.metrics("archive_groups_in_trouble") == [3]
+    assert [problem["runbook"] for problem in primary.status()["problems"]] == ["ArchiveLagging"]
 
     # A round that was under way may have written once more.
     shutil.rmtree(sites.bucket.objects, ignore_errors=True)

@@ -1,5 +1,5 @@
-//! The progress of a standby, a recovery and the copy-back, and the proven copies, for `quorumail standby status` and
-//! `quorumail status`.
+//! The progress of a standby, a recovery and the copy-back, the archive's faults and the proven copies, for
+//! `quorumail standby status` and `quorumail status`.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use quorumail_client::{admin::AdminClient, proofs::Proofs};
 use quorumail_core::{remote_bodies::RemoteSummary, standby::StandbySummary};
 use quorumail_desk::health::{Problem, Severity, copies};
 use quorumail_proto::admin::{ClusterStatus, StandbyPhase};
+use quorumail_restore::archive::{Wish, archive};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -150,6 +151,9 @@ pub(super) struct RecoveryStatus {
     remote_bodies: Option<RemoteFacts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     verification: Option<Proofs>,
+    /// Why a running archive does not keep up, or cannot be restored.
+    #[serde(skip)]
+    archive_troubles: Vec<String>,
 }
 
 impl RecoveryStatus {
@@ -169,7 +173,7 @@ impl RecoveryStatus {
         Self {
             standby: (!is_active || !standby.source.is_empty()).then(|| StandbyFacts::new(standby, now)),
             remote_bodies: is_active.then(|| RemoteFacts::new(remote)),
-            verification: None,
+            ..Self::default()
         }
     }
 
@@ -195,7 +199,12 @@ impl RecoveryStatus {
             Self { verification: proofs.ok().and_then(Result::ok), ..status.unwrap_or_default() }
         };
         let mut status = match cluster.nodes.iter().all(|node| node.reachable) {
-            true => read.await,
+            true => {
+                let (status, archive) =
+                    tokio::join!(read, timeout(PROOFS_TIMEOUT, archive(admin, Wish::Tell)));
+                let running = archive.ok().and_then(Result::ok).filter(|archive| archive.running > 0);
+                Self { archive_troubles: running.unwrap_or_default().troubles, ..status }
+            }
             false => timeout(DEGRADED_TIMEOUT, read).await.unwrap_or_default(),
         };
         status.remote_bodies.take_if(|remote| remote.remote_bytes == 0 && remote.problem.is_none());
@@ -246,6 +255,11 @@ impl RecoveryStatus {
                 (Severity::Critical, "RemoteBodiesUnavailable"),
                 format!("remote mail cannot be read or copied back ({reason}): {message}"),
             );
+        }
+        if let [first, others @ ..] = &self.archive_troubles[..] {
+            let more =
+                if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+            add((Severity::Warning, "ArchiveLagging"), format!("the archive is incomplete: {first}{more}"));
         }
         problems.extend(self.verification.iter().flat_map(|proofs| copies::problems(&proofs.copies)));
         problems
