@@ -48,7 +48,9 @@ impl Evidence {
     /// Adds a finding about a group, or about the whole copy.
     pub(super) fn add(&mut self, verdict: Verdict, group: Option<u32>, text: impl Display) {
         self.verdict = self.verdict.max(verdict);
-        let text: String = text.to_string().chars().take(MAX_FINDING_CHARS).collect();
+        // Errors of the repository advise a verification, which is what has found them.
+        let text = text.to_string().replace("; run a verification to see what is affected", "");
+        let text: String = text.chars().take(MAX_FINDING_CHARS).collect();
         match self.findings.iter_mut().find(|(known, _)| *known == text) {
             Some((_, groups)) => groups.extend(group.filter(|group| !groups.contains(group))),
             None => self.findings.push((text, Vec::from_iter(group))),

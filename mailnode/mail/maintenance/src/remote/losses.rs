@@ -27,7 +27,15 @@ pub(super) async fn watch(health: Arc<Health>, store: Store, mounted: Mounted) {
             health.set_lost(None);
             continue;
         }
-        let Ok(bases) = blocking(&store, Store::bases).await else { continue };
+        let bases = match blocking(&store, Store::bases).await {
+            Ok(bases) => bases,
+            Err(error) => {
+                health.set_lost(Some(error.into()));
+                // The next successful read leads to a check, which clears the problem.
+                checked.clear();
+                continue;
+            }
+        };
         if health.outage().is_some() || (bases == checked && Instant::now() < due) {
             continue;
         }

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use quorumail_backup::{
-    Fence, LoadedBackup, Repository,
+    Fence, LoadedBackup, Repository, RepositoryError,
     follow::{Cut, Follower, Reload},
 };
 use quorumail_journal::Position;
@@ -70,7 +70,12 @@ impl History {
         let dir = dir.to_owned();
         let before = joined(tokio::task::spawn_blocking(move || Store::open(&dir, Arc::new(NoBodies))).await);
         let before = before.map_err(|error| error.to_string())?;
-        let unreadable = |error| format!("the state at the cut cannot be loaded: {error}");
+        let unreadable = |error| match error {
+            RepositoryError::Missing { object } => format!(
+                "the repository lacks the state at the cut ({object}), as it does if no continuous archive ran then"
+            ),
+            error => format!("the state at the cut cannot be loaded: {error}"),
+        };
         let mut cut = Cut::of_fence(&fence, repository.base_manifest(&fence.base).await.map_err(unreadable)?);
         // A fork lies at a command, and its backup may have further log entries that hold none.
         for group in &cut.base.groups {
