@@ -1,13 +1,18 @@
-"""A standby, a recovery and cold storage on Kubernetes. Namespaces stand in for sites."""
+"""A standby, a recovery, a rollback and cold storage on Kubernetes. Namespaces stand in for sites."""
 
+import contextlib
 import json
+import os
+import shutil
+import signal
+from pathlib import Path
 
 import pytest
 
 import kubernetes
 import mail
 import test_kubernetes_backup
-from backups import bucket, policy, resource, secret, secrets_of_backups
+from backups import ACCESS_KEY, BUCKET, SECRET_KEY, bucket, policy, resource, secret, secrets_of_backups
 from dev import BIN
 
 ANN = "ann@sites.example"
@@ -143,3 +148,56 @@ def test_cold_mail_outlives_its_policy_can_be_recovered_and_comes_back(cluster, 
     for each in (recovered, cold):
         each.reaches("RemoteBodies", "AllLocal")
         assert each.contents(password) == before
+
+
+@contextlib.contextmanager
+def frozen_volume(site, then):
+    """Stops the mailnode and yields its volume. Afterwards the mailnode gets the signal `then`."""
+    [container] = site.cluster.get("-n", site.namespace, "pod", "mail-0")["spec"]["containers"]
+    [mount] = [one["mountPath"] for one in container["volumeMounts"] if one["name"] == "data"]
+    pid = site.cluster.process_of("mail-0", site.namespace, "mailnode")
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        states = Path(f"/proc/{pid}/task")
+        mail.wait_for(lambda: all("(stopped)" in (task / "status").read_text() for task in states.iterdir()))
+        yield Path(f"/proc/{pid}/root{mount}")
+    finally:
+        os.kill(pid, then)
+
+
+def test_a_rolled_back_volume_gets_an_event_and_a_backup_and_its_mail_can_be_salvaged(cluster, s3, site, tmp_path):
+    def successful_backups():
+        runs = cluster.get("-n", forked.namespace, "mailbackups")["items"]
+        return sum(run.get("status", {}).get("phase") == "Succeeded" for run in runs)
+
+    def messages():
+        return len(forked.contents(password)["INBOX"][1])
+
+    forked = site("forked")
+    forked.wait_for_accounts()
+    forked.send()
+    password = forked.password()
+    cluster.apply(policy(s3, prefix="forked", namespace=forked.namespace, continuous={"maxLag": "2s"}))
+    cluster.wait("ArchivingHealthy", "backuppolicy/nightly", namespace=forked.namespace)
+    mail.wait_for(lambda: successful_backups() == 1, within=120, every=1, what="the first backup")
+    with frozen_volume(forked, signal.SIGCONT) as volume:
+        kubernetes.run("cp", "-a", "--sparse=always", f"{volume}/.", str(tmp_path / "snapshot"))
+    forked.send()
+    mail.wait_for(lambda: messages() == 2, what="the second message")
+    cluster.apply(resource("MailBackup", "abandoned", {"policyRef": {"name": "nightly"}}, forked.namespace))
+    mail.wait_for(lambda: successful_backups() == 2, within=120, every=1, what="the second backup")
+
+    with frozen_volume(forked, signal.SIGKILL) as volume:
+        for entry in volume.iterdir():
+            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+        kubernetes.run("cp", "-a", "--sparse=always", f"{tmp_path}/snapshot/.", str(volume))
+
+    mail.wait_for(lambda: successful_backups() == 3, within=240, every=1, what="a backup of the new history")
+    assert cluster.get("-n", forked.namespace, "events", "--field-selector", "reason=HistoryForked")["items"]
+    assert messages() == 1
+    (tmp_path / "key").write_text("a passphrase that nobody guesses")
+    repository = ["--from", f"s3://{BUCKET}/forked", "--endpoint", f"http://{s3.address}", "--path-style"]
+    kubernetes.run(str(BIN / "quorumail"), "-n", forked.namespace, "standby", "salvage", *repository,
+                   "--key-file", str(tmp_path / "key"), timeout=180,
+                   env=cluster.env | {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY})
+    assert messages() == 2
