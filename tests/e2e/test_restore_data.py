@@ -118,6 +118,22 @@ def test_a_lost_cluster_gets_scripts_acls_annotations_and_ids_back(source, tmp_p
         assert scripts(new, ALICE) == ['"forward" ACTIVE']
 
 
+def test_an_empty_cluster_gets_the_jmap_account_ids_back(tmp_path):
+    place = repository.Directory(tmp_path / "backups")
+
+    def account_ids(dev):
+        return [mail.wait_for(lambda user=user: jmap.connect(dev, user).account) for user in (ALICE, CAROL)]
+
+    with Dev(tmp_path / "old", CLUSTER | {"people.yaml": people(["bob", "carol"])}, nodes=1) as old:
+        # Alice comes last, and Bob leaves a gap.
+        old.write("people.yaml", people(["alice", "carol"]))
+        before = account_ids(old)
+        place.backup(old)
+    with Dev(tmp_path / "new", CLUSTER, nodes=1) as new:
+        assert place.run("restore", "--all", dev=new)["problems"] == []
+        assert account_ids(new) == before
+
+
 def test_another_mailbox_gets_shared_annotations_but_no_script_and_no_acl(source):
     dev, place, _ = source
     place.run("restore", "--mailbox", ALICE, "--into", CAROL, "--in-place", dev=dev)

@@ -9,10 +9,13 @@ use quorumail_maintenance::{archiver::Archiver, digests, history};
 use quorumail_proto::admin::{
     BodyHashes, BodyOwners, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
     GetGroupHistoryRequest, GetGroupHistoryResponse, HistoryFork, HistoryStatus, ListBodyHashesRequest,
-    ListBodyOwnersRequest, MarkGroupRequest, MarkGroupResponse,
+    ListBodyOwnersRequest, MarkGroupRequest, MarkGroupResponse, ReserveAccountIdsRequest,
+    ReserveAccountIdsResponse,
     verification_server::{Verification, VerificationServer},
 };
-use quorumail_store::{BodyId, HISTORY_LEVEL, HistoryStep, MarkWatch, Store, StoreError};
+use quorumail_store::{
+    BodyId, HISTORY_LEVEL, HistoryStep, MailboxId, MarkWatch, ReservedId, Store, StoreError,
+};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -53,6 +56,14 @@ impl VerificationService {
             return Err(Status::not_found(format!("there is no partition {group}")));
         }
         Ok(GroupId(group))
+    }
+
+    fn require_level(&self, subject: &str) -> Result<(), Status> {
+        if self.groups.consensus.level() < HISTORY_LEVEL {
+            let reason = format!("{subject} needs format level {HISTORY_LEVEL}; finish the upgrade");
+            return Err(Status::failed_precondition(reason));
+        }
+        Ok(())
     }
 
     fn held(&self, group: u32) -> Result<(), Status> {
@@ -173,10 +184,7 @@ impl Verification for VerificationService {
         &self,
         request: Request<MarkGroupRequest>,
     ) -> Result<Response<MarkGroupResponse>, Status> {
-        if self.groups.consensus.level() < HISTORY_LEVEL {
-            let reason = format!("a verification needs format level {HISTORY_LEVEL}; finish the upgrade");
-            return Err(Status::failed_precondition(reason));
-        }
+        self.require_level("a verification")?;
         let MarkGroupRequest { group, mark } = request.into_inner();
         let step = HistoryStep::Mark { id: mark_id(&mark)? };
         history::propose(&self.groups, self.group(group)?, step).await.map_err(failed)?;
@@ -207,5 +215,22 @@ impl Verification for VerificationService {
         let bodies = bodies.into_iter().map(BodyId).collect();
         let owners = self.read(group, move |store| store.body_owners(group, &bodies)).await?;
         Ok(Response::new(BodyOwners { mailboxes: owners.into_iter().map(|mailbox| mailbox.0).collect() }))
+    }
+
+    async fn reserve_account_ids(
+        &self,
+        request: Request<ReserveAccountIdsRequest>,
+    ) -> Result<Response<ReserveAccountIdsResponse>, Status> {
+        self.require_level("reserving an id")?;
+        let mut accounts = Vec::new();
+        for (id, address) in request.into_inner().addresses {
+            let address = address.parse().map_err(|_| Status::invalid_argument("an address is invalid"))?;
+            accounts.push(ReservedId { address, id: MailboxId(id) });
+        }
+        accounts.sort_by_key(|account| account.id);
+        history::propose(&self.groups, GroupId(0), HistoryStep::ReserveIds { accounts })
+            .await
+            .map_err(failed)?;
+        Ok(Response::new(ReserveAccountIdsResponse {}))
     }
 }

@@ -1,12 +1,15 @@
 //! The commands that identify a history and its message bodies. They need [`HISTORY_LEVEL`](crate::HISTORY_LEVEL).
 //! ADR 53.
 
+use quorumail_message::Address;
 use serde::{Deserialize, Serialize};
 
 use crate::{BodyId, Founding, MailboxId};
 
 /// Most bodies in one [`HistoryStep::HashBodies`].
 pub const MAX_HASHED_BODIES: usize = 1024;
+/// Most accounts in one [`HistoryStep::ReserveIds`].
+pub const MAX_RESERVED_IDS: usize = 1024;
 
 /// The first 16 bytes of the BLAKE3 hash of a body that has no parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -19,6 +22,15 @@ pub struct HashedBody {
     pub id: BodyId,
     /// The hash of its bytes.
     pub hash: BodyHash,
+}
+
+/// The id that a mailbox had in a lost cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReservedId {
+    /// The mailbox's address.
+    pub address: Address,
+    /// Its id.
+    pub id: MailboxId,
 }
 
 /// What [`Operation::History`](crate::Operation::History) does. Each step may be repeated or arrive late.
@@ -71,5 +83,11 @@ pub enum HistoryStep {
     Renewed {
         /// The identity of the new history.
         successor: Founding,
+    },
+    /// The directory: the next mailbox that is created at each address gets this id. An id that the cluster has already
+    /// given out or skipped is ignored.
+    ReserveIds {
+        /// At most [`MAX_RESERVED_IDS`], in ascending order of ids.
+        accounts: Vec<ReservedId>,
     },
 }

@@ -66,7 +66,7 @@ pub use flag_table::{FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges, UidRange}
 pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
 pub use held::sending_limit_reason;
-pub use history::{BodyHash, HashedBody, HistoryStep, MAX_HASHED_BODIES};
+pub use history::{BodyHash, HashedBody, HistoryStep, MAX_HASHED_BODIES, MAX_RESERVED_IDS, ReservedId};
 pub use legacy::COMMAND_FORMAT;
 pub use legacy_route::LegacyRoute;
 pub use levels::{

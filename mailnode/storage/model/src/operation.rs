@@ -298,7 +298,10 @@ impl Operation {
                 false
             }
             Self::Base(op) => op.is_directory(),
-            Self::History(step) => matches!(step, HistoryStep::Fork { .. } | HistoryStep::Renewed { .. }),
+            Self::History(step) => matches!(
+                step,
+                HistoryStep::Fork { .. } | HistoryStep::Renewed { .. } | HistoryStep::ReserveIds { .. }
+            ),
             Self::SetLegalHold { .. } | Self::RestoreDeletedMessage { .. } => false,
             Self::RestoreDeletedMailbox { .. } => true,
             Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,

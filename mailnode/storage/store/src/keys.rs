@@ -189,6 +189,8 @@ pub(crate) const SUCCESSION: u8 = 234;
 /// In any group: whether it is sealed (`demotion.rs`).
 pub(crate) const DEMOTION: u8 = 235;
 
+/// Address, in the directory: the id that its next mailbox gets (`reserved_ids.rs`).
+pub(crate) const RESERVED_ID: u8 = 249;
 /// In any group: the index and time of its last command (`history.rs`).
 pub(crate) const LAST_COMMAND: u8 = 250;
 /// In any group: the epochs of its history.
@@ -262,7 +264,7 @@ pub(crate) fn is_known(tag: u8) -> bool {
             | REPORT
             | BASE
             | SUCCESSION..=DEMOTION
-            | LAST_COMMAND..=FORK
+            | RESERVED_ID..=FORK
             | LEGAL_HOLD..=LAST_HOLD_CHANGE
             | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
             | SHARED_BODY

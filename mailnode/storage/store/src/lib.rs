@@ -84,6 +84,7 @@ mod renames;
 mod repair;
 mod replay;
 mod reports;
+mod reserved_ids;
 mod restore;
 mod save_date;
 mod scrub;

@@ -16,7 +16,7 @@ use crate::{
     entries,
     epochs::{self, Sessions},
     error::Stop,
-    keys, legal_hold, references, security, sharing,
+    keys, legal_hold, references, reserved_ids, security, sharing,
     tagged::Lossless,
     txn::Txn,
 };
@@ -63,7 +63,8 @@ pub(crate) fn put_mailbox(
         }
         (old.record.id, old.record.partition)
     } else {
-        let (id, partition) = (next_mailbox(txn)?, emptiest_partition(txn, partitions)?);
+        let id = reserved_ids::take_or_next(txn, &record.address)?;
+        let partition = emptiest_partition(txn, partitions)?;
         add(txn, keys::partition(partition.0), 1)?;
         (id, partition)
     };

@@ -124,6 +124,9 @@ pub(crate) fn execute(
         Operation::RenameMailbox { from, to } => crate::renames::rename_mailbox(txn, &from, &to, at),
         Operation::RenameDomain { from, to } => crate::renames::rename_domain(txn, &from, &to, at),
         Operation::History(HistoryStep::HashBodies { bodies }) => crate::body_hashes::record(txn, bodies),
+        Operation::History(HistoryStep::ReserveIds { accounts }) => {
+            crate::reserved_ids::reserve(txn, accounts)
+        }
         Operation::History(step) => crate::generations::step(txn, group, at, step),
         _ => unreachable!("the store applies every operation that the model decodes"),
     }

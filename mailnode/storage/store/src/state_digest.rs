@@ -126,7 +126,7 @@ fn kind_name(tag: u8) -> &'static str {
         LIST_HEAD..=LIST_OPENED => "mailing lists",
         QUARANTINE..=QUARANTINED_IDENTITY => "the quarantine",
         DESK_RECORD | DESK_SPACE => "settings, calendars, contacts and tickets",
-        COUNTERS..=TAGGED | MAIL_SETTINGS | ACL | SHARE_BINDING | ADDRESS_HISTORY | STAFF => {
+        COUNTERS..=TAGGED | MAIL_SETTINGS | ACL | SHARE_BINDING | ADDRESS_HISTORY | STAFF | RESERVED_ID => {
             "domains and accounts"
         }
         PASSWORD | LOGINS | SECURITY | SESSIONS | SEALED_TOTP | SIGN_ON | EPOCHS => "passwords and sessions",

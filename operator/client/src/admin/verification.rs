@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorumail_proto::admin::{
     BackupRepository, BodyHashes, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
     GetGroupHistoryRequest, HistoryStatus, ListBodyHashesRequest, ListBodyOwnersRequest, MarkGroupRequest,
-    verification_client::VerificationClient,
+    ReserveAccountIdsRequest, verification_client::VerificationClient,
 };
 use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
@@ -101,6 +101,20 @@ impl AdminClient {
             async move { node.mark_group(timed(request, deadline)).await }
         });
         answer.await.map(drop)
+    }
+
+    /// Reserves ids for the mailboxes that will be created at these addresses. A cluster below format level 5 cannot,
+    /// and gives them new ids.
+    pub async fn reserve_account_ids(&self, addresses: &[(u64, String)]) -> Result<(), AdminError> {
+        let request = ReserveAccountIdsRequest { addresses: addresses.iter().cloned().collect() };
+        let answer = self.any_node(WRITE_DEADLINE, |node, deadline| {
+            let (mut node, request) = (client(node), request.clone());
+            async move { node.reserve_account_ids(timed(request, deadline)).await }
+        });
+        match answer.await {
+            Err(AdminError::Refused { code: Code::Unimplemented | Code::FailedPrecondition, .. }) => Ok(()),
+            answer => answer.map(drop),
+        }
     }
 
     /// A page of the hashes in one node's replica.

@@ -105,6 +105,10 @@ async fn make_missing(
     if was_lost && !(domains.is_empty() && missing.is_empty() && lists.is_empty()) {
         with_retries(EXPECTED, || admin.expect_accounts(true)).await?;
     }
+    if was_lost {
+        // Before the domains, whose probes would take the first ids.
+        reserve_ids(admin, &missing).await?;
+    }
     let made = put(admin, domains, &mut refused, tally).await?;
     tally.add(|restored| restored.domains += made);
     let mailboxes = missing
@@ -120,6 +124,16 @@ async fn make_missing(
         tally.add(|restored| restored.lists += made);
     }
     Ok(refused)
+}
+
+/// Lets mailboxes keep their ids, by which JMAP clients know their accounts.
+async fn reserve_ids(admin: &AdminClient, mailboxes: &[&MailboxRecord]) -> Result<(), AdminError> {
+    let mut ids: Vec<_> = mailboxes.iter().map(|record| (record.id.0, record.address.to_string())).collect();
+    ids.sort();
+    for batch in ids.chunks(BATCH) {
+        with_retries("the account ids", || admin.reserve_account_ids(batch)).await?;
+    }
+    Ok(())
 }
 
 /// The revision of what is made of an entry of the backup with this one.

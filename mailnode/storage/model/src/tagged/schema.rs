@@ -12,7 +12,7 @@ use super::{
     macros::{ascending, enums, messages, newtypes, oneofs},
     wire::{Fields, WireType, write_field},
 };
-use crate::history::{BodyHash, HashedBody, HistoryStep};
+use crate::history::{BodyHash, HashedBody, HistoryStep, ReservedId};
 use crate::queue_origin::{OriginField, OriginKind, QueueOrigin};
 use crate::takeover::TakeOverStep;
 use crate::{
@@ -193,6 +193,7 @@ messages! {
     UidRange { 1 => first, 2 => last }
     MessageKey { 1 => folder, 2 => uid }
     HashedBody { 1 => id, 2 => hash }
+    ReservedId { 1 => address, 2 => id }
     ReplyLink { 1 => own, 2 => ancestor }
     SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
@@ -270,6 +271,7 @@ oneofs! {
         4 => Fork { 1 => predecessor, 2 => successor, 3 => generation, 4 => cut },
         5 => Renew { 1 => mailbox, 2 => successor, 3 => generations },
         6 => Renewed { 1 => successor },
+        7 => ReserveIds { 1 => accounts },
     }
     Op {
         1 => PutDomain(record),

@@ -188,7 +188,7 @@ mod tests {
                         | REPORT
                         | BASE
                         | SUCCESSION..=DEMOTION
-                        | LAST_COMMAND..=FORK
+                        | RESERVED_ID..=FORK
                         | RESTORED_MAILBOX..=LAST_HOLD_CHANGE
                         | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
                         | PASSWORD..=LOGINS

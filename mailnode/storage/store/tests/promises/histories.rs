@@ -169,6 +169,29 @@ fn stored_mail_gets_its_hash_once() {
     node.store.audit(GROUP).unwrap();
 }
 
+#[test]
+fn a_reserved_id_goes_to_its_address_unless_it_was_given_out() {
+    let mut node = in_memory();
+    let mut apply = |operation: Operation| {
+        let command = encoded(node.index, 1, operation, b"");
+        commit(&mut node, 0, HISTORY_LEVEL, command).unwrap().unwrap()
+    };
+    let accounts = [("taken@x.org", 1), ("Kept@x.org", 7), ("same@x.org", 7), ("huge@x.org", u64::MAX)];
+    let accounts = accounts.map(|(text, id)| ReservedId { address: address(text), id: MailboxId(id) }).into();
+    let reserve = Operation::History(HistoryStep::ReserveIds { accounts });
+    apply(domain("x.org", &[], None).into());
+    apply(mailbox("first@x.org", &[]).into());
+
+    apply(reserve.clone());
+    apply(reserve);
+
+    for (name, expected) in [("taken", 8), ("kept", 7), ("same", 9), ("huge", 10)] {
+        let created = apply(mailbox(&format!("{name}@x.org"), &[]).into());
+        assert!(matches!(created, Applied::Mailbox { id, .. } if id.0 == expected), "{name}: {created:?}");
+    }
+    node.store.audit(0).unwrap();
+}
+
 fn take_over(node: &mut Node, generation: u32, has_sibling: bool, holds_queue: bool) {
     let successor = Founding(generation.into());
     step(node, HistoryStep::Begin { successor, generation, has_sibling, holds_queue });

@@ -60,7 +60,7 @@ fn treatment(tag: u8) -> Option<Treatment> {
         // The queue, domain reports, and the records of mailboxes and desks.
         50 | 95 | 90 | 100 => Salvaged,
         // The log position, remembered commands, and the state of restores, takeovers and moves.
-        1..=3 | 23 | 25 | 51 | 180..=187 | 230 | 234 | 235 | 243 => Bookkeeping,
+        1..=3 | 23 | 25 | 51 | 180..=187 | 230 | 234 | 235 | 243 | 249 => Bookkeeping,
         // The identity of the history, and its forks.
         250..=254 => Bookkeeping,
         // Derived from the directory's records: names, counts, former addresses and legal holds.
@@ -84,10 +84,13 @@ pub(super) fn compare(
     remainder: &Remainder,
 ) -> Result<(), StoreError> {
     let accounts = Accounts { before: history.before.directory(), after: history.after.directory(), matched };
+    // A directory record moves to its tagged key when it gains a tagged field, which is still one change.
+    let mut reported = HashSet::new();
     for &group in groups {
         join(pairs(&history.before, group)?, pairs(&history.after, group)?, |key, before, after| {
             if before != after
                 && let Some((owner, kind)) = accounts.describe(&key, before.is_none(), after.is_none())
+                && (group != 0 || reported.insert(key.strip_prefix(&[TAGGED]).unwrap_or(&key).to_vec()))
             {
                 remainder.add(&owner, &kind, 1, "");
             }
@@ -185,7 +188,7 @@ mod tests {
         let kind = |tag: u8, id: u64| {
             accounts.describe(&[&[tag][..], &id.to_be_bytes()].concat(), true, false).map(|(_, kind)| kind)
         };
-        assert_eq!(kind(249, 7).as_deref(), Some("records of kind 249"));
+        assert_eq!(kind(248, 7).as_deref(), Some("records of kind 248"));
         assert_eq!(kind(110, 7).as_deref(), Some("password"));
         assert_eq!(kind(81, 7), None);
         assert_eq!(kind(81, 8).as_deref(), Some("quarantined messages"), "the successor lacks the account");
