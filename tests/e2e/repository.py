@@ -35,10 +35,10 @@ class Repository:
         if not self.key.exists():
             self.run("backup", "key", "new", str(self.key))
 
-    def start(self, command, dev=None, extra=(), errors=subprocess.PIPE):
-        """Starts a command; `-o json`. `errors`: where its standard error goes."""
+    def start(self, command, dev=None, extra=(), errors=subprocess.PIPE, flags=None):
+        """Starts a command; `-o json`. `errors`: where its standard error goes. `flags` name another repository."""
         target = ["--dev", str(dev.directory / "data")] if dev else []
-        line = [str(BIN / "quorumail"), *target, "-o", "json", *command, *self.flags, *extra]
+        line = [str(BIN / "quorumail"), *target, "-o", "json", *command, *(flags or self.flags), *extra]
         environment = {**os.environ, "QUORUMAIL_BACKUP_KEY_FILE": str(self.key), **self.secrets}
         return subprocess.Popen(line, stdout=subprocess.PIPE, stderr=errors, env=environment, text=True)
 

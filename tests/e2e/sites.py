@@ -4,6 +4,7 @@ import contextlib
 import imaplib
 import json
 import os
+import re
 import select
 import shutil
 import signal
@@ -167,6 +168,17 @@ class Site(Dev):
     def metrics(self, name: str) -> list[float]:
         """The value on each node."""
         return [metric(self.node(node), f"quorumail_{name}") or 0 for node in sorted(self.nodes)]
+
+    def corrupt(self, subject: str) -> None:
+        """Overwrites a byte of a message in every node's journal."""
+        wanted, places = f"Subject: {subject}".encode(), 0
+        for path in self.data.glob("node-*/data/journal/*"):
+            with path.open("r+b") as file:
+                for found in re.finditer(re.escape(wanted), file.read()):
+                    os.pwrite(file.fileno(), b"#", found.start())
+                    places += 1
+                os.fsync(file.fileno())
+        assert places
 
     def deliver(self, subject: str, to: str = ALICE, size: int = 20_000) -> None:
         """The subject is the message's token too."""

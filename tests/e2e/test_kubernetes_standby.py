@@ -201,3 +201,33 @@ def test_a_rolled_back_volume_gets_an_event_and_a_backup_and_its_mail_can_be_sal
                    "--key-file", str(tmp_path / "key"), timeout=180,
                    env=cluster.env | {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY})
     assert messages() == 2
+
+
+def test_a_recovery_onto_used_empty_volumes_stays_closed_also_after_a_restore_of_the_namespace(cluster, s3, site):
+    lost = site("lost", storage={"size": "1Gi", "deletionPolicy": "Retain"})
+    lost.wait_for_accounts()
+    lost.send()
+    password = lost.password()
+    before = lost.contents(password)
+    cluster.apply(policy(s3, prefix="lost", namespace=lost.namespace))
+    cluster.wait("LastBackupSucceeded", "backuppolicy/nightly", namespace=lost.namespace)
+    lost.kubectl("delete", "pvc/data-mail-0", "pod/mail-0")
+    lost.reaches("Ready", "VolumesEmpty")
+    with pytest.raises(RuntimeError, match="has not opened"):
+        kubernetes.run(str(BIN / "quorumail"), "-n", lost.namespace, "verify", env=cluster.env)
+
+    # The StatefulSet returns as Velero creates it, and must then get another kind of volume.
+    restored, spec = (cluster.get("-n", lost.namespace, kind, "mail") for kind in ["statefulset", "mailcluster"])
+    lost.kubectl("delete", "mailcluster/mail", "--cascade=foreground")
+    restored["metadata"] = {key: restored["metadata"][key] for key in ["name", "namespace", "labels"]}
+    cluster.kubectl("create", "-f", "-", input=json.dumps(restored | {"status": None}))
+    recovery = {"source": source(s3, "lost"), "reconcileAccounts": True}
+    cluster.apply(resource("MailCluster", "mail", spec["spec"] | {"recovery": recovery}, lost.namespace))
+
+    def advice():
+        message = lost.reaches("Ready", "VolumesEmpty")
+        return "nothing was loaded" in message and message.split("`")[1]
+
+    cluster.shell(mail.wait_for(advice, within=240, every=1), kubernetes.ROOT)
+    lost.wait_for_accounts()
+    assert lost.contents(password) == before

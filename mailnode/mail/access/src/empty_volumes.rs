@@ -11,6 +11,8 @@ use std::{
 
 /// The name of the file.
 const FILE: &str = "cluster-uid";
+/// It has content while the cluster is to be loaded from a repository.
+const AWAITS_SOURCE_FILE: &str = "awaits-source";
 
 /// The file that says whether the cluster has existed before. The default says that it has not.
 #[derive(Debug, Default)]
@@ -20,6 +22,15 @@ impl RecordedUid {
     /// For the node with this configuration file. Reads nothing yet.
     pub fn beside(config_file: &Path) -> Self {
         Self(Some(config_file.with_file_name(FILE)))
+    }
+
+    /// Why no new cluster may be founded on empty volumes. A node that has started on them before can load no source,
+    /// and must not open in place of the recovery either.
+    pub fn refusal_to_found(&self) -> Option<String> {
+        let file = self.0.as_ref()?.with_file_name(AWAITS_SOURCE_FILE);
+        let awaits_source = std::fs::metadata(file).is_ok_and(|file| file.len() > 0);
+        let why = "empty volumes: the cluster is to be loaded from a repository, which needs unused volumes";
+        self.refusal().or_else(|| awaits_source.then(|| why.to_owned()))
     }
 
     /// Why empty volumes must not be used; `None` if the cluster is new. The operator matches the prefix.

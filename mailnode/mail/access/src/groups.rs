@@ -130,7 +130,7 @@ impl Groups {
             return None;
         }
         let recorded = Arc::clone(&self.recorded_uid);
-        let refusal = tokio::task::spawn_blocking(move || recorded.refusal()).await;
+        let refusal = tokio::task::spawn_blocking(move || recorded.refusal_to_found()).await;
         refusal.unwrap_or_else(|error| Some(error.to_string()))
     }
 

@@ -5,6 +5,7 @@
 
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::{Resource, ResourceExt as _};
+use quorumail_core::names::CLUSTER_LABEL;
 use quorumail_crds::{
     AWAITS_RESTORE_ANNOTATION, MailCluster, START_AFRESH_ANNOTATION,
     condition::{Observed, find, kind, reason},
@@ -15,6 +16,8 @@ use super::status;
 
 /// The key in the ConfigMap. Its value is empty for a new cluster.
 pub(super) const FILE: &str = "cluster-uid";
+/// The key that keeps mailnodes from founding an empty cluster in place of a recovery or a standby.
+pub(super) const AWAITS_SOURCE_FILE: &str = "awaits-source";
 /// The annotation of claims.
 pub(super) const ANNOTATION: &str = "quorumail.io/cluster-uid";
 /// How the readiness of a closed mailnode starts.
@@ -67,6 +70,16 @@ pub(super) fn closed(cluster: &MailCluster, uid: Option<&str>, reported: &Cluste
                  the volumes, or recover from a backup (docs/how-to/disaster-recovery.md). To start afresh without \
                  that mail, run `kubectl -n {} annotate --overwrite mailcluster {} {START_AFRESH_ANNOTATION}={uid}`; \
                  for a logical restore, add {AWAITS_RESTORE_ANNOTATION}=true",
+                cluster.namespace().unwrap_or_default(),
+                cluster.name_any()
+            ),
+        ),
+        (None, true) if cluster.spec.source().is_some() => no(
+            reason::VOLUMES_EMPTY,
+            format!(
+                "nothing was loaded, because mailnodes have started on these empty volumes before. Delete the claims \
+                 and pods with `kubectl -n {} delete pvc,pod -l {CLUSTER_LABEL}={},app.kubernetes.io/name=mailnode`; \
+                 the new ones load the source",
                 cluster.namespace().unwrap_or_default(),
                 cluster.name_any()
             ),

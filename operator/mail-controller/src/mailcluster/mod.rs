@@ -285,6 +285,9 @@ async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Act
     let mut objects = objects::build(cluster, &certificates, &surroundings);
     let files = objects.config.data.get_or_insert_default();
     files.insert(identity::FILE.to_owned(), uid.unwrap_or_default().to_owned());
+    if standby.is_unfinished {
+        files.insert(identity::AWAITS_SOURCE_FILE.to_owned(), "true".to_owned());
+    }
     if !standby.is_mounted {
         repositories::add_fence_repository(cluster, context, &mut objects).await?;
     }

@@ -15,7 +15,7 @@ use quorumail_core::names::FIELD_MANAGER;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::status::Ours;
+use super::{field_owners, status::Ours};
 
 /// Objects that are remembered; some ten belong to a MailCluster. With more all are forgotten, and written once more.
 const REMEMBERED: usize = 10_000;
@@ -41,11 +41,19 @@ impl Applied {
         let mut hasher = DefaultHasher::new();
         wanted.hash(&mut hasher);
         let hash = hasher.finish();
-        if let Some(found) = found.filter(|found| self.came_of(&key, hash, found)) {
-            return Ok(found);
+        let api: Api<K> = Api::namespaced(client.clone(), namespace);
+        if let Some(found) = found {
+            if self.came_of(&key, hash, &found) {
+                return Ok(found);
+            }
+            if let Some(managers) = field_owners::taken_over(&key.0, found.meta()) {
+                let metadata =
+                    json!({"resourceVersion": found.resource_version(), "managedFields": managers});
+                api.patch(name, &PatchParams::default(), &Patch::Merge(json!({"metadata": metadata})))
+                    .await?;
+            }
         }
         let params = PatchParams::apply(FIELD_MANAGER).force();
-        let api: Api<K> = Api::namespaced(client.clone(), namespace);
         let patched = api.patch(name, &params, &Patch::Apply(&wanted)).await?;
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED {

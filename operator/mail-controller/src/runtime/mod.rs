@@ -6,6 +6,7 @@ pub mod applied;
 pub mod clients;
 pub mod context;
 pub mod events;
+mod field_owners;
 pub mod http;
 pub mod lease;
 pub mod metrics;
