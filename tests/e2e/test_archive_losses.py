@@ -9,6 +9,7 @@ import pytest
 
 import mail
 from sites import ALICE, TIMEOUT, objects, source
+from test_lists import FAKETIME
 
 
 def archived_primary(sites):
@@ -130,3 +131,46 @@ def test_an_old_primary_reads_its_fence_when_it_starts_or_as_soon_as_the_bucket_
     primary.deliver("while the bucket is down")
     sites.bucket.serve()
     mail.wait_for(primary.is_closed, TIMEOUT, 0.5, "the fence")
+
+
+@pytest.mark.long
+def test_the_loss_of_the_whole_archive_is_a_gap(sites):
+    archived_primary(sites).destroy()
+    shutil.rmtree(sites.bucket.objects / "archive")
+
+    sites.bucket.run("backup", "verify", fails=True)
+    with pytest.raises(AssertionError, match="lacks log entries"):
+        restored(sites, "latest")
+
+
+@pytest.mark.long
+def test_the_archive_reports_that_all_keys_are_gone(sites):
+    primary = archived_primary(sites)
+    for slot in objects(sites.bucket, "**/keys/*"):
+        slot.unlink()
+
+    mail.wait_for(lambda: "key slots" in str(archive_status(primary)["troubles"]), TIMEOUT, what="a complaint")
+    assert archive_status(primary)["through"] is None
+
+
+@pytest.mark.long
+def test_a_fast_clock_hides_no_later_mail(sites, monkeypatch):
+    def restart_and_deliver(site, subject):
+        site = sites.restart(site).wait_ready(TIMEOUT)
+        site.start_archive()
+        site.deliver(subject)
+        mail.wait_for(lambda: subject in site.tokens(), what="the delivery")
+        return site
+
+    primary = sites.primary()
+    sites.bucket.backup(primary)
+    with monkeypatch.context() as fast:
+        fast.setenv("LD_PRELOAD", str(FAKETIME.with_name("libfaketimeMT.so.1")))
+        fast.setenv("FAKETIME", "+600")
+        fast.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+        primary = restart_and_deliver(primary, "fast")
+        mail.wait_for(lambda: "fast" in restored(sites, "latest"), TIMEOUT, what="the archive")
+    primary = restart_and_deliver(primary, "right")
+    assert primary.verify()["archive"]["result"] == "equal"
+
+    assert restored(sites, "latest") == ["fast", "right"]

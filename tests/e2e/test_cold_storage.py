@@ -10,7 +10,7 @@ import pytest
 import jmap
 import mail
 from imap_wire import PASSWORD, Wire
-from sites import ALICE, COLD, TIMEOUT, damaged_packs, objects
+from sites import ALICE, COLD, TIMEOUT, damage, damaged_packs, objects
 
 pytestmark = pytest.mark.long
 
@@ -101,7 +101,8 @@ def test_mail_in_a_lost_pack_never_looks_deleted_and_returns_with_the_pack(sites
     assert site.contents() == expected
 
 
-def test_a_lost_pack_fails_the_backup_and_is_a_problem_although_nobody_reads_its_mail(sites):
+def cold_pack(sites):
+    """A cluster, its mail, and the pack that has the only copy of it."""
     site = sites.primary(coldStorage=COLD)
     for subject in SUBJECTS:
         # Noise, so that the largest pack is that of the bodies.
@@ -109,7 +110,22 @@ def test_a_lost_pack_fails_the_backup_and_is_a_problem_although_nobody_reads_its
     expected = site.contents()
     sites.bucket.backup(site)
     wait_until_cold(site)
-    pack = max(objects(sites.bucket, "packs/*/*"), key=lambda path: path.stat().st_size)
+    return site, expected, max(objects(sites.bucket, "packs/*/*"), key=lambda path: path.stat().st_size)
+
+
+@pytest.mark.long
+def test_a_backup_fails_once_a_client_has_met_a_corrupt_pack(sites):
+    site, _, pack = cold_pack(sites)
+    damage(pack, "Damaged")
+    check_temporary_errors(site)
+
+    refusal = sites.bucket.backup(site, fails=True)
+
+    assert "lacks 3 message bodies" in refusal and pack.name in refusal, refusal
+
+
+def test_a_lost_pack_fails_the_backup_and_is_a_problem_although_nobody_reads_its_mail(sites):
+    site, expected, pack = cold_pack(sites)
     content = pack.read_bytes()
     pack.unlink()
 

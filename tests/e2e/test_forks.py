@@ -67,6 +67,35 @@ def test_a_backup_after_a_rollback_has_the_right_bytes_and_reports_the_fork(site
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("has_repository", [True, False])
+def test_a_rollback_that_no_repository_shows_can_be_declared(sites, has_repository):
+    def declare():
+        words = ["standby", "rolled-back"]
+        return sites.bucket.run(*words, dev=primary) if has_repository else primary.command(*words)
+
+    primary = sites.primary()
+    old = [sites.bucket.backup(primary)["id"] for _ in range(2)]
+    primary = sites.snapshot(primary)
+    primary.deliver("lost")
+    mail.wait_for(primary.tokens, what="the delivery")
+    known = uids(primary)
+    primary = sites.roll_back(primary)
+
+    fork = declare()
+
+    assert declare() == fork
+    primary.deliver("new")
+    mail.wait_for(primary.tokens, what="the delivery")
+    assert not known.keys() & uids(primary).keys()
+    assert [problem["runbook"] for problem in primary.status()["problems"]] == ["HistoryForked"]
+    new = [sites.bucket.backup(primary)["id"] for _ in range(2)]
+    assert {copy["result"] for copy in primary.verify().values()} == {"equal"}
+    assert primary.status()["problems"] == []
+    sites.bucket.run("backup", "prune", "--keep-last", "1")
+    assert {backup["id"] for backup in sites.bucket.list()} == {*old, new[-1]}
+
+
+@pytest.mark.long
 def test_an_archive_and_a_standby_start_again_after_a_rollback(sites):
     primary = sites.primary(nodes=3)
     sites.bucket.backup(primary)

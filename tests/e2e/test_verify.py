@@ -1,11 +1,14 @@
 """`quorumail verify` compares every copy by content, and reports success only if it has compared all of it."""
 
+import json
+import shutil
 import signal
 import time
 
 import pytest
 
-from sites import ALICE, BOB, damage, objects, seconds
+import mail
+from sites import ALICE, BOB, TIMEOUT, damage, objects, seconds
 
 
 def results(copies):
@@ -111,3 +114,115 @@ def test_a_standby_without_an_archive_is_proven_up_to_its_backup(sites):
 
     assert results(copies) == dict.fromkeys(["replicas", "backup", "standby"], "equal")
     assert copies["standby"]["provenUntil"] == copies["backup"]["provenUntil"]
+
+
+def verify_at(sites, site, prefix):
+    process = sites.bucket.start(["verify", "--wait", "1"], site, flags=at(sites, prefix))
+    return results({copy["copy"]: copy for copy in json.loads(process.communicate(timeout=TIMEOUT)[0])["copies"]})
+
+
+def at(sites, prefix):
+    return [flag.replace("/prefix", f"/{prefix}") for flag in sites.bucket.flags]
+
+
+@pytest.mark.long
+def test_a_lost_backup_or_repository_differs_and_an_outage_does_not_hide_that(sites):
+    primary = sites.primary()
+    sites.bucket.backup(primary)
+    for how in ["Damaged", "Missing"]:
+        primary.deliver(how)
+        newest = sites.bucket.backup(primary)["id"]
+        assert primary.verify()["backup"]["result"] == "equal"
+        damage(sites.bucket.objects / "backups" / newest, how)
+        assert [primary.verify()["backup"]["result"] for _ in range(2)] == ["differs"] * 2
+        # Ids have a resolution of one second.
+        time.sleep(1)
+    sites.bucket.backup(primary)
+    assert primary.verify()["backup"]["result"] == "equal"
+
+    shutil.rmtree(sites.bucket.objects)
+    lost = primary.verify()["backup"]
+    assert (lost["result"], lost["provenUntil"]) == ("differs", None)
+    sites.bucket.kill()
+    assert primary.verify("--retry-for", "1")["backup"]["result"] == "differs"
+
+    assert not primary.status()["well"]
+    primary.command("verify", "--forget", sites.bucket.flags[1])
+    assert primary.status()["problems"] == []
+
+
+@pytest.mark.long
+def test_a_mistyped_or_second_repository_leaves_no_problem_and_a_dead_archive_does(sites):
+    primary = sites.primary()
+    sites.bucket.backup(primary)
+    primary.start_archive()
+    assert primary.verify()["archive"]["result"] == "equal"
+
+    assert verify_at(sites, primary, "second") == {"replicas": "equal", "backup": "unknown"}
+    assert primary.status()["problems"] == []
+    sites.bucket.finish(sites.bucket.start(["backup", "now"], primary, flags=at(sites, "second")))
+    assert verify_at(sites, primary, "second") == {"replicas": "equal", "backup": "equal"}
+
+    primary = sites.restart(primary).wait_ready(TIMEOUT)
+    assert [primary.verify()["archive"]["result"] for _ in range(2)] == ["unknown"] * 2
+    primary.command("backup", "archive", "stop")
+    assert results(primary.verify()) == {"replicas": "equal", "backup": "equal"}
+
+
+@pytest.mark.long
+def test_mail_that_is_corrupt_on_all_replicas_differs_until_the_repository_repairs_it(sites):
+    primary = sites.primary()
+    primary.deliver("backed-up")
+    sites.bucket.backup(primary)
+    primary.start_archive()
+    primary.deliver("archived")
+    mail.wait_for(lambda: len(primary.tokens()) == 2, what="the deliveries")
+    primary.wait_archived()
+    before = primary.contents()
+    for subject in ["backed-up", "archived"]:
+        primary.corrupt(subject)
+
+    for flags in [["--full"], []]:
+        [replicas] = primary.command("verify", *flags, check=False)["copies"]
+        assert (replicas["result"], replicas["mailboxes"]) == ("differs", [ALICE])
+
+    assert primary.verify("--wait", "10")["replicas"]["result"] == "equal"
+    assert primary.contents() == before
+    # The node has dropped its damaged log, which may have left a gap in the archive.
+    sites.bucket.backup(primary)
+    copies = primary.verify()
+    assert set(results(copies).values()) == {"equal"}, [copy["findings"] for copy in copies.values()]
+
+
+@pytest.mark.long
+def test_a_message_without_any_intact_copy_does_not_stop_the_backup_of_the_others(sites):
+    primary = sites.primary()
+    primary.deliver("corrupt")
+    primary.deliver("intact", to=BOB)
+    mail.wait_for(lambda: primary.tokens() and primary.contents(BOB)["INBOX"][1], what="the deliveries")
+    primary.corrupt("corrupt")
+
+    assert "lacks 1 message bodies" in sites.bucket.backup(primary, fails=True)
+
+    target = str(sites.directory / "maildir")
+    assert sites.bucket.run("restore", "--mailbox", BOB, "--to-maildir", target)["messages"] == 1
+    assert primary.verify()["backup"]["mailboxes"] == [ALICE]
+
+
+@pytest.mark.long
+def test_a_standby_repairs_its_corrupt_mail_and_the_old_primary_learns_of_the_promotion(sites):
+    primary = sites.primary()
+    sites.bucket.backup(primary)
+    primary.start_archive()
+    standby = sites.standby()
+    standby.wait_until("following")
+    primary.deliver("archived")
+    mail.wait_for(primary.tokens, what="the delivery")
+    standby.catch_up()
+    standby.corrupt("archived")
+
+    assert primary.verify()["standby"]["result"] == "equal"
+
+    primary.command("backup", "archive", "stop")
+    assert standby.promote().wait_ready(TIMEOUT).contents() == primary.contents()
+    assert "has taken over" in primary.verify("--wait", "1")["backup"]["findings"][0]

@@ -44,8 +44,8 @@ impl Copies {
     pub(crate) async fn verify(&self, full: bool) -> Result<Verified, Failure> {
         let mut options = VerifyOptions::default();
         (options.repository, options.full) = (self.repository().await?, full);
+        options.expects_archive = self.policy.as_ref().map(|policy| policy.spec.continuous.is_some());
         if let Some(continuous) = self.policy.as_ref().and_then(|policy| policy.spec.continuous.as_ref()) {
-            options.expects_archive = true;
             options.wait += continuous.max_lag.duration().min(MAX_ARCHIVE_WAIT);
         }
         let connection = connect(&self.clients, &self.cluster).await?;

@@ -116,9 +116,18 @@ async fn tell(target: &Target, format: Format, wish: Wish<'_>) -> Result<(), Fai
         mount_in_dev(dir, to).map_err(in_state)?;
     }
     let told = archive(&admin, wish).await.map_err(|error| Failure::Failed(error.to_string()))?;
-    let wanted = !matches!(wish, Wish::Stop { .. }) && told.running > 0;
+    if matches!(wish, Wish::Stop { .. })
+        && let Err(error) = admin.forget_archive_proofs().await
+    {
+        eprintln!("warning: verifications still expect an archive; run this again: {error}");
+    }
+    let is_started = matches!(wish, Wish::Start { .. });
+    let wanted = is_started || (matches!(wish, Wish::Tell) && told.running > 0);
     let shown = Shown::from(told);
     output::print(format, &shown, |shown| {
+        if shown.running == 0 && is_started {
+            return "the archive is starting; see `quorumail backup archive status`\n".to_owned();
+        }
         if shown.running == 0 {
             return "no mailnode is archiving\n".to_owned();
         }
@@ -199,6 +208,9 @@ impl ClusterWindows {
         };
         let spans: Vec<String> = self.windows.iter().map(span).collect();
         let notes: String = self.gaps.iter().filter_map(Gap::note).collect();
+        if spans.is_empty() {
+            return format!("{} can be restored only as of its backups\n{notes}", self.cluster);
+        }
         format!("{} can be restored as of: {}\n{notes}", self.cluster, spans.join(", "))
     }
 

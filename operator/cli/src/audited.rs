@@ -29,7 +29,7 @@ const AUDITED: &[&str] = &[
     "quarantine.delete", "quarantine.digest", "quarantine.release", "quarantine.show",
     "queue.bounce", "queue.delete", "queue.hold", "queue.release", "queue.retry", "queue.show",
     "restore",
-    "standby.demote", "standby.salvage",
+    "standby.demote", "standby.rolled-back", "standby.salvage",
 ];
 /// Commands that need only a repository. They are recorded if the command line names a cluster.
 const OFFLINE: &[&str] = &[

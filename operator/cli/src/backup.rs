@@ -741,7 +741,8 @@ async fn prune(format: Format, args: &PruneArgs) -> Result<(), Failure> {
         .map_err(|error| Failure::Usage(format!("{}: {error}", args.time_zone)))?;
     let repository = Repository::open(args.from.config()?).await?;
     let listing = repository.list().await?;
-    let backups = of_one_founding(&listing.backups, args.of.as_deref())
+    let current = fork::without_abandoned(&repository, &listing.backups, args.of.as_deref()).await?;
+    let backups = of_one_founding(&current, args.of.as_deref())
         .map_err(|error| Failure::Usage(format!("{error}; use --of")))?;
     let wanted: BTreeSet<String> = backups.iter().map(|info| info.id.to_string()).collect();
     // Before the first backup there is what failed ones left behind.

@@ -46,6 +46,7 @@ mod rename;
 mod report;
 mod repository;
 mod restore;
+mod rolled_back;
 mod salvage;
 mod shares;
 mod standby;

@@ -261,6 +261,8 @@ impl RecoveryStatus {
                 if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
             add((Severity::Warning, "ArchiveLagging"), format!("the archive is incomplete: {first}{more}"));
         }
+        problems
+            .extend(self.verification.iter().filter_map(|proofs| copies::of_fork(proofs, Timestamp::now())));
         problems.extend(self.verification.iter().flat_map(|proofs| copies::problems(&proofs.copies)));
         problems
     }

@@ -105,8 +105,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &RestoreArgs) -> 
         eprint!("{}", crate::verify::unprovable_warning(&[manifest.id.to_string()]));
     }
     args.place(&mut request, &chosen);
-    request.which = Which::Backup(chosen.backup.to_string());
-    request.until = chosen.until.map(Until::Instant);
+    chosen.pin(&mut request);
     let bar = Bar::new();
     let show = |now: RestoreProgress| {
         let message = format!(

@@ -7,7 +7,7 @@ use crate::{
     connect::Target,
     demote,
     output::{self, Format},
-    recovery_status, salvage,
+    recovery_status, rolled_back, salvage,
 };
 
 #[derive(Debug, Subcommand)]
@@ -24,6 +24,8 @@ pub(super) enum StandbyCommand {
     Demote(demote::DemoteArgs),
     /// On a promoted standby: add the mail that only the old primary has. May be repeated.
     Salvage(Box<salvage::SalvageArgs>),
+    /// After all volumes returned to a snapshot: begin a new history, so that clients do not mistake new mail for lost mail.
+    RolledBack(Box<rolled_back::RolledBackArgs>),
 }
 
 pub(super) async fn run(target: &Target, format: Format, command: &StandbyCommand) -> Result<(), Failure> {
@@ -32,6 +34,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &StandbyComman
         StandbyCommand::Promote { new_uid_validity } => promote(target, format, *new_uid_validity).await,
         StandbyCommand::Demote(args) => demote::run(target, format, args).await,
         StandbyCommand::Salvage(args) => salvage::run(target, format, args).await,
+        StandbyCommand::RolledBack(args) => rolled_back::run(target, format, args).await,
     }
 }
 

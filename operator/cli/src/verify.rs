@@ -4,6 +4,7 @@ use std::{fmt::Write as _, time::Duration};
 
 use clap::Args;
 use quorumail_client::proofs::{CopyKind, CopyProof, Proofs, Verdict};
+use quorumail_desk::health::copies;
 use quorumail_restore::verification::{Verified, VerifyOptions, verify};
 
 use crate::{
@@ -27,9 +28,27 @@ pub(super) struct VerifyArgs {
     /// Seconds to wait for the archive, and then for standbys, to catch up.
     #[arg(long, value_name = "SECONDS", default_value_t = 180)]
     wait: u32,
+    /// Verify nothing, and remove the results for a repository that is no longer used.
+    #[arg(long, value_name = "REPOSITORY", conflicts_with_all = ["full", "backup"])]
+    forget: Option<String>,
+}
+
+async fn forget(target: &Target, format: Format, repository: &str) -> Result<(), Failure> {
+    let gone = target.connect().await?.forget_repository(repository).await?;
+    if gone.is_empty() {
+        return Err(Failure::Failed(format!(
+            "there are no results for {repository}; see `quorumail status`"
+        )));
+    }
+    output::print(format, &gone, |gone| {
+        gone.iter().map(|proof| format!("removed the result for {}\n", copies::name(proof))).collect()
+    })
 }
 
 pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> Result<(), Failure> {
+    if let Some(repository) = &args.forget {
+        return forget(target, format, repository).await;
+    }
     let mut options = VerifyOptions::default();
     (options.repository, options.backup) = (args.from.config()?, args.backup.clone());
     (options.full, options.wait) = (args.full, Duration::from_secs(args.wait.into()));
@@ -81,13 +100,15 @@ pub(super) fn unprovable_warning(backups: &[String]) -> String {
 
 /// The lines for `quorumail status`.
 pub(super) fn summary(proofs: &Proofs, now: jiff::Timestamp) -> String {
-    let copy = |proof: &CopyProof| match proof.proven_until {
-        Some(at) => format!("{} until {at:.0}", proof.copy.name()),
-        None => format!("{} not proven", proof.copy.name()),
+    let used: Vec<&CopyProof> = copies::in_use(&proofs.copies).collect();
+    let has_several = used.iter().filter(|proof| proof.copy == CopyKind::Backup).count() > 1;
+    let copy = |proof: &&CopyProof| {
+        let name = if has_several { copies::name(proof) } else { proof.copy.name().to_owned() };
+        proof.proven_until.map_or_else(|| format!("{name} not proven"), |at| format!("{name} until {at:.0}"))
     };
-    let mut text = match &proofs.copies[..] {
+    let mut text = match &used[..] {
         [] => "proven: no copy yet; see `quorumail verify`\n".to_owned(),
-        copies => format!("proven: {}\n", copies.iter().map(copy).collect::<Vec<_>>().join(", ")),
+        used => format!("proven: {}\n", used.iter().map(copy).collect::<Vec<_>>().join(", ")),
     };
     if let Some(fork) = proofs.fork.as_ref().filter(|fork| fork.is_recent(now)) {
         let _ = writeln!(text, "note: {fork}");
@@ -138,7 +159,7 @@ fn describe(verified: &Verified, has_repository: bool) -> String {
     if !has_repository {
         text += "\nbackups, the archive and standbys were not compared; add --from";
     } else if !absent.is_empty() {
-        let _ = write!(text, "\nthere is no {} to compare", absent.join(" and no "));
+        let _ = write!(text, "\nthis repository has no running {} to compare", absent.join(" and no "));
     }
     if let Some(fork) = &verified.fork {
         let _ = write!(text, "\nnote: {fork}");

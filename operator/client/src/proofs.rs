@@ -96,6 +96,15 @@ pub struct CopyProof {
     pub findings: Vec<String>,
     /// The addresses of the mailboxes that differ.
     pub mailboxes: Vec<String>,
+    /// For a backup: the sum of the log indexes in the newest one that was ever compared. A lower sum shows its loss.
+    #[serde(default)]
+    pub progress: u64,
+    /// For an archive: whether it has been running, and nobody has stopped it.
+    #[serde(default)]
+    pub is_expected: bool,
+    /// For the replicas: the groups with corrupt bodies, which every verification reads again.
+    #[serde(default)]
+    pub corrupt_groups: Vec<u32>,
 }
 
 impl CopyProof {
@@ -112,6 +121,9 @@ impl CopyProof {
             packs_read_until: None,
             findings: Vec::new(),
             mailboxes: Vec::new(),
+            progress: 0,
+            is_expected: false,
+            corrupt_groups: Vec::new(),
         }
     }
 
@@ -150,7 +162,7 @@ pub struct HistoryFork {
 impl HistoryFork {
     /// `None` if the cluster has not forked.
     pub fn of(status: Option<HistoryStatus>) -> Option<Self> {
-        let HistoryStatus { cluster, fork } = status?;
+        let HistoryStatus { cluster, fork, .. } = status?;
         let fork = fork?;
         let found_at = Timestamp::from_millisecond(fork.found_at).unwrap_or_default();
         Some(Self { abandoned: fork.predecessor, cluster, found_at })
@@ -166,8 +178,8 @@ impl fmt::Display for HistoryFork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the history forked, found at {:.0}: the volumes were rolled back, and the repository holds changes under {} \
-             that this cluster lacks. It continues as {}. Run `quorumail standby salvage` to get that mail back",
+            "the history forked, found at {:.0}: the volumes were rolled back, and the cluster has left {} for {}. \
+             Unless that has been done, take a backup, and run `quorumail standby salvage` to get newer mail back",
             self.found_at, self.abandoned, self.cluster
         )
     }
@@ -201,6 +213,31 @@ impl AdminClient {
         let mut proofs: Vec<CopyProof> = proofs.filter(|proof| proof.cluster == cluster).collect();
         proofs.sort_by_key(|proof| proof.copy);
         Ok(proofs)
+    }
+
+    /// Removes the results for the archive, which was stopped on purpose. A difference stays.
+    pub async fn forget_archive_proofs(&self) -> Result<(), AdminError> {
+        let mut archives = self.current_proofs().await?.copies;
+        archives.retain(|proof| proof.copy == CopyKind::Archive);
+        let (mut kept, gone): (Vec<_>, Vec<_>) =
+            archives.into_iter().partition(|proof| proof.result == Verdict::Differs);
+        kept.iter_mut().for_each(|proof| proof.is_expected = false);
+        if kept.is_empty() && gone.is_empty() { Ok(()) } else { self.record_proofs(&kept, &gone).await }
+    }
+
+    /// Removes the results for a repository, given with or without its endpoint. Returns them.
+    pub async fn forget_repository(&self, name: &str) -> Result<Vec<CopyProof>, AdminError> {
+        let name = name.strip_prefix("file://").unwrap_or(name).trim_end_matches('/');
+        let is_named = |location: &str| {
+            location == name
+                || location.split(" at ").next().is_some_and(|place| place.trim_end_matches('/') == name)
+        };
+        let mut gone = self.current_proofs().await?.copies;
+        gone.retain(|proof| proof.copy != CopyKind::Replicas && is_named(&proof.repository));
+        if !gone.is_empty() {
+            self.record_proofs(&[], &gone).await?;
+        }
+        Ok(gone)
     }
 
     /// Stores results, and removes those of copies that no longer exist.

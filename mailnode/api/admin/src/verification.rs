@@ -9,8 +9,8 @@ use quorumail_maintenance::{archiver::Archiver, digests, history};
 use quorumail_proto::admin::{
     BodyHashes, BodyOwners, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
     GetGroupHistoryRequest, GetGroupHistoryResponse, HistoryFork, HistoryStatus, ListBodyHashesRequest,
-    ListBodyOwnersRequest, MarkGroupRequest, MarkGroupResponse, ReserveAccountIdsRequest,
-    ReserveAccountIdsResponse,
+    ListBodyOwnersRequest, MarkGroupRequest, MarkGroupResponse, RepairBodyRequest, RepairBodyResponse,
+    ReserveAccountIdsRequest, ReserveAccountIdsResponse,
     verification_server::{Verification, VerificationServer},
 };
 use quorumail_store::{
@@ -29,6 +29,8 @@ const DIGESTS_AT_ONCE: usize = 4;
 const MARK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two messages that show the caller that the node is working.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// A repaired body is at most as large as a command.
+const MAX_REQUEST_BYTES: usize = 96 << 20;
 
 /// The service of `verification.proto`.
 pub struct VerificationService {
@@ -49,6 +51,7 @@ impl VerificationService {
             slots: Arc::new(Semaphore::new(DIGESTS_AT_ONCE)),
             stop: admin.stop.clone(),
         })
+        .max_decoding_message_size(MAX_REQUEST_BYTES)
     }
 
     fn group(&self, group: u32) -> Result<GroupId, Status> {
@@ -120,13 +123,20 @@ impl Verification for VerificationService {
         &self,
         request: Request<CheckHistoryRequest>,
     ) -> Result<Response<HistoryStatus>, Status> {
-        if let Some(given) = request.into_inner().repository {
+        let CheckHistoryRequest { repository: given, abandon } = request.into_inner();
+        let mut opened = None;
+        if let Some(given) = given {
             let repository = Repository::open(backup::repository(Some(given))?).await;
             let repository = repository.map_err(|error| backup::refused(&error))?;
             let checked = history::check(&self.groups, &self.cluster, &repository, None).await;
             if let Some(group) = checked.map_err(|error| backup::refused(&error))?.unchecked.first() {
                 return Err(Status::unavailable(format!("group {group} does not respond")));
             }
+            opened = Some(repository);
+        }
+        if !abandon.is_empty() {
+            self.require_level("a new history")?;
+            history::abandon(&self.groups, &abandon, opened.as_ref()).await.map_err(Status::unavailable)?;
         }
         self.groups.directory_is_current().await.map_err(unreadable)?;
         let directory = self.groups.directory();
@@ -136,7 +146,8 @@ impl Verification for VerificationService {
             renewed: fork.is_renewed,
         });
         let cluster = Cluster::uid_of(&self.cluster, directory.founding().map_or(0, |founding| founding.0));
-        Ok(Response::new(HistoryStatus { cluster, fork }))
+        let (archive_location, archive_repository) = self.archiver.destination().unwrap_or_default();
+        Ok(Response::new(HistoryStatus { cluster, fork, archive_location, archive_repository }))
     }
 
     async fn get_group_history(
@@ -215,6 +226,18 @@ impl Verification for VerificationService {
         let bodies = bodies.into_iter().map(BodyId).collect();
         let owners = self.read(group, move |store| store.body_owners(group, &bodies)).await?;
         Ok(Response::new(BodyOwners { mailboxes: owners.into_iter().map(|mailbox| mailbox.0).collect() }))
+    }
+
+    async fn repair_body(
+        &self,
+        request: Request<RepairBodyRequest>,
+    ) -> Result<Response<RepairBodyResponse>, Status> {
+        let RepairBodyRequest { group, body, content } = request.into_inner();
+        let repair = move |store: &Store| store.replace_body(group, BodyId(body), content.into());
+        if !self.read(group, repair).await? {
+            return Err(Status::failed_precondition("this replica has no local body with that hash"));
+        }
+        Ok(Response::new(RepairBodyResponse {}))
     }
 
     async fn reserve_account_ids(

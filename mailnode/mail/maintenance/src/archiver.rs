@@ -145,6 +145,8 @@ struct Inner {
     totals: Totals,
     /// The UID of the cluster that has fenced this one.
     successor: OnceLock<String>,
+    /// The id of the repository that was opened last for the current target.
+    repository_id: Mutex<String>,
     hurried_at: Mutex<Option<Instant>>,
     wake: Notify,
 }
@@ -194,6 +196,7 @@ impl Archiver {
             shortfalls: Mutex::default(),
             totals: Totals::default(),
             successor: OnceLock::new(),
+            repository_id: Mutex::default(),
             hurried_at: Mutex::new(None),
             wake: Notify::new(),
         }))
@@ -240,6 +243,12 @@ impl Archiver {
         self.0.wanted.borrow().as_ref().map(|target| target.policy.clone()).unwrap_or_default()
     }
 
+    /// The location of the repository that it ships to, and that repository's id once it was opened.
+    pub fn destination(&self) -> Option<(String, String)> {
+        let location = self.0.wanted.borrow().as_ref()?.repository.location.to_string();
+        Some((location, self.0.repository_id.lock().clone()))
+    }
+
     /// What was done.
     pub fn totals(&self) -> &Totals {
         &self.0.totals
@@ -284,6 +293,7 @@ impl Archiver {
         let mut wanted = self.0.wanted.subscribe();
         loop {
             let target = wanted.borrow_and_update().clone();
+            self.0.repository_id.lock().clear();
             let ship = async {
                 match target {
                     Some(target) => self.ship(target).await,
@@ -326,6 +336,7 @@ impl Archiver {
                     if self.0.is_over() {
                         return;
                     }
+                    repository.id().clone_into(&mut self.0.repository_id.lock());
                     if rounds.adopt(&repository) {
                         shipped_keys.clear();
                     }

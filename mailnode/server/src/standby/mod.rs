@@ -5,6 +5,7 @@
 //! node, both return at once.
 
 mod forks;
+mod local_bodies;
 mod metrics;
 mod opening;
 mod problem;

@@ -92,6 +92,22 @@ pub struct Shipped {
     pub through: Timestamp,
 }
 
+impl Shipped {
+    /// As a run without commands.
+    pub(crate) fn as_run(self, cluster_uid: &str) -> Option<RunInfo> {
+        Some(RunInfo {
+            cluster_uid: cluster_uid.to_owned(),
+            group: self.group,
+            first: self.next,
+            last: self.next.checked_sub(1)?,
+            first_at: self.through,
+            last_at: self.through,
+            bytes: 0,
+            salt: 0,
+        })
+    }
+}
+
 /// What can be restored: every instant from `earliest` to `latest`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
@@ -463,7 +479,7 @@ impl Repository {
     }
 
     /// What nodes told with [`Repository::tell_shipped`], as runs without commands. One that cannot be read tells nothing:
-    /// the window is the smaller for it, and [`Repository::verify`] names it.
+    /// the window is the smaller for it, and [`Repository::verify`] names it. Without any, the tips stand in for them.
     pub(crate) async fn shipped_runs(&self, cluster_uid: &str) -> Result<Vec<RunInfo>, RepositoryError> {
         let mut runs = Vec::new();
         for listed in self.0.objects.list(&shipped_below(cluster_uid)).await? {
@@ -475,18 +491,10 @@ impl Repository {
                 }
                 Err(error) => return Err(error),
             };
-            runs.extend(told.into_iter().filter_map(|told| {
-                Some(RunInfo {
-                    cluster_uid: cluster_uid.to_owned(),
-                    group: told.group,
-                    first: told.next,
-                    last: told.next.checked_sub(1)?,
-                    first_at: told.through,
-                    last_at: told.through,
-                    bytes: 0,
-                    salt: 0,
-                })
-            }));
+            runs.extend(told.into_iter().filter_map(|told| told.as_run(cluster_uid)));
+        }
+        if runs.is_empty() {
+            return self.archive_tips(cluster_uid).await;
         }
         Ok(runs)
     }

@@ -96,6 +96,12 @@ impl BaseReader {
             while let Some(bodies) = fetches.next().await {
                 found.extend(bodies?);
             }
+            let unreadable = found.iter().filter(|(_, body)| body.is_err());
+            let packs = unreadable.filter_map(|(number, _)| Some(blobs[*number]?.pack)).collect();
+            // Otherwise the next backup would refer to these bodies as if they were intact.
+            if let Err(error) = self.repository.mark_damaged(packs).await {
+                tracing::warn!(%error, "failed to mark a damaged pack");
+            }
             let bodies = ids.iter().enumerate().map(|(number, id)| {
                 let absent = || Err(format!("body {id} of group {group} is not in the backup {backup}"));
                 found.remove(&number).unwrap_or_else(absent)

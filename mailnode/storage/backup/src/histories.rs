@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     Cluster, Fence, Repository, RepositoryError,
+    archive::{RunInfo, Shipped},
     format::{self, decode, encode, escape},
     repository::READS_AT_ONCE,
     seal::Kind,
@@ -191,6 +192,19 @@ impl Repository {
         let mut names = self.names(&below).await?;
         names.retain(|name| group.is_none_or(|group| name.starts_with(&format!("{below}{group}-"))));
         self.read_records(names, Kind::Tip).await
+    }
+
+    /// Progress reports without a time, made from the tips of a cluster's archive. They show that it existed after all
+    /// of `archive/` is gone.
+    pub(crate) async fn archive_tips(&self, cluster_uid: &str) -> Result<Vec<RunInfo>, RepositoryError> {
+        let mut names = self.names(&tips_below(cluster_uid)).await?;
+        names.retain(|name| name.ends_with("-archive"));
+        let tips: Vec<(u32, GroupHistory)> = self.read_records(names, Kind::Tip).await?;
+        let report = |(group, tip): (u32, GroupHistory)| {
+            let next = tip.last().index.saturating_add(1);
+            Shipped { group, next, through: Timestamp(0) }.as_run(cluster_uid)
+        };
+        Ok(tips.into_iter().filter_map(report).collect())
     }
 
     /// All recorded beginnings, by ascending generation.

@@ -8,7 +8,7 @@ use std::{
 use quorumail_store::{PartitionId, Timestamp};
 
 use crate::{
-    LoadedMailboxes, Manifest, Repository, RepositoryError,
+    LoadedMailboxes, Manifest, ReplayEnd, Repository, RepositoryError,
     archive::{Point, chain},
     moves::copies_of,
 };
@@ -40,7 +40,9 @@ impl Repository {
                 gaps.push(group.group);
             }
         }
-        let backup = self.load_at(&manifest, &[], ends.values().copied().max(), &ends, dir).await?;
+        let backup = self
+            .load_at(&manifest, &[], ends.values().copied().max().map(ReplayEnd::Instant), &ends, dir)
+            .await?;
         let directory = backup.store().directory();
         let copies = copies_of(&backup, &directory, (1..=manifest.last_partition()).collect()).await?;
         let mut partitions = HashMap::new();

@@ -14,6 +14,7 @@ mod base;
 mod blocks;
 mod bucket;
 mod chunks;
+mod clocks;
 mod config;
 mod credentials;
 mod derived;
@@ -70,7 +71,7 @@ pub use gaps::{ArchiveEnd, ArchiveGap};
 pub use histories::{Lineage, Origin, TipOf};
 pub use inventory::Inventory;
 pub use lease::{LEASE, Lease, settle};
-pub use load::{LoadedBackup, Reached};
+pub use load::{LoadedBackup, Reached, ReplayEnd};
 pub use lost_bodies::BadPacks;
 pub use manifest::{
     BackupInfo, Cluster, Counts, GroupManifest, Manifest, ManifestDraft, PackUse, Resources, Trigger,

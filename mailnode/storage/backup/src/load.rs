@@ -18,6 +18,7 @@ use crate::{
     background::blocking,
     blocks::{Origin, RepositoryBodies},
     chunks,
+    clocks::fast_clock,
     format::{BodyRun, ChunkEntry, GroupRoot, RUN_BODIES, RunEntry, decode},
     lease::Lease,
     repository::READS_AT_ONCE,
@@ -46,12 +47,31 @@ impl Reached {
     }
 }
 
+/// Where the replay of the archive ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplayEnd {
+    /// Before each group's first command with a later time.
+    Instant(Timestamp),
+    /// The same for the last instant of the archive, except that a group with commands from a fast clock is replayed
+    /// whole: they would hide everything after them.
+    Latest(Timestamp),
+}
+
+impl ReplayEnd {
+    /// The instant.
+    pub fn at(self) -> Timestamp {
+        let (Self::Instant(at) | Self::Latest(at)) = self;
+        at
+    }
+}
+
 /// A backup that can be read as any store can. Bodies come from the repository when they are asked for.
 pub struct LoadedBackup {
     store: Store,
     bodies: LoadedBodies,
     damage: Vec<Damage>,
     reached: BTreeMap<u32, Reached>,
+    cut_short: Vec<u32>,
     /// While it is read nothing of it is removed.
     _kept: Option<Lease>,
 }
@@ -86,6 +106,11 @@ impl LoadedBackup {
     pub fn reached(&self) -> &BTreeMap<u32, Reached> {
         &self.reached
     }
+
+    /// The groups whose replay stopped at a command from a fast clock, although later commands precede the instant.
+    pub fn cut_short(&self) -> &[u32] {
+        &self.cut_short
+    }
 }
 
 impl Repository {
@@ -103,15 +128,26 @@ impl Repository {
         until: Option<Timestamp>,
         dir: &Path,
     ) -> Result<LoadedBackup, RepositoryError> {
-        self.load_at(manifest, groups, until, &BTreeMap::new(), dir).await
+        self.load_to(manifest, groups, until.map(ReplayEnd::Instant), dir).await
     }
 
-    /// [`Repository::load`], with an `earlier` instant than `until` for some groups.
+    /// [`Repository::load`], which may also end at the latest state.
+    pub async fn load_to(
+        &self,
+        manifest: &Manifest,
+        groups: &[u32],
+        end: Option<ReplayEnd>,
+        dir: &Path,
+    ) -> Result<LoadedBackup, RepositoryError> {
+        self.load_at(manifest, groups, end, &BTreeMap::new(), dir).await
+    }
+
+    /// [`Repository::load`], with an `earlier` instant than `end` for some groups.
     pub(crate) async fn load_at(
         &self,
         manifest: &Manifest,
         groups: &[u32],
-        until: Option<Timestamp>,
+        end: Option<ReplayEnd>,
         earlier: &BTreeMap<u32, Timestamp>,
         dir: &Path,
     ) -> Result<LoadedBackup, RepositoryError> {
@@ -119,20 +155,28 @@ impl Repository {
             let kept = self.keep("a restore").await;
             let is_wanted = |group: &&GroupManifest| groups.is_empty() || groups.contains(&group.group);
             let wanted: Vec<&GroupManifest> = manifest.groups.iter().filter(is_wanted).collect();
-            let archived = match until {
+            let archived = match end {
                 Some(_) => {
                     let from = wanted.iter().map(|group| (group.group, group.log_index)).collect();
                     self.runs_of_groups(&manifest.cluster.uid, from).await?
                 }
                 None => BTreeMap::new(),
             };
-            let mut chosen = Vec::new();
+            let (mut chosen, mut cut_short) = (Vec::new(), Vec::new());
             for group in wanted {
+                let all = archived.get(&group.group).map_or(&[][..], Vec::as_slice);
+                let from = Point { log_index: group.log_index, at: group.applied_at };
+                let mut until = end.map(ReplayEnd::at);
+                match end.and_then(|end| Some((end, fast_clock(from, all, end.at())?))) {
+                    Some((ReplayEnd::Latest(_), fast)) => until = Some(fast.highest),
+                    Some((ReplayEnd::Instant(at), fast)) if fast.corrected <= at => {
+                        cut_short.push(group.group)
+                    }
+                    _ => {}
+                }
                 let until = earlier.get(&group.group).map(|at| group.applied_at.max(*at)).or(until);
                 let runs = match until {
-                    Some(until) => {
-                        runs_until(group, archived.get(&group.group).map_or(&[], Vec::as_slice), until)?
-                    }
+                    Some(until) => runs_until(group, all, until)?,
                     None => Vec::new(),
                 };
                 chosen.push((group, runs, until));
@@ -158,7 +202,7 @@ impl Repository {
                 }
             }
             let Loading { store, bodies, damage, .. } = loading;
-            Ok(LoadedBackup { store, bodies: LoadedBodies(bodies), damage, reached, _kept: kept })
+            Ok(LoadedBackup { store, bodies: LoadedBodies(bodies), damage, reached, cut_short, _kept: kept })
         })
         .await
     }

@@ -67,13 +67,14 @@ impl Repository {
                 return Ok(());
             }
             let place = match bad.names() {
-                names if names.is_empty() => "the previous repository".to_owned(),
+                names if names.is_empty() => "the volumes or the previous repository".to_owned(),
                 names => names,
             };
             let what = format!(
                 "it was written and holds all other mail, but lacks {lost} message bodies whose only copy is missing \
-                 or unreadable in {place}. Put the objects back from an earlier version of the bucket, or delete and \
-                 purge those messages, and back up again"
+                 or unreadable in {place}. `quorumail verify --full` names their mailboxes. Put the objects back \
+                 from an earlier version of the bucket, and back up again. If you delete those messages instead, this \
+                 ends when they are purged from the deleted mail"
             );
             Err(RepositoryError::damaged(format!("backup {}", manifest.id), what))
         })
@@ -90,7 +91,7 @@ impl Repository {
             }
             let mut intact = 0;
             if let Some(table) = root.blob(entry.hash, entry.at) {
-                let run: BodyRun = decode(&table.pack.object(), &self.read_blob(Kind::Run, &table).await?)?;
+                let run = BodyRun::decode(&table.pack.object(), &self.read_blob(Kind::Run, &table).await?)?;
                 let places = run.bodies.iter().filter_map(|body| run.blob(body));
                 intact = places.filter(|place| !bad.contains(place.pack)).count() as u64;
             }

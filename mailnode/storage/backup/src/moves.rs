@@ -14,7 +14,7 @@ use quorumail_store::{
 };
 
 use crate::{
-    GroupManifest, LoadedBackup, MailboxCopies, Manifest, Repository, RepositoryError, archive,
+    GroupManifest, LoadedBackup, MailboxCopies, Manifest, ReplayEnd, Repository, RepositoryError, archive,
     background::blocking,
     chunks,
     format::{ChunkEntry, GroupRoot, decode},
@@ -89,9 +89,21 @@ impl Repository {
     pub async fn load_mailboxes(
         &self,
         manifest: &Manifest,
-        (directory, mailboxes): (&Directory, &[Arc<MailboxRecord>]),
+        mailboxes: (&Directory, &[Arc<MailboxRecord>]),
         groups: &[u32],
         until: Option<Timestamp>,
+        dir: &Path,
+    ) -> Result<LoadedMailboxes, RepositoryError> {
+        self.load_mailboxes_to(manifest, mailboxes, groups, until.map(ReplayEnd::Instant), dir).await
+    }
+
+    /// [`Repository::load_mailboxes`], which may also end at the latest state.
+    pub async fn load_mailboxes_to(
+        &self,
+        manifest: &Manifest,
+        (directory, mailboxes): (&Directory, &[Arc<MailboxRecord>]),
+        groups: &[u32],
+        end: Option<ReplayEnd>,
         dir: &Path,
     ) -> Result<LoadedMailboxes, RepositoryError> {
         let mut groups: BTreeSet<u32> = groups.iter().copied().collect();
@@ -101,7 +113,7 @@ impl Repository {
         loop {
             round += 1;
             let (wanted, path) = (Vec::from_iter(groups.iter().copied()), dir.join(round.to_string()));
-            let backup = self.load_at(manifest, &wanted, until, &earlier, &path).await?;
+            let backup = self.load_at(manifest, &wanted, end, &earlier, &path).await?;
             let copies = copies_of(&backup, directory, wanted).await?;
             let (mut partitions, mut gaps) = (HashMap::new(), Vec::new());
             for record in mailboxes {
@@ -115,7 +127,7 @@ impl Repository {
             let mut is_repeated = add_groups(&mut groups, &gaps, manifest);
             if !is_repeated
                 && backup.damage().is_empty()
-                && let Some(until) = until
+                && let Some(until) = end.map(ReplayEnd::at)
             {
                 is_repeated = self.end_before_releases(manifest, &copies, &gaps, until, &mut earlier).await?;
             }

@@ -43,6 +43,10 @@ const STRETCH: Duration = Duration::from_millis(1);
 
 /// Bytes of remote bodies that one backup of a group downloads only to check them against a new hash.
 const RECHECKED_BYTES: u64 = 16 << 30;
+/// Unreadable local bodies that a group's backup omits. With more, the disk has failed, and another replica must do it.
+const MAX_OMITTED: u32 = 100;
+/// A repair from another replica may only be slow, so the first unreadable body is tried again after this time.
+const REREAD_DELAY: Duration = Duration::from_secs(5);
 
 /// A replica of a group.
 #[derive(Clone)]
@@ -353,6 +357,8 @@ struct Taker<'a, P> {
     fetched: HashMap<BodyId, RemoteBody>,
     /// Counts towards [`RECHECKED_BYTES`].
     rechecked_bytes: u64,
+    /// Local bodies that could not be read.
+    omitted: u32,
     /// The lengths of the base's packs with unreadable bodies.
     damaged_packs: HashMap<PackId, u64>,
     /// No backup of the group was given as its parent, not even one that is of no use.
@@ -385,6 +391,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             base: base.map(Arc::new),
             fetched: HashMap::new(),
             rechecked_bytes: 0,
+            omitted: 0,
             damaged_packs: HashMap::new(),
             is_first,
             shared,
@@ -540,10 +547,10 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         for (number, body) in bodies.iter().enumerate() {
             let stored = match self.known_body(before.as_ref(), body) {
                 None if body.is_remote() => self.store_remote(before.as_ref(), &bodies[number..])?,
-                None => {
-                    let bytes = self.reader.read(body)?;
-                    Some((self.store_again(before.as_ref(), body, &bytes)?, body.hash()))
-                }
+                None => match self.read_local(body)? {
+                    Some(bytes) => Some((self.store_again(before.as_ref(), body, &bytes)?, body.hash())),
+                    None => None,
+                },
                 known => known,
             };
             if let Some((blob, checked)) = stored {
@@ -575,6 +582,29 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             bytes: run.bodies.iter().map(|body| u64::from(body.len)).sum(),
             uses,
         })
+    }
+
+    /// `None` if no replica has it. One lost message must not stop the backups of all other mail;
+    /// [`Repository::check_bodies`] reports it.
+    fn read_local(&mut self, body: &StoredBody) -> Result<Option<Bytes>, RepositoryError> {
+        let mut read = self.reader.read(body);
+        if read.is_err() && self.omitted == 0 {
+            std::thread::sleep(REREAD_DELAY);
+            self.check_wanted()?;
+            read = self.reader.read(body);
+        }
+        match read {
+            Err(StoreError::Bodies(reason)) if self.omitted < MAX_OMITTED => {
+                tracing::error!(
+                    body = body.id.0,
+                    reason,
+                    "a message body is unreadable; the backup continues"
+                );
+                self.omitted += 1;
+                Ok(None)
+            }
+            read => Ok(Some(read?)),
+        }
     }
 
     /// The parent's body of the same id and length, if its pack may be used again.

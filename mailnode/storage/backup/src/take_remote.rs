@@ -120,7 +120,7 @@ impl Repository {
     }
 
     /// Marks those of the packs that exist, so that [`Repository::check_bodies`] counts their bodies.
-    async fn mark_damaged(&self, packs: HashSet<PackId>) -> Result<(), RepositoryError> {
+    pub(crate) async fn mark_damaged(&self, packs: HashSet<PackId>) -> Result<(), RepositoryError> {
         for pack in packs {
             let mark = format!("damaged/{pack}");
             if self.0.objects.has(&pack.object()).await? && !self.0.objects.has(&mark).await? {

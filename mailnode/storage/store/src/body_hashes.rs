@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use crate::{
-    Applied, BodyHash, BodyId, HashedBody, MAX_HASHED_BODIES, Refusal, Store, StoreError,
+    Applied, BodyHash, BodyId, HashedBody, LostBody, MAX_HASHED_BODIES, Refusal, Store, StoreError,
     body_table::{self, BodyState},
     error::Stop,
     keys,
@@ -84,6 +84,16 @@ impl Store {
         let Some(view) = self.view(group)? else { return Ok(None) };
         let hash = body_table::find(&view, id)?.and_then(|entry| entry.state.hash);
         Ok(hash.map(|hash| hash == hash_body(bytes)))
+    }
+
+    /// Replaces a local body with bytes from elsewhere. Returns `false` if they do not have its hash.
+    pub fn replace_body(&self, group: u32, body: BodyId, bytes: bytes::Bytes) -> Result<bool, StoreError> {
+        match self.place_of(group, body)? {
+            Some(place) if self.matches_hash(group, body, &bytes)? == Some(true) => {
+                self.restore(&LostBody { group, body, place }, bytes).map(|()| true)
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Reads a local body and compares it with its hash. A bad one is repaired from another replica if possible.

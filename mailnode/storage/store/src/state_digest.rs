@@ -67,6 +67,13 @@ impl StateDigest {
         })
     }
 
+    /// Makes it differ from that of an intact copy, because bodies of these mailboxes are corrupt.
+    pub fn add_corrupt_bodies(&mut self, mailboxes: impl IntoIterator<Item = MailboxId>) {
+        let change = |sum: &mut u128| *sum = sum.wrapping_add(1);
+        change(self.kinds.entry(keys::BODY).or_default());
+        mailboxes.into_iter().for_each(|mailbox| change(self.mailboxes.entry(mailbox.0).or_default()));
+    }
+
     fn add(&mut self, key: &[u8], mut value: &[u8]) -> Result<(), StoreError> {
         let tag = *key.first().ok_or(StoreError::Damaged("a key is empty"))?;
         match tag {

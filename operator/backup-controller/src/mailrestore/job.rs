@@ -82,8 +82,7 @@ pub async fn bring_back(job: Restore, progress: Progress<Restoring>) -> Result<O
     let backup = chosen.backup.to_string();
     let as_of = chosen.until.unwrap_or_else(|| chosen.backup.instant());
     let as_of = Timestamp::from_millisecond(as_of.0).unwrap_or(Timestamp::MAX);
-    request.which = Which::Backup(backup.clone());
-    request.until = chosen.until.map(Until::Instant);
+    chosen.pin(&mut request);
     {
         let mut told = progress.lock();
         (told.backup, told.skipped) = (Some(backup), chosen.skipped);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorumail_proto::admin::{
     BackupRepository, BodyHashes, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
     GetGroupHistoryRequest, HistoryStatus, ListBodyHashesRequest, ListBodyOwnersRequest, MarkGroupRequest,
-    ReserveAccountIdsRequest, verification_client::VerificationClient,
+    RepairBodyRequest, ReserveAccountIdsRequest, verification_client::VerificationClient,
 };
 use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
@@ -59,15 +59,37 @@ impl AdminClient {
         &self,
         repository: Option<BackupRepository>,
     ) -> Result<Option<HistoryStatus>, AdminError> {
-        let deadline = if repository.is_some() { HISTORY_DEADLINE } else { READ_DEADLINE };
+        match self.check_history(CheckHistoryRequest { repository, abandon: String::new() }).await {
+            Err(AdminError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Makes the cluster take a new UID, if it still has `uid`.
+    pub async fn abandon_history(
+        &self,
+        uid: &str,
+        repository: Option<BackupRepository>,
+    ) -> Result<HistoryStatus, AdminError> {
+        self.check_history(CheckHistoryRequest { repository, abandon: uid.to_owned() }).await
+    }
+
+    async fn check_history(&self, request: CheckHistoryRequest) -> Result<HistoryStatus, AdminError> {
+        let deadline =
+            if request == CheckHistoryRequest::default() { READ_DEADLINE } else { HISTORY_DEADLINE };
         let answer = self.any_node(deadline, |node, deadline| {
-            let (mut node, request) = (client(node), CheckHistoryRequest { repository: repository.clone() });
+            let (mut node, request) = (client(node), request.clone());
             async move { node.check_history(timed(request, deadline)).await }
         });
-        match answer.await {
-            Err(AdminError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
-            answer => Ok(Some(answer?.1)),
-        }
+        Ok(answer.await?.1)
+    }
+
+    /// Replaces a corrupt body on one node. The node checks the hash.
+    pub async fn repair_body(&self, node: usize, request: RepairBodyRequest) -> Result<(), AdminError> {
+        let call = self.verification_call(node, WRITE_DEADLINE, |mut node| async move {
+            node.repair_body(request).await
+        });
+        call.await.map(drop)
     }
 
     /// The encoded identity of a group's state.

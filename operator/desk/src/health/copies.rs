@@ -1,7 +1,7 @@
 //! Finds problems in the results of verifications. Pure.
 
-use jiff::SignedDuration;
-use quorumail_client::proofs::{CopyKind, CopyProof, Verdict};
+use jiff::{SignedDuration, Timestamp};
+use quorumail_client::proofs::{CopyKind, CopyProof, Proofs, Verdict};
 
 use super::{Problem, Severity};
 
@@ -17,10 +17,21 @@ pub fn name(proof: &CopyProof) -> String {
     }
 }
 
+/// The copies, without those in retired repositories.
+pub fn in_use(copies: &[CopyProof]) -> impl Iterator<Item = &CopyProof> {
+    let newest = copies.iter().map(|proof| proof.checked_at).max().unwrap_or_default();
+    copies.iter().filter(move |proof| newest.duration_since(proof.checked_at) < RETIRED_AFTER)
+}
+
+/// A problem if the cluster has not been verified since a recent fork, which made all earlier proofs void.
+pub fn of_fork(proofs: &Proofs, now: Timestamp) -> Option<Problem> {
+    proofs.fork.as_ref().filter(|fork| fork.is_recent(now) && proofs.copies.is_empty())?;
+    let text = "no copy has been proven since the history forked; take a backup, and run `quorumail verify`";
+    Some(Problem { severity: Severity::Warning, text: text.to_owned(), runbook: Some("HistoryForked") })
+}
+
 /// One problem for each copy that the last verification did not find equal.
 pub fn problems(copies: &[CopyProof]) -> Vec<Problem> {
-    let newest = copies.iter().map(|proof| proof.checked_at).max().unwrap_or_default();
-    let in_use = copies.iter().filter(|proof| newest.duration_since(proof.checked_at) < RETIRED_AFTER);
     let problem = |proof: &CopyProof| {
         let (severity, finding) = match proof.result {
             Verdict::Equal => return None,
@@ -30,13 +41,11 @@ pub fn problems(copies: &[CopyProof]) -> Vec<Problem> {
         let text = format!("the last verification {finding} {}: {}", name(proof), proof.summary());
         Some(Problem { severity, text, runbook: Some("CopyDiffers") })
     };
-    in_use.filter_map(problem).collect()
+    in_use(copies).filter_map(problem).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use jiff::Timestamp;
-
     use super::*;
 
     #[test]

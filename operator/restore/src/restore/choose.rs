@@ -143,7 +143,7 @@ pub(crate) fn of_one_cluster<'b>(
         let Cluster { name, uid, .. } = &info.cluster;
         named.is_none_or(|named| [uid.as_str(), name, Cluster::name_in(uid)].contains(&named))
     };
-    only(backups.iter().filter(is_named).collect(), |info| Cluster::name_in(&info.cluster.uid))
+    only(backups.iter().rev().filter(is_named).collect(), |info| Cluster::name_in(&info.cluster.uid))
 }
 
 /// The same, of one founding: what removes backups must not count those of the cluster that was lost, and each has an archive of its own.
@@ -151,14 +151,14 @@ pub fn of_one_founding<'b>(
     backups: &'b [BackupInfo],
     named: Option<&str>,
 ) -> Result<Vec<&'b BackupInfo>, RestoreError> {
-    let exactly: Vec<_> = backups.iter().filter(|info| named == Some(info.cluster.uid.as_str())).collect();
+    let exactly: Vec<_> =
+        backups.iter().rev().filter(|info| named == Some(info.cluster.uid.as_str())).collect();
     let found = if exactly.is_empty() { of_one_cluster(backups, named)? } else { exactly };
     only(found, |info| info.cluster.uid.as_str())
 }
 
-/// Newest first, when all are of the same. `found` is in the order of the repository's listing.
-fn only(mut found: Vec<&BackupInfo>, of: fn(&BackupInfo) -> &str) -> Result<Vec<&BackupInfo>, RestoreError> {
-    found.reverse();
+/// `found`, which is ordered newest first, when all are of the same.
+fn only(found: Vec<&BackupInfo>, of: fn(&BackupInfo) -> &str) -> Result<Vec<&BackupInfo>, RestoreError> {
     let mut newest: BTreeMap<&str, &BackupInfo> = BTreeMap::new();
     for info in &found {
         newest.entry(of(info)).or_insert(info);
@@ -207,6 +207,7 @@ mod tests {
         for name in ["one", "name-one"] {
             let found = of_one_cluster(&backups, Some(name)).unwrap();
             assert_eq!(found.iter().map(|info| info.started.0).collect::<Vec<_>>(), [2, 1]);
+            assert_eq!(of_one_founding(&backups, Some(name)).unwrap(), found);
         }
         assert!(of_one_cluster(&backups, Some("three")).unwrap().is_empty());
     }

@@ -14,6 +14,12 @@ pub(super) fn problems(loaded: &LoadedBackup, until: Option<Timestamp>) -> BTree
             problems.insert(problem(&damage.what, touched.group, reached, until));
         }
     }
+    problems.extend(loaded.cut_short().iter().map(|group| {
+        format!(
+            "group {group} has changes from a fast clock, which hide later changes from before that instant; \
+             `--until latest` restores all of them"
+        )
+    }));
     problems
 }
 

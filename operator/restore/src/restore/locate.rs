@@ -14,12 +14,12 @@ impl Opened {
         parts: &mut Parts,
         tally: &Tally<'_>,
     ) -> Result<Self, RestoreError> {
-        let (repository, manifest, until) = (self.repository.clone(), self.manifest.clone(), self.until);
+        let (repository, manifest, end) = (self.repository.clone(), self.manifest.clone(), self.end);
         let (dir, directory) = (scratch_directory(self.scratch.as_deref())?, self.store().directory());
         let records: Vec<_> = parts.mailboxes.iter().filter_map(|part| part.record.clone()).collect();
         let mailboxes = (&directory, records.as_slice());
         let LoadedMailboxes { backup, partitions } =
-            repository.load_mailboxes(&manifest, mailboxes, groups, until, dir.path()).await?;
+            repository.load_mailboxes_to(&manifest, mailboxes, groups, end, dir.path()).await?;
         parts.mailboxes.retain_mut(|part| {
             // The archive of a mailing list never moves.
             let Some(record) = &part.record else { return true };
@@ -35,6 +35,6 @@ impl Opened {
             part.partition = *partition;
             true
         });
-        Ok(Self { manifest, until, loaded: backup, repository, scratch: self.scratch.clone(), _dir: dir })
+        Ok(Self { manifest, end, loaded: backup, repository, scratch: self.scratch.clone(), _dir: dir })
     }
 }

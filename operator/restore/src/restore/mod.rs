@@ -53,7 +53,9 @@ use std::{
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use quorumail_backup::{BackupId, LoadedBackup, Manifest, Repository, RepositoryConfig, RepositoryError};
+use quorumail_backup::{
+    BackupId, LoadedBackup, Manifest, ReplayEnd, Repository, RepositoryConfig, RepositoryError,
+};
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_message::Domain;
 use quorumail_store::{DkimKey, MailboxRecord, Store, StoreError, Timestamp};
@@ -300,7 +302,7 @@ impl RestoreError {
 /// A backup that is open for reading. Its index lies in a temporary directory that goes with it.
 struct Opened {
     manifest: Manifest,
-    until: Option<Timestamp>,
+    end: Option<ReplayEnd>,
     loaded: LoadedBackup,
     repository: Repository,
     scratch: Option<PathBuf>,
@@ -317,12 +319,20 @@ impl Opened {
             None => manifest,
         };
         let dir = scratch_directory(request.scratch.as_deref())?;
-        let loaded = repository.load(&manifest, &[0], until, dir.path()).await?;
-        Ok(Self { manifest, until, loaded, repository, scratch: request.scratch.clone(), _dir: dir })
+        let end = match request.until {
+            Some(Until::Latest) => until.map(ReplayEnd::Latest),
+            _ => until.map(ReplayEnd::Instant),
+        };
+        let loaded = repository.load_to(&manifest, &[0], end, dir.path()).await?;
+        Ok(Self { manifest, end, loaded, repository, scratch: request.scratch.clone(), _dir: dir })
     }
 
     fn store(&self) -> &Store {
         self.loaded.store()
+    }
+
+    fn until(&self) -> Option<Timestamp> {
+        self.end.map(ReplayEnd::at)
     }
 
     fn id(&self) -> &BackupId {
@@ -342,12 +352,12 @@ impl Opened {
     }
 
     fn tell_damage(&self, tally: &Tally<'_>) {
-        damage::problems(&self.loaded, self.until).into_iter().for_each(|problem| tally.problem(problem));
+        damage::problems(&self.loaded, self.until()).into_iter().for_each(|problem| tally.problem(problem));
     }
 
     /// What is not there may have been in what cannot be read.
     fn explained(&self, error: RestoreError) -> RestoreError {
-        match (error, damage::problems(&self.loaded, self.until).pop_first()) {
+        match (error, damage::problems(&self.loaded, self.until()).pop_first()) {
             (RestoreError::NotThere { backup, what }, Some(damage)) => {
                 RestoreError::NotReadable { backup, what, damage }
             }
@@ -428,7 +438,7 @@ impl<'p> Tally<'p> {
     fn finish(self, from: &Opened, begun: Instant, verify: bool) -> Restored {
         let mut restored = self.restored.into_inner();
         restored.backup = from.id().to_string();
-        restored.until = from.until.and_then(|at| jiff::Timestamp::from_millisecond(at.0).ok());
+        restored.until = from.until().and_then(|at| jiff::Timestamp::from_millisecond(at.0).ok());
         restored.seconds = begun.elapsed().as_secs_f64();
         restored.verified = verify.then(|| self.verified.load(Relaxed));
         restored
@@ -444,6 +454,15 @@ pub struct Chosen {
     pub until: Option<Timestamp>,
     /// Newer ones that cannot be read, each with its reason.
     pub skipped: Vec<String>,
+}
+
+impl Chosen {
+    /// Makes a request mean this backup, also when a newer one appears. One for the latest state stays so, because an
+    /// instant would omit the changes from a fast clock.
+    pub fn pin(&self, request: &mut RestoreRequest) {
+        request.which = Which::Backup(self.backup.to_string());
+        request.until = request.until.filter(|_| self.until.is_some());
+    }
 }
 
 /// Which backup a request means.

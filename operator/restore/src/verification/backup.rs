@@ -7,7 +7,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorumail_backup::{
-    Repository, RepositoryError,
+    Manifest, Repository, RepositoryError,
     follow::{BodyFindings, Examination, Shipment},
 };
 use quorumail_client::{
@@ -62,6 +62,8 @@ pub(super) struct Backups<'a> {
     stopped_archive: Option<Evidence>,
     /// Packs that were written before this have been read by an earlier verification.
     read_from: Option<Timestamp>,
+    /// See [`CopyProof::progress`]; 0 if no backup has been compared.
+    known_progress: u64,
     /// Shrinks by the time spent waiting for the archive.
     wait: Duration,
     /// The state of each group in the backup, for a standby that has no archive to follow.
@@ -73,14 +75,16 @@ impl<'a> Backups<'a> {
     pub(super) fn new(run: &'a Run<'a>, previous: &[CopyProof]) -> Self {
         let old = |copy| previous.iter().find(|proof| proof.copy == copy);
         let is_routine = !run.options.full && run.options.backup.is_none();
-        let has_archive = run.options.expects_archive || old(CopyKind::Archive).is_some();
+        let was_running = old(CopyKind::Archive).is_some_and(|proof| proof.is_expected);
+        let has_archive = run.options.expects_archive.unwrap_or(was_running) && run.options.backup.is_none();
         Self {
             run,
             examination: None,
             backup: Evidence::new(CopyKind::Backup),
-            archive: has_archive.then(|| Evidence::new(CopyKind::Archive)),
+            archive: has_archive.then(Evidence::of_running_archive),
             stopped_archive: None,
             read_from: old(CopyKind::Backup).and_then(|proof| proof.packs_read_until).filter(|_| is_routine),
+            known_progress: old(CopyKind::Backup).map_or(0, |proof| proof.progress),
             wait: run.options.wait,
             digests: BTreeMap::new(),
             read_bytes: 0,
@@ -89,6 +93,10 @@ impl<'a> Backups<'a> {
 
     pub(super) fn id(&self) -> Option<String> {
         self.examination.as_ref().map(|examination| examination.backup().id.to_string())
+    }
+
+    pub(super) fn examination(&self) -> Option<&Examination> {
+        self.examination.as_ref()
     }
 
     /// The instant up to which the backup holds everything.
@@ -113,59 +121,113 @@ impl<'a> Backups<'a> {
     }
 
     /// Neither the backup nor the archive can be compared.
-    pub(super) fn fail(&mut self, reason: &str) {
-        self.backup.unknown(reason);
-        self.archive.iter_mut().for_each(|archive| archive.unknown(reason));
+    fn fail(&mut self, verdict: Verdict, reason: &str) {
+        self.backup.add(verdict, None, reason);
+        self.archive.iter_mut().for_each(|archive| archive.add(verdict, None, reason));
+    }
+
+    /// The store may have answered that a repository which had a backup is gone or broken.
+    pub(super) fn fail_to_open(&mut self, error: &RepositoryError) {
+        use RepositoryError::{Damaged, Missing, NoRepository, WrongBucket};
+        let is_lost = match error {
+            Damaged { .. } | Missing { .. } => true,
+            NoRepository { .. } | WrongBucket { .. } => self.known_progress > 0,
+            _ => false,
+        };
+        self.fail(if is_lost { Verdict::Differs } else { Verdict::Unknown }, &error.to_string());
     }
 
     pub(super) async fn choose(&mut self, repository: &Repository) {
-        let options = self.run.options;
-        match archive(self.run.admin, Wish::Tell).await {
-            _ if options.backup.is_some() => self.archive = None,
-            Ok(state) if state.running > 0 => self.archive = Some(Evidence::new(CopyKind::Archive)),
-            Ok(state) if state.troubles.is_empty() && !options.expects_archive => self.archive = None,
-            _ => {
-                // Each group is tried once, and reports that its mark has not arrived.
-                self.wait = Duration::ZERO;
-                self.archive
-                    .iter_mut()
-                    .for_each(|archive| archive.unknown("no mailnode that responds runs the archive"));
-            }
+        if self.run.options.backup.is_none() {
+            self.find_archive(repository).await;
         }
         match self.open(repository).await {
-            Ok(examination) => {
+            Ok(Some(examination)) => {
                 self.backup.until = Timestamp::from_millisecond(examination.backup().started.0).ok();
                 self.backup.packs_read_until = Timestamp::from_millisecond(examination.newest_pack().0).ok();
                 self.backup.is_fully_read = self.read_from.is_none();
                 self.examination = Some(examination);
             }
-            Err(failure) => self.fail(&failure.to_string()),
+            Ok(None) => {
+                let verdict = if self.known_progress > 0 { Verdict::Differs } else { Verdict::Unknown };
+                self.fail(
+                    verdict,
+                    &format!("the repository has no backup of {}; take one", self.run.cluster),
+                );
+            }
+            Err(Failure::Repository(error)) => self.fail_to_open(&error),
+            Err(failure) => self.fail(Verdict::Unknown, &failure.to_string()),
         }
     }
 
-    async fn open(&mut self, repository: &Repository) -> Result<Examination, Failure> {
+    async fn find_archive(&mut self, repository: &Repository) {
+        let admin = self.run.admin;
+        if archive(admin, Wish::Tell).await.is_ok_and(|state| state.running > 0) {
+            // One repository can have several locations, and one that was created again has a new id.
+            let is_elsewhere = admin.history(None).await.ok().flatten().is_some_and(|status| {
+                !["", repository.location()].contains(&status.archive_location.as_str())
+                    && !["", repository.id()].contains(&status.archive_repository.as_str())
+            });
+            let is_here = !is_elsewhere || self.run.options.expects_archive == Some(true);
+            self.archive = is_here.then(Evidence::of_running_archive);
+        } else if let Some(archive) = &mut self.archive {
+            // Each group is tried once, and reports that its mark has not arrived.
+            self.wait = Duration::ZERO;
+            archive.unknown(
+                "no mailnode that responds runs the archive; start it again, or confirm its end with `quorumail \
+                 backup archive stop`",
+            );
+        }
+    }
+
+    /// `None` if the cluster has no backup.
+    async fn open(&mut self, repository: &Repository) -> Result<Option<Examination>, Failure> {
         let cluster = &self.run.cluster;
         let manifest = match &self.run.options.backup {
-            Some(id) => Some(repository.manifest(&id.parse()?).await?),
-            None => repository.newest(cluster).await?,
+            Some(id) => repository.manifest(&id.parse()?).await?,
+            None => {
+                let Some(newest) = repository.newest(cluster).await? else { return Ok(None) };
+                self.check_newest(repository, &newest).await?;
+                newest
+            }
         };
-        let manifest = manifest
-            .ok_or_else(|| Failure::Other(format!("the repository has no backup of {cluster}; take one")))?;
         if manifest.cluster.uid != *cluster {
             return Err(Failure::Other(format!(
                 "backup {} is of {}, not of {cluster}",
                 manifest.id, manifest.cluster.uid
             )));
         }
-        if self.archive.is_none() && self.run.options.backup.is_none() {
-            let problem = repository.inventory(cluster).await?.latest_from(&manifest).problem();
+        Ok(Some(repository.examine(manifest, self.run.partitions).await?))
+    }
+
+    /// Finds what is wrong beside the newest readable backup.
+    async fn check_newest(&mut self, repository: &Repository, newest: &Manifest) -> Result<(), Failure> {
+        let (cluster, id) = (&self.run.cluster, newest.id.to_string());
+        let mut differs = |text: String| self.backup.add(Verdict::Differs, None, text);
+        if let Some(fence) = repository.fence(cluster).await? {
+            differs(format!(
+                "cluster {} has taken over from this one, which must not serve mail any more; see the standby guide",
+                fence.successor
+            ));
+        }
+        // Ids begin with the time.
+        for bad in repository.list().await?.unreadable.iter().filter(|bad| bad.id > id) {
+            differs(format!("the newer backup {} cannot be read: {}. {NEW_BACKUP}", bad.id, bad.reason));
+        }
+        let progress = newest.groups.iter().map(|group| group.log_index).fold(0, u64::saturating_add);
+        if progress < self.known_progress {
+            differs(format!("a backup after {id} has been verified before, and is gone. {NEW_BACKUP}"));
+        }
+        self.backup.progress = progress;
+        if self.archive.is_none() {
+            let problem = repository.inventory(cluster).await?.latest_from(newest).problem();
             self.stopped_archive = problem.map(|problem| {
                 let mut evidence = Evidence::new(CopyKind::Archive);
                 evidence.add(Verdict::Differs, None, problem);
                 evidence
             });
         }
-        Ok(repository.examine(manifest, self.run.partitions).await?)
+        Ok(())
     }
 
     pub(super) async fn compare(&mut self, references: &References) {
@@ -276,7 +338,8 @@ impl<'a> Backups<'a> {
         }
         if let Some(reason) = &findings.reason {
             let text = format!(
-                "{} message bodies are wrong or missing; of the first, {reason}. {NEW_BACKUP}",
+                "{} message bodies are wrong or missing; of the first, {reason}. {NEW_BACKUP} Cold mail has no other copy, \
+                 so put its packs back from an earlier version of the bucket.",
                 findings.bad.len()
             );
             self.backup.add(Verdict::Differs, Some(group), text);

@@ -14,7 +14,9 @@ use super::{Run, group_name};
 /// A result is one record of the store, which has a limited size.
 const MAX_FINDINGS: usize = 50;
 const MAX_FINDING_CHARS: usize = 600;
-const MAX_MAILBOXES: usize = 300;
+const MAX_MAILBOXES: usize = 400;
+/// Precedes the findings of a verification that could not tell whether an earlier difference is gone.
+const NOT_COMPARED_AGAIN: &str = "not compared again: ";
 
 #[derive(Clone)]
 pub(super) struct Evidence {
@@ -29,6 +31,11 @@ pub(super) struct Evidence {
     pub(super) until: Option<Timestamp>,
     pub(super) is_fully_read: bool,
     pub(super) packs_read_until: Option<Timestamp>,
+    /// See [`CopyProof::progress`].
+    pub(super) progress: u64,
+    is_expected: bool,
+    /// The groups with bodies that stay corrupt.
+    pub(super) corrupt_groups: BTreeSet<u32>,
 }
 
 impl Evidence {
@@ -42,7 +49,14 @@ impl Evidence {
             until: None,
             is_fully_read: false,
             packs_read_until: None,
+            progress: 0,
+            is_expected: false,
+            corrupt_groups: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn of_running_archive() -> Self {
+        Self { is_expected: true, ..Self::new(CopyKind::Archive) }
     }
 
     /// Adds a finding about a group, or about the whole copy.
@@ -101,7 +115,12 @@ impl Evidence {
                 }
             }
         }
-        proof.result = self.verdict;
+        (proof.result, proof.is_expected) = (self.verdict, self.is_expected);
+        proof.progress = self.progress.max(previous.map_or(0, |old| old.progress));
+        if let Some(old) = previous.filter(|_| self.verdict != Verdict::Equal) {
+            self.corrupt_groups.extend(&old.corrupt_groups);
+        }
+        proof.corrupt_groups = self.corrupt_groups.into_iter().collect();
         if let Some(old) = previous.filter(|_| self.verdict != Verdict::Differs) {
             (proof.proven_until, proof.fully_read_at) = (old.proven_until, old.fully_read_at);
             proof.packs_read_until = old.packs_read_until;
@@ -120,6 +139,14 @@ impl Evidence {
         let name =
             |id: &u64| names.get(id).cloned().unwrap_or_else(|| format!("the deleted mailbox with id {id}"));
         proof.mailboxes = limited(self.mailboxes.iter().map(name).collect(), MAX_MAILBOXES);
+        if let Some(old) =
+            previous.filter(|old| (old.result, proof.result) == (Verdict::Differs, Verdict::Unknown))
+        {
+            let known = old.findings.iter().filter(|finding| !finding.starts_with(NOT_COMPARED_AGAIN));
+            let new = proof.findings.first().map(|finding| format!("{NOT_COMPARED_AGAIN}{finding}"));
+            proof.findings = known.cloned().chain(new).collect();
+            (proof.result, proof.mailboxes) = (Verdict::Differs, old.mailboxes.clone());
+        }
         proof
     }
 }
@@ -149,6 +176,20 @@ mod tests {
             evidence.add(verdict, Some(1), "a finding");
         }
         evidence.fill(CopyProof::new(CopyKind::Backup, "c", "r", at(2)), 1, &BTreeMap::new(), Some(&previous))
+    }
+
+    #[test]
+    fn a_difference_stays_until_a_comparison_finds_the_copy_equal() {
+        let mut proof = conclude(&[0], Some(Verdict::Differs));
+        let mut again = |equal: &[u32]| {
+            let mut evidence = Evidence::new(CopyKind::Backup);
+            evidence.equal.extend(equal);
+            let new = CopyProof::new(CopyKind::Backup, "c", "r", at(3));
+            proof = evidence.fill(new, 1, &BTreeMap::new(), Some(&proof));
+            (proof.result, proof.findings.len())
+        };
+        assert_eq!([again(&[]), again(&[0])], [(Verdict::Differs, 2); 2]);
+        assert_eq!(again(&[0, 1]), (Verdict::Equal, 0));
     }
 
     #[test]

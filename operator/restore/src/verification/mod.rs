@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use quorumail_backup::{Repository, RepositoryConfig};
+use quorumail_backup::{Repository, RepositoryConfig, RepositoryError};
 use quorumail_client::{
     admin::{AdminClient, AdminError},
     proofs::{CopyKind, CopyProof, Verdict},
@@ -34,8 +34,9 @@ pub struct VerifyOptions {
     pub backup: Option<String>,
     /// Reads every message body of the replicas and the backup, not only those in new packs.
     pub full: bool,
-    /// Whether an archive that does not run is a finding.
-    pub expects_archive: bool,
+    /// Whether the BackupPolicy has an archive; `None` without a policy. An archive is then expected if the previous
+    /// verification found one, and a repository that has never had a backup is taken for a typing error and not recorded.
+    pub expects_archive: Option<bool>,
     /// How long the archive, and then each standby, may take to reach the marks.
     pub wait: Duration,
     /// Where the index of one group is kept meanwhile; by default the system's temporary directory.
@@ -45,7 +46,7 @@ pub struct VerifyOptions {
 impl Default for VerifyOptions {
     fn default() -> Self {
         let wait = Duration::from_secs(180);
-        Self { repository: None, backup: None, full: false, expects_archive: false, wait, scratch: None }
+        Self { repository: None, backup: None, full: false, expects_archive: None, wait, scratch: None }
     }
 }
 
@@ -97,7 +98,7 @@ type References = BTreeMap<u32, Reference>;
 /// Verifies the cluster, and records the result in it.
 ///
 /// # Errors
-/// When no mailnode responds. Any later failure makes the result of a copy unknown.
+/// When no mailnode responds, or the cluster has no UID. Any later failure makes the result of a copy unknown.
 pub fn verify<'a>(
     admin: &'a AdminClient,
     options: &'a VerifyOptions,
@@ -110,6 +111,10 @@ pub fn verify<'a>(
             None => None,
         };
         let status = admin.cluster_status().await?;
+        if status.cluster.is_empty() {
+            let reason = "the cluster has not opened, and its volumes may be empty; see `quorumail status`";
+            return Err(AdminError::Unreachable(reason.to_owned()));
+        }
         let run = Run {
             admin,
             options,
@@ -129,10 +134,10 @@ pub fn verify<'a>(
         // Before the marks, so that the backup precedes them.
         match &repository {
             Some(Ok(repository)) => backups.choose(repository).await,
-            Some(Err(reason)) => backups.fail(reason),
+            Some(Err(error)) => backups.fail_to_open(error),
             None => {}
         }
-        let (replicas, references) = replicas::compare(&run, &status).await;
+        let (replicas, references) = replicas::compare(&run, &status, &previous, backups.examination()).await;
         let mut found = vec![replicas];
         if let Some(repository) = &repository {
             backups.compare(&references).await;
@@ -141,16 +146,21 @@ pub fn verify<'a>(
                 Ok(repository) => {
                     found.extend(standby::compare(&run, repository, &references, &backups).await)
                 }
-                Err(reason) => found.extend(unreadable_standby(&previous, reason)),
+                Err(error) => found.extend(unreadable_standby(&previous, error)),
             }
         }
         let names = run.names(&found).await;
         let copies: Vec<CopyProof> =
             found.into_iter().map(|copy| copy.conclude(&run, &location, &names, &previous)).collect();
-        let mut gone = previous;
+        let is_in_use = options.expects_archive.is_some()
+            || backups.id().is_some()
+            || previous.iter().any(|proof| proof.copy != CopyKind::Replicas);
+        let mut kept = copies.clone();
+        kept.retain(|proof| is_in_use || proof.copy == CopyKind::Replicas);
+        let mut gone = previous.clone();
         gone.retain(|old| copies.iter().all(|new| new.copy != old.copy));
         let recorded =
-            if options.backup.is_none() { admin.record_proofs(&copies, &gone).await } else { Ok(()) };
+            if options.backup.is_none() { admin.record_proofs(&kept, &gone).await } else { Ok(()) };
         Ok(Verified {
             result: copies.iter().map(|copy| copy.result).max().unwrap_or(Verdict::Unknown),
             cluster: run.cluster.clone(),
@@ -165,8 +175,8 @@ pub fn verify<'a>(
 }
 
 /// Opens the repository, and lets the cluster find a fork first, because that changes its UID.
-async fn open(admin: &AdminClient, config: &RepositoryConfig) -> Result<Repository, String> {
-    let repository = Repository::open(config.clone()).await.map_err(|error| error.to_string())?;
+async fn open(admin: &AdminClient, config: &RepositoryConfig) -> Result<Repository, RepositoryError> {
+    let repository = Repository::open(config.clone()).await?;
     if let Err(error) = fork::check(admin, config).await {
         // The comparison of each group's history with the backup's finds it as well.
         tracing::warn!(%error, "the history was not checked before the verification");
@@ -175,10 +185,10 @@ async fn open(admin: &AdminClient, config: &RepositoryConfig) -> Result<Reposito
 }
 
 /// A standby that was known must not disappear from the results because the repository cannot be read.
-fn unreadable_standby(previous: &[CopyProof], reason: &str) -> Option<Evidence> {
+fn unreadable_standby(previous: &[CopyProof], error: &RepositoryError) -> Option<Evidence> {
     previous.iter().any(|proof| proof.copy == CopyKind::Standby).then(|| {
         let mut evidence = Evidence::new(CopyKind::Standby);
-        evidence.unknown(reason);
+        evidence.unknown(error);
         evidence
     })
 }

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, future::join_all, stream};
+use quorumail_backup::follow::Examination;
 use quorumail_client::{
     admin::AdminError,
-    proofs::{CopyKind, Verdict},
+    proofs::{CopyKind, CopyProof, Verdict},
 };
-use quorumail_proto::admin::{ClusterStatus, DigestGroupProgress, DigestGroupRequest};
+use quorumail_proto::admin::{ClusterStatus, DigestGroupProgress, DigestGroupRequest, RepairBodyRequest};
 use quorumail_store::{BodyHash, BodyId, StateDigest};
 
 use super::{Evidence, Reference, References, Run};
@@ -23,15 +24,27 @@ const REBUILD: &str = "Replace that mailnode's volume, so that it is refilled fr
 /// What each voter of a group has reported.
 type Reports = Vec<(usize, Result<(StateDigest, DigestGroupProgress), String>)>;
 
-pub(super) async fn compare(run: &Run<'_>, status: &ClusterStatus) -> (Evidence, References) {
+/// Bodies that no replica has intact are repaired from `backup`.
+pub(super) async fn compare(
+    run: &Run<'_>,
+    status: &ClusterStatus,
+    previous: &[CopyProof],
+    backup: Option<&Examination>,
+) -> (Evidence, References) {
     let (mut evidence, mut references) = (Evidence::new(CopyKind::Replicas), References::new());
     evidence.is_fully_read = run.options.full;
-    let digests: Vec<_> =
-        (0..=run.partitions).map(|group| digest_all(run, group, voters(status, group))).collect();
+    let reads_bodies =
+        |group| run.options.full || previous.iter().any(|proof| proof.corrupt_groups.contains(&group));
+    let digests: Vec<_> = (0..=run.partitions)
+        .map(|group| digest_all(run, (group, reads_bodies(group)), voters(status, group)))
+        .collect();
     let (mut digests, mut done) = (stream::iter(digests).buffer_unordered(GROUPS_AT_ONCE), 0);
     while let Some((group, reports)) = digests.next().await {
         match reports {
-            Ok(reports) => {
+            Ok(mut reports) => {
+                if let Some(backup) = backup {
+                    repair(run, group, backup, &mut reports).await;
+                }
                 references.extend(judge(run, group, reports, &mut evidence).await.map(|found| (group, found)))
             }
             Err(reason) => evidence.add(Verdict::Unknown, Some(group), reason),
@@ -47,10 +60,14 @@ fn voters(status: &ClusterStatus, group: u32) -> Vec<usize> {
     voters.map(|node| usize::try_from(*node).unwrap_or(usize::MAX)).collect()
 }
 
-async fn digest_all(run: &Run<'_>, group: u32, voters: Vec<usize>) -> (u32, Result<Reports, String>) {
+async fn digest_all(
+    run: &Run<'_>,
+    (group, read_bodies): (u32, bool),
+    voters: Vec<usize>,
+) -> (u32, Result<Reports, String>) {
     let mut reports = Err("no mailnode reports its replicas".to_owned());
     for _ in 0..if voters.is_empty() { 0 } else { ATTEMPTS } {
-        reports = digest_once(run, group, &voters).await.map_err(|error| error.to_string());
+        reports = digest_once(run, (group, read_bodies), &voters).await.map_err(|error| error.to_string());
         if reports.as_ref().is_ok_and(|reports| reports.iter().all(|(_, report)| report.is_ok())) {
             break;
         }
@@ -58,12 +75,12 @@ async fn digest_all(run: &Run<'_>, group: u32, voters: Vec<usize>) -> (u32, Resu
     (group, reports)
 }
 
-async fn digest_once(run: &Run<'_>, group: u32, voters: &[usize]) -> Result<Reports, AdminError> {
-    let request = DigestGroupRequest {
-        group,
-        mark: rand::random::<[u8; 16]>().to_vec(),
-        read_bodies: run.options.full,
-    };
+async fn digest_once(
+    run: &Run<'_>,
+    (group, read_bodies): (u32, bool),
+    voters: &[usize],
+) -> Result<Reports, AdminError> {
+    let request = DigestGroupRequest { group, mark: rand::random::<[u8; 16]>().to_vec(), read_bodies };
     let watches: Vec<_> = voters.iter().map(|node| run.admin.digest_group(*node, request.clone())).collect();
     let watches = join_all(watches).await;
     run.admin.mark_group(group, &request.mark).await?;
@@ -79,6 +96,30 @@ async fn digest_once(run: &Run<'_>, group: u32, voters: &[usize]) -> Result<Repo
         })
         .collect();
     Ok(voters.iter().copied().zip(join_all(results).await).collect())
+}
+
+/// Moves the bodies that the backup could replace from the bad ones to the repaired ones.
+async fn repair(run: &Run<'_>, group: u32, backup: &Examination, reports: &mut Reports) {
+    for (node, report) in reports {
+        let Ok((_, found)) = report else { continue };
+        for body in std::mem::take(&mut found.bad_bodies) {
+            let repaired = match backup.body(group, BodyId(body)).await {
+                Ok(Some(content)) => {
+                    let request = RepairBodyRequest { group, body, content: content.into() };
+                    run.admin.repair_body(*node, request).await.map_err(|error| error.to_string())
+                }
+                Ok(None) => Err("the repository lacks it".to_owned()),
+                Err(error) => Err(error.to_string()),
+            };
+            match repaired {
+                Ok(()) => found.repaired_bodies += 1,
+                Err(reason) => {
+                    tracing::info!(group, body, reason, "a corrupt body was not repaired from the backup");
+                    found.bad_bodies.push(body);
+                }
+            }
+        }
+    }
 }
 
 /// Returns the state that a majority of the voters has.
@@ -146,10 +187,12 @@ async fn judge_bodies(
     }
     if !found.bad_bodies.is_empty() {
         let text = format!(
-            "{} message bodies on mailnode {node} are corrupt, and no replica could replace them; restore them from a backup",
+            "{} message bodies on mailnode {node} are corrupt, and no replica could replace them. A verification with \
+             --from repairs those that the newest backup or its archive has. Do not replace the volume.",
             found.bad_bodies.len()
         );
         evidence.add(Verdict::Differs, Some(group), text);
+        evidence.corrupt_groups.insert(group);
         name_owners(run, (group, node), &found.bad_bodies.into_iter().map(BodyId).collect(), evidence).await;
     }
 }

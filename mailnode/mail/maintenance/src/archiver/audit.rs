@@ -89,11 +89,14 @@ impl Rounds<'_> {
         if repository.is_in_place().await? {
             return Ok(());
         }
+        Err(self.unrestorable(format!("the repository at {} was deleted or replaced", repository.location())))
+    }
+
+    fn unrestorable(&self, reason: String) -> RepositoryError {
         for standing in self.inner.report.lock().groups.values_mut() {
             standing.through = None;
         }
-        let reason = format!("the repository at {} was deleted or replaced", repository.location());
-        Err(RepositoryError::BadConfiguration(reason))
+        RepositoryError::BadConfiguration(reason)
     }
 
     /// Checks the groups that are due, the longest waiting first.
@@ -134,6 +137,11 @@ impl Rounds<'_> {
         let is_sound = self.inner.shortfalls.lock().is_empty();
         if is_sound && self.audit.listed_at.is_some_and(is_recent) && !self.courses.values().any(is_new) {
             return Ok(());
+        }
+        if repository.keys().await?.is_empty() {
+            let reason =
+                format!("all key slots at {} are gone, so nothing can be restored", repository.location());
+            return Err(self.unrestorable(reason));
         }
         let newest = self.audit.watch.newest(repository, &self.cluster).await?;
         if newest.as_ref() != self.audit.base.as_ref().map(|base| &base.id) {

@@ -64,6 +64,36 @@ pub fn check<'a>(
     })
 }
 
+/// Forks at the administrator's word, if the cluster still has the UID `uid`. With a repository, the place of the fork
+/// is recorded there.
+///
+/// # Errors
+/// When the repository or the directory is unavailable.
+pub fn abandon<'a>(
+    groups: &'a Groups,
+    uid: &'a str,
+    repository: Option<&'a Repository>,
+) -> BoxFuture<'a, Result<(), String>> {
+    Box::pin(async move {
+        groups.directory_is_current().await.map_err(|error| error.to_string())?;
+        let (name, founding) = (Cluster::name_in(uid), groups.directory().founding().unwrap_or(Founding(0)));
+        if Cluster::uid_of(name, founding.0) != uid {
+            return Ok(());
+        }
+        if let Some(repository) = repository {
+            let history = History { groups, name, repository, founding };
+            return history.fork(true).await.map_err(|error| error.to_string());
+        }
+        let step = HistoryStep::Fork {
+            predecessor: founding,
+            successor: Founding(rand::random_range(1..=u64::MAX)),
+            generation: groups.store.generation(DIRECTORY.0).map_err(|error| error.to_string())? + 1,
+            cut: u64::MAX,
+        };
+        propose(groups, DIRECTORY, step).await.map(drop).map_err(|error| error.to_string())
+    })
+}
+
 async fn founding(groups: &Groups, repository: &Repository) -> Result<Founding, RepositoryError> {
     groups.directory_is_current().await.map_err(|error| unavailable(repository, error))?;
     Ok(groups.directory().founding().unwrap_or(Founding(0)))
@@ -170,8 +200,8 @@ impl History<'_> {
         propose(groups, DIRECTORY, step).await.map_err(|error| unavailable(repository, error))?;
         tracing::error!(
             abandoned = uid,
-            "the repository holds changes that this cluster lacks, so its volumes were rolled back; it continues \
-             under a new UID. Take a backup, and run `quorumail standby salvage` to get the missing mail back"
+            "the volumes were rolled back; the cluster continues under a new UID. Take a backup, and run `quorumail \
+             standby salvage` to get the missing mail back"
         );
         Ok(())
     }

@@ -198,6 +198,11 @@ impl Examination {
         Ok(())
     }
 
+    /// See [`BaseReader::find_body`].
+    pub async fn body(&self, group: u32, id: BodyId) -> Result<Option<Bytes>, RepositoryError> {
+        self.reader.find_body(&self.backup, group, id).await
+    }
+
     /// Empty if the group has no bodies in the range.
     async fn run(&self, group: u32, range: u64) -> Result<BodyRun, RepositoryError> {
         let Some(root) = self.backup.group(group).and_then(|copy| copy.root) else {

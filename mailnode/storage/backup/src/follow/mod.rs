@@ -4,6 +4,7 @@
 //! [`Follower`] brings the groups of a node's store to a cut. The resulting state depends only on the cut, so nodes
 //! that have loaded different backups become replicas of each other.
 
+mod bodies;
 mod cut;
 mod examination;
 mod follower;

@@ -24,7 +24,7 @@ const EVENTS: &str = "ticket-event/";
 /// Followed by the key of a ticket's event, it has the desk add that event to its text index.
 const UNINDEXED: &str = "ticket-unindexed/";
 /// Positions, indexes, rate limits and measurements that each cluster keeps for itself.
-const BOOKKEEPING: [&str; 15] = [
+const BOOKKEEPING: [&str; 20] = [
     MARKER,
     RESTORED,
     UNINDEXED,
@@ -32,13 +32,18 @@ const BOOKKEEPING: [&str; 15] = [
     "approval-signal",
     "banner",
     "check/reminded",
+    "incident-digest/",
     "legal-hold/audited",
     "mailbox/position",
     "mailbox/started/",
     "report/day/",
     "report/node/",
     "report/proofs/",
+    "reset/attempts/",
     "ticket-acknowledged/",
+    "ticket-ignored",
+    "ticket-noticed/",
+    "ticket-skipped-blocks",
     "ticket-text",
 ];
 /// JSON objects of numbers, to which both clusters add.

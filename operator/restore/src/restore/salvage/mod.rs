@@ -21,7 +21,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use quorumail_backup::{Fence, LoadedMailboxes, Repository, RepositoryConfig};
+use quorumail_backup::{Fence, LoadedMailboxes, ReplayEnd, Repository, RepositoryConfig};
 use quorumail_client::admin::AdminClient;
 use quorumail_message::Address;
 use quorumail_proto::admin::AccountIds;
@@ -98,8 +98,8 @@ pub async fn salvage(
         repository.load_last_state(manifest.clone(), dir.path()).await?;
     let gaps =
         super::damage::salvage_gaps(&repository.inventory(&fence.cluster_uid).await?.latest_from(&manifest));
-    let until = backup.reached().values().map(|reached| reached.at).min();
-    let opened = Opened { manifest, until, loaded: backup, repository, scratch: None, _dir: dir };
+    let end = backup.reached().values().map(|reached| reached.at).min().map(ReplayEnd::Instant);
+    let opened = Opened { manifest, end, loaded: backup, repository, scratch: None, _dir: dir };
 
     let request = RestoreRequest { accounts: false, ..RestoreRequest::everything() };
     let mut parts = opened.parts(&request)?;
@@ -123,8 +123,9 @@ pub async fn salvage(
     }
     if let Err(reason) = &history {
         tally.problem(format!(
-            "only mail was salvaged, and other changes are unknown, because {reason}; `quorumail restore --mailbox \
-             ADDRESS --in-place --until latest` adds the events, contacts and scripts that a mailbox lacks"
+            "only mail was salvaged, and other changes are unknown, because {reason}; `quorumail restore --of {} \
+             --mailbox ADDRESS --in-place --until latest` adds the events, contacts and scripts that a mailbox lacks",
+            fence.cluster_uid
         ));
     }
     let accounts = with_retries("the directory", || admin.account_ids()).await?;
@@ -183,7 +184,9 @@ async fn predecessor(repository: &Repository, uid: &str) -> Result<Fence, Restor
         }
     }
     Err(RestoreError::Target(format!(
-        "cluster {uid} has taken over from no cluster with a backup in this repository; run this against the promoted standby"
+        "cluster {uid} has taken over from no cluster with a backup in this repository; run this against the \
+         promoted standby. If its volumes were rolled back, the repository has nothing newer; run `quorumail standby \
+         rolled-back`"
     )))
 }
 
