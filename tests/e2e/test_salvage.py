@@ -90,6 +90,9 @@ def test_new_records_are_brought_over_once_and_other_changes_are_named(sites):
     created = open_ticket(primary, "created")
     for number in [edited, both]:
         primary.command("ticket", "note", str(number), "-m", "note on the primary")
+    # The desk mails its staff in the background. A notice that waits in the outbox at the fence is left behind too.
+    notice = f"[#{created}] New ticket"
+    mail.wait_for(lambda: notice in str(primary.contents(BOB)), TIMEOUT, 0.5, "the notice of the new ticket")
 
     new = dav.connect(standby, ALICE, PASSWORD)
     new.put(f"{new.calendar}both.ics", dav.event("both", title="on the standby"))
