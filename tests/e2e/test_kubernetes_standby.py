@@ -218,7 +218,7 @@ def test_a_recovery_onto_used_empty_volumes_stays_closed_also_after_a_restore_of
 
     # The StatefulSet returns as Velero creates it, and must then get another kind of volume.
     restored, spec = (cluster.get("-n", lost.namespace, kind, "mail") for kind in ["statefulset", "mailcluster"])
-    lost.kubectl("delete", "mailcluster/mail", "--cascade=foreground")
+    lost.kubectl("delete", "mailcluster/mail", "statefulset/mail", "pod/mail-0", "--ignore-not-found")
     restored["metadata"] = {key: restored["metadata"][key] for key in ["name", "namespace", "labels"]}
     cluster.kubectl("create", "-f", "-", input=json.dumps(restored | {"status": None}))
     recovery = {"source": source(s3, "lost"), "reconcileAccounts": True}
