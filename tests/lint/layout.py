@@ -92,7 +92,7 @@ def workspace() -> Graph:
 def main() -> int:
     problems = list(violations(workspace()))
     # core needs kube for its resource types, and Cargo unifies features, so this rule is checked in the source.
-    for path in sorted((ROOT / "operator/core/src").rglob("*.rs")):
+    for path in sorted((ROOT / "operator/base/core/src").rglob("*.rs")):
         if KUBERNETES_CLIENT.search(path.read_text()):
             problems.append(f"{path.relative_to(ROOT)} uses a Kubernetes client; core must not")
     print("\n".join(problems) or "layout: ok")

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::state::{self, StateError};
 
-const QUICKSTART: &str = include_str!("../../../manifests/samples/quickstart.yaml");
+const QUICKSTART: &str = include_str!("../../../../manifests/samples/quickstart.yaml");
 
 /// Returns the sample's file in the state directory `dir`. An existing file is kept, with the user's edits.
 pub(crate) fn install(dir: &Path) -> Result<PathBuf, StateError> {

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, env, error::Error, fmt::Write as _, fs, path::Path};
 
-const DOCS: &str = "../../docs";
+const DOCS: &str = "../../../docs";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={DOCS}/runbooks");

@@ -137,7 +137,7 @@ fn the_log_of_the_operator_counts_whichever_mailcluster_is_reported_on() {
 #[test]
 fn the_alerts_of_the_chart_are_those_that_are_told() {
     // Cargo runs tests in the folder of their crate.
-    let rules = std::fs::read_to_string("../../charts/quorumail/files/alerts.yaml").unwrap();
+    let rules = std::fs::read_to_string("../../../charts/quorumail/files/alerts.yaml").unwrap();
     let of = |what: &'static str| rules.lines().filter_map(move |line| line.trim().strip_prefix(what));
     let pages = of("runbook_url: RUNBOOKS/").filter_map(|page| page.strip_suffix(".md"));
     let mut named: Vec<_> = of("- alert: ").zip(pages).collect();
