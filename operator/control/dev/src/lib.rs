@@ -1,7 +1,7 @@
 //! `quorumail dev`: the whole mail service on one machine, without Kubernetes.
 //!
 //! Real mailnode processes ([`nodes`]) at addresses of the loopback interface ([`layout`]), and the resources that
-//! `kubectl apply` would take ([`resources`], [`check`]), applied by the operator's own decisions ([`apply`]) whenever
+//! `kubectl apply` would take ([`resources`], [`check`]), applied by the operator's reconcile round ([`apply`]) whenever
 //! their files change. What it makes is kept in one directory ([`state`]).
 
 pub mod apply;
@@ -13,6 +13,7 @@ pub mod desk;
 pub mod fleet;
 mod growth;
 mod holders;
+mod host;
 mod inherit;
 pub mod layout;
 pub mod nodes;
@@ -21,12 +22,12 @@ pub mod onboarding;
 pub mod overlay;
 mod relays;
 mod removals;
-mod renames;
 mod repositories;
 pub mod resources;
 mod reverse_dns;
 mod sample;
 pub mod scale;
+mod secrets;
 mod sso;
 mod standby;
 pub mod state;
@@ -336,7 +337,7 @@ impl Service {
                     let _ = changed.try_recv();
                 }
                 () = self.console.dns_checked() => {}
-                () = self.applier.gatekeeper.changed() => {}
+                () = self.applier.reconciler.gatekeeper.changed() => {}
                 () = sleep_until(next) => {}
             }
             let pause = match self.apply_once(fleet).await {
@@ -380,8 +381,8 @@ impl Service {
     async fn apply_accounts(&mut self, resources: &Resources) -> bool {
         self.console.incident_problems = desk::incidents::apply(self.state.path(), resources).await;
         // Without quorum, applying takes long and fails; the desks see the files at once.
-        self.console.publish(resources, &self.applier.observations, &self.cluster.admin, false);
-        self.applier.desks = self.console.desks().await;
+        self.console.publish(resources, &self.applier.memory.observations, &self.cluster.admin, false);
+        self.applier.memory.desks = self.console.desks().await;
         let applied = match self.review_pause(resources).await {
             Ok(None) => self.applier.apply(resources).await,
             Ok(Some(reason)) => {
@@ -392,7 +393,7 @@ impl Service {
         };
         match applied {
             Ok(outcome) => {
-                self.console.publish(resources, &self.applier.observations, &self.cluster.admin, true);
+                self.console.publish(resources, &self.applier.memory.observations, &self.cluster.admin, true);
                 for (address, password) in outcome.new_passwords {
                     eprintln!(
                         "generated password for {address}: {password} (saved in {})",

@@ -6,7 +6,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorumail_core::{accounts::plan::DEFAULT_KEEP_SECONDS, directory::Step};
+use quorumail_core::{
+    accounts::{Members, plan::DEFAULT_KEEP_SECONDS},
+    directory::Step,
+};
 
 use crate::resources::{Origin, Resources};
 
@@ -26,9 +29,9 @@ pub(crate) struct Removals(BTreeMap<String, Definition>);
 
 impl Removals {
     /// Records where the accounts are defined now.
-    pub(crate) fn remember(&mut self, resources: &Resources) {
-        let mailboxes = resources.mailboxes.iter().map(|m| (&m.spec.address, &m.metadata.uid));
-        let lists = resources.lists.iter().map(|l| (&l.spec.address, &l.metadata.uid));
+    pub(crate) fn remember(&mut self, members: &Members, resources: &Resources) {
+        let mailboxes = members.mailboxes.iter().map(|m| (&m.spec.address, &m.metadata.uid));
+        let lists = members.lists.iter().map(|l| (&l.spec.address, &l.metadata.uid));
         for (address, uid) in mailboxes.chain(lists) {
             if let Some(origin) = uid.as_ref().and_then(|uid| resources.origins.get(uid))
                 && let Some(file) = resources.files.get(&origin.file)
@@ -114,7 +117,8 @@ mod tests {
         let (file, paths) = (dir.path().join("all.yaml"), [dir.path().to_owned()]);
         fs::write(&file, before).unwrap();
         let mut removals = Removals::default();
-        removals.remember(&Resources::load(&paths));
+        let resources = Resources::load(&paths);
+        removals.remember(&crate::host::members(&resources), &resources);
         match after {
             Some(text) => fs::write(&file, text).unwrap(),
             None => fs::rename(&file, file.with_extension("bak")).unwrap(),

@@ -12,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use quorumail_authentication::dns::{look_up, resolver};
 use quorumail_client::ownership::Owner;
 use quorumail_core::{
+    accounts::Members,
     directory::Listing,
     dns,
     tenancy::{Claim, Tenancy},
@@ -42,13 +43,14 @@ pub(crate) fn tenancy(resources: &Resources) -> Tenancy {
 
 /// The listing, in which an entry has an owner only while that namespace still defines it. There are no finalizers to
 /// release a name, so an object that moves to another namespace takes its entry along.
-pub(crate) fn with_current_owners(listing: &Listing, resources: &Resources, tenancy: &Tenancy) -> Listing {
-    let domains = resources.domains.iter().map(|d| (&d.spec.domain, tenancy.owner(&**d)));
-    let mailboxes = resources.mailboxes.iter().map(|m| (&m.spec.address, tenancy.owner(&**m)));
-    let lists = resources.lists.iter().map(|l| (&l.spec.address, tenancy.owner(&**l)));
+pub(crate) fn with_current_owners(listing: &Listing, members: &Members) -> Listing {
+    let tenancy = &members.tenancy;
+    let domains = members.domains.iter().map(|d| (&d.spec.domain, tenancy.owner(&**d)));
+    let mailboxes = members.mailboxes.iter().map(|m| (&m.spec.address, tenancy.owner(&**m)));
+    let lists = members.lists.iter().map(|l| (&l.spec.address, tenancy.owner(&**l)));
     let defined: BTreeSet<(&String, String)> =
         domains.chain(mailboxes).chain(lists).map(|(name, owner)| (name, owner.to_string())).collect();
-    let mut listing = listing.clone();
+    let mut listing = Listing { deleted: BTreeMap::new(), ..listing.clone() };
     let domains = listing.domains.iter_mut().map(|(name, entry)| (name, &mut entry.revision));
     let mailboxes = listing.mailboxes.iter_mut().map(|(name, entry)| (name, &mut entry.revision));
     let lists = listing.lists.iter_mut().map(|(name, entry)| (name, &mut entry.revision));
@@ -71,14 +73,10 @@ pub(crate) struct Proofs {
 
 impl Proofs {
     /// Looks up the proofs among the `required` records of each domain.
-    pub(crate) async fn refresh(
-        &mut self,
-        resources: &Resources,
-        required: &BTreeMap<String, Vec<DnsRecord>>,
-    ) {
-        let tenancy = tenancy(resources);
+    pub(crate) async fn refresh(&mut self, members: &Members, required: &BTreeMap<String, Vec<DnsRecord>>) {
+        let tenancy = &members.tenancy;
         let mut wanted = Vec::new();
-        for domain in &resources.domains {
+        for domain in &members.domains {
             for name in names(domain).filter(|name| tenancy.claim(&**domain, name) == Claim::NeedsProof) {
                 let records = required.get(&domain.spec.domain).into_iter().flatten();
                 let proofs = records.filter(|record| is_proof(record, &name));

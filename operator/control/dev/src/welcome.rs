@@ -10,7 +10,7 @@ use quorumail_desk::Desk;
 use quorumail_message::Address;
 use quorumail_smtp_client::{Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver};
 
-use crate::{apply::from_secret, layout::Place, resources::Resources, state};
+use crate::{layout::Place, resources::Resources, secrets::from_secret, state};
 
 /// The sender is under `.invalid` (RFC 2606), so that no SPF or DMARC record can reject the message.
 const SENDER: &str = "welcome@quorumail.invalid";

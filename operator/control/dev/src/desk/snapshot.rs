@@ -4,19 +4,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
-use quorumail_core::{
-    accounts::plan::{Plan, Verdict},
-    directory::Listing,
-    dns, mailbox, maildomain, mailinglist,
-    secret_keys::text,
-    tenancy::Tenancy,
-};
+use quorumail_core::{dns, mailbox, maildomain, mailinglist, secret_keys::text, tenancy::Tenancy};
 use quorumail_crds::{
     MailCluster, MailDomain, Mailbox, MailingList, SupportDesk,
     condition::{Observed, kind, reason},
     maildomain::{DnsRecord, DnsState},
 };
 use quorumail_desk::assessment::assess;
+use quorumail_reconcile::accounts::{Disposition, Report};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -24,66 +19,56 @@ use crate::{
     tenants,
 };
 
-/// The result of applying the resources.
-#[derive(Debug, Default, Clone)]
-pub(crate) struct Observations {
-    /// By uid, Ready first.
-    conditions: BTreeMap<String, Vec<Observed>>,
-    /// Names of a tenant's MailDomain whose ownership is not verified, by uid.
-    unverified: BTreeMap<String, Vec<String>>,
-    /// What the mailnodes refused, by address or domain.
-    pub(crate) refused: BTreeMap<String, Observed>,
-    /// By address.
-    partitions: BTreeMap<String, u32>,
-    /// The address or domain in force, by uid.
-    names: BTreeMap<String, String>,
+/// The result of a round, by the uid of each resource.
+#[derive(Default)]
+pub(crate) struct Observations(BTreeMap<String, Observation>);
+
+#[derive(Clone, Default)]
+struct Observation {
+    /// The address or domain in force.
+    name: String,
+    /// Ready first.
+    conditions: Vec<Observed>,
+    /// Names of a tenant's MailDomain whose ownership is not verified.
+    unverified: Vec<String>,
+    /// Of a mailbox.
+    partition: Option<u32>,
 }
 
 impl Observations {
-    /// What holds once the mailnodes have applied `plan`.
-    pub(crate) fn of(plan: &Plan, listing: &Listing) -> Self {
-        let mut all = Self::default();
-        for (uid, verdict) in &plan.verdicts {
-            let ready = match verdict {
-                Verdict::Wanted => {
-                    Observed::yes(kind::READY, reason::SYNCED, "the mailnodes have applied the spec")
-                }
-                Verdict::Partly(why) | Verdict::Blocked(why) => why.clone(),
-                Verdict::Paused => {
-                    Observed::unknown(kind::READY, reason::BY_ANNOTATION, "not applied while paused")
-                }
-                Verdict::Outside | Verdict::Leaving | Verdict::Released => continue,
-            };
-            let verification = plan.verifications.get(uid);
-            let others =
-                plan.lacking.get(uid).into_iter().chain(verification.and_then(|v| v.condition.as_ref()));
-            all.conditions.insert(uid.clone(), [ready].into_iter().chain(others.cloned()).collect());
-            all.unverified.extend(verification.map(|found| (uid.clone(), found.unverified.clone())));
+    /// From a round that has finished.
+    pub(crate) fn of(report: &Report<'_>) -> Self {
+        let Report { members, listing, .. } = report;
+        let mut all = BTreeMap::new();
+        let mut add = |uid: Option<String>, name: &str, is_stored: bool, partition: Option<u32>| {
+            let uid = uid.unwrap_or_default();
+            if let Disposition::Show(mut conditions) = report.disposition(&uid, name, is_stored) {
+                conditions.extend(report.findings(&uid));
+                let unverified = report.unverified(&uid);
+                all.insert(uid, Observation { name: name.to_owned(), conditions, unverified, partition });
+            }
+        };
+        for domain in &members.domains {
+            add(domain.uid(), &domain.spec.domain, listing.domains.contains_key(&domain.spec.domain), None);
         }
-        all.partitions =
-            listing.mailboxes.iter().map(|(address, entry)| (address.clone(), entry.partition)).collect();
-        all
-    }
-
-    /// Records the names under which the resources were applied.
-    pub(crate) fn set_names(&mut self, resources: &Resources) {
-        let domains = resources.domains.iter().map(|one| (one.uid(), &one.spec.domain));
-        let mailboxes = resources.mailboxes.iter().map(|one| (one.uid(), &one.spec.address));
-        self.names = domains.chain(mailboxes).filter_map(|(uid, name)| Some((uid?, name.clone()))).collect();
-    }
-
-    fn name<'a>(&'a self, uid: Option<String>, declared: &'a str) -> &'a str {
-        uid.and_then(|uid| self.names.get(&uid)).map_or(declared, String::as_str)
-    }
-
-    fn conditions<K: Resource>(&self, object: &K, name: &str) -> Vec<Observed> {
-        match object.meta().uid.as_ref().and_then(|uid| self.conditions.get(uid)) {
-            None => vec![Observed::no(kind::READY, reason::PENDING, "not applied yet")],
-            Some(found) => match self.refused.get(name) {
-                Some(refused) if found[0].status == Some(true) => vec![refused.clone()],
-                _ => found.clone(),
-            },
+        for mailbox in &members.mailboxes {
+            let partition = listing.mailboxes.get(&mailbox.spec.address).map(|entry| entry.partition);
+            add(mailbox.uid(), &mailbox.spec.address, partition.is_some(), partition);
         }
+        for list in &members.lists {
+            add(list.uid(), &list.spec.address, listing.lists.contains_key(&list.spec.address), None);
+        }
+        Self(all)
+    }
+
+    /// That of a resource with the `declared` address or domain, which may not have been applied yet.
+    fn get<K: Resource>(&self, object: &K, declared: &str) -> Observation {
+        let found = object.meta().uid.as_ref().and_then(|uid| self.0.get(uid)).cloned();
+        found.unwrap_or_else(|| Observation {
+            name: declared.to_owned(),
+            conditions: vec![Observed::no(kind::READY, reason::PENDING, "not applied yet")],
+            ..Observation::default()
+        })
     }
 }
 
@@ -114,32 +99,31 @@ impl Snapshot {
         // Conditions have no history here; a fixed time keeps the snapshot's file from changing.
         let now = *super::STARTED;
         let tenancy = tenants::tenancy(resources);
-        let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut counts: BTreeMap<String, u32> = BTreeMap::new();
         for mailbox in &resources.mailboxes {
-            let address = observations.name(mailbox.uid(), &mailbox.spec.address);
-            *counts.entry(quorumail_client::ownership::domain_of(address)).or_default() += 1;
+            let address = observations.get(&**mailbox, &mailbox.spec.address).name;
+            *counts.entry(quorumail_client::ownership::domain_of(&address).to_owned()).or_default() += 1;
         }
         let domains = with_status(&resources.domains, &tenancy, |domain| {
-            let name = observations.name(domain.uid(), &domain.spec.domain).to_owned();
+            let Observation { name, conditions: mut observed, unverified, .. } =
+                observations.get(domain, &domain.spec.domain);
             domain.spec.domain.clone_from(&name);
-            let mut observed = observations.conditions(domain, &name);
             let records = records.get(&name).cloned().unwrap_or_default();
             if records.iter().any(|record| record.checked_at.is_some()) {
                 observed.push(dns::verified(&records, DnsState::Present));
             }
-            let unverified = domain.uid().and_then(|uid| observations.unverified.get(&uid).cloned());
             let facts = maildomain::Facts {
                 mailboxes: counts.get(name.as_str()).copied(),
                 records: Some(records),
                 mta_sts_policy: None,
-                unverified: unverified.unwrap_or_default(),
+                unverified,
             };
             domain.status = Some(maildomain::status(domain, &observed, facts, now));
         });
         let mailboxes = with_status(&resources.mailboxes, &tenancy, |found| {
-            found.spec.address = observations.name(found.uid(), &found.spec.address).to_owned();
-            let observed = observations.conditions(found, &found.spec.address);
-            let partition = observations.partitions.get(&found.spec.address).copied();
+            let Observation { name, conditions: observed, partition, .. } =
+                observations.get(found, &found.spec.address);
+            found.spec.address = name;
             let mut status =
                 mailbox::status(found, &observed, mailbox::Facts { partition, ..Default::default() }, now);
             // Generated passwords are in a file, and the usage is not known.
@@ -148,7 +132,7 @@ impl Snapshot {
             found.status = Some(status);
         });
         let lists = with_status(&resources.lists, &tenancy, |list| {
-            let observed = observations.conditions(list, &list.spec.address);
+            let observed = observations.get(list, &list.spec.address).conditions;
             list.status = Some(mailinglist::status(list, &observed, None, now));
         });
         let (cluster, secrets) = (Arc::new(cluster(resources)), secrets(resources));

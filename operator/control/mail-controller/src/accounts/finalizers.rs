@@ -14,7 +14,7 @@ use quorumail_crds::{
     condition::{Observed, kind},
 };
 
-use super::{CONCURRENCY, is_looked_after};
+use super::{CONCURRENCY, is_reconciled};
 use crate::runtime::status::{Ours, has_finalizer, or_told, set_finalizer};
 
 /// What became of finalizers since the last full listing: the watch may not have brought it back yet.
@@ -33,12 +33,12 @@ pub(super) struct Unmarked {
     /// Of these, what the API server has refused now, and why.
     pub(super) refused: Vec<(String, Observed)>,
     /// The next round can give some of it one.
-    pub(super) is_more: bool,
+    pub(super) has_more: bool,
 }
 
 impl Marks {
     /// Gives a finalizer to what has none yet, the oldest first and at most so many.
-    pub(super) async fn give(
+    pub(super) async fn add(
         &mut self,
         client: &Client,
         members: &Members,
@@ -65,7 +65,7 @@ impl Marks {
         let mut unmarked = Unmarked {
             names: later.iter().chain(&refused).map(Missing::subject).collect(),
             refused: Vec::new(),
-            is_more: !later.is_empty(),
+            has_more: !later.is_empty(),
         };
         let mut all = futures::stream::iter(all).map(add).buffer_unordered(CONCURRENCY);
         while let Some((object, added)) = all.next().await {
@@ -82,7 +82,7 @@ impl Marks {
                 // either: what the mailnodes hold would be left to an object that is gone.
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {
                     unmarked.names.insert(object.subject());
-                    unmarked.is_more = true;
+                    unmarked.has_more = true;
                 }
                 Err(error) => return Err(error),
             }
@@ -92,7 +92,7 @@ impl Marks {
 }
 
 fn lacking<K: Ours>(all: &[Arc<K>], tenancy: &Tenancy) -> impl Iterator<Item = Arc<K>> {
-    all.iter().filter(|object| is_looked_after(&***object, tenancy) && !has_finalizer(&***object)).cloned()
+    all.iter().filter(|object| is_reconciled(&***object, tenancy) && !has_finalizer(&***object)).cloned()
 }
 
 /// What has no finalizer yet.

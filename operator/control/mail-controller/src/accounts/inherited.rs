@@ -1,20 +1,18 @@
-//! Recreates generated Secrets from the directory of a promoted or recovered cluster. New passwords would lock its users
-//! out, and new DKIM keys would not match DNS.
+//! Recreates generated Secrets from the directory of a promoted or recovered cluster.
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt as _, api::PostParams};
 use quorumail_client::admin::{AdminClient, Listing};
 use quorumail_core::{
     accounts::Members,
-    directory::BATCH,
-    dkim::{self, StoredKey},
-    mailbox::{PASSWORD_KEY, credentials, credentials_name, directory_credential},
+    dkim,
+    mailbox::{PASSWORD_KEY, credentials, credentials_name},
     names::{FIELD_MANAGER, dkim_secret_name},
     tenancy::Tenancy,
 };
+use quorumail_reconcile::accounts::inherited;
 
-use super::{CONCURRENCY, dkim_secrets, is_looked_after, worker::SyncError};
+use super::{CONCURRENCY, dkim_secrets, is_reconciled, worker::SyncError};
 use crate::runtime::{
     context::Context,
     status::{Ours, has_finalizer},
@@ -39,7 +37,7 @@ pub(super) async fn create_secrets(
 /// A Secret that is deleted after the resource was applied is a request for a new value.
 fn lacks<K: Ours>(context: &Context, object: &K, tenancy: &Tenancy, secret: String) -> bool {
     !has_finalizer(object)
-        && is_looked_after(object, tenancy)
+        && is_reconciled(object, tenancy)
         && context.stores.secret_version(&(object.namespace().unwrap_or_default(), secret)).is_none()
 }
 
@@ -49,33 +47,20 @@ async fn passwords(
     members: &Members,
     listing: &Listing,
 ) -> Result<Vec<Secret>, SyncError> {
-    let (mut heirs, mut secrets) = (Vec::new(), Vec::new());
+    let mut heirs = Vec::new();
     for mailbox in &members.mailboxes {
         let (spec, owner) = (&mailbox.spec, Some(members.tenancy.owner(&**mailbox)));
-        if spec.password_secret_ref.is_none()
-            && directory_credential(mailbox).is_none()
-            && lacks(context, &**mailbox, &members.tenancy, credentials_name(mailbox))
-        {
+        if lacks(context, &**mailbox, &members.tenancy, credentials_name(mailbox)) {
             let mut names = std::iter::once(&spec.address).chain(&spec.previous_addresses);
-            heirs.extend(
-                names.find(|name| listing.mailbox_owner(name) == owner).map(|name| (mailbox, name.clone())),
-            );
+            let name = names.find(|name| listing.mailbox_owner(name) == owner);
+            heirs.extend(name.map(|name| (&**mailbox, name.clone())));
         }
     }
-    if heirs.is_empty() {
-        return Ok(secrets);
-    }
-    let holders = admin.account_ids().await?.holders;
-    heirs.retain(|(mailbox, address)| holders.get(address) == mailbox.spec.holder.as_ref());
-    for batch in heirs.chunks(BATCH) {
-        let addresses = batch.iter().map(|(_, address)| address.clone()).collect();
-        let hashes = admin.declared_hashes(addresses).await?;
-        for (mailbox, address) in batch {
-            let Some(hash) = hashes.get(address).filter(|hash| !hash.is_empty()) else { continue };
-            let mut secret = credentials(mailbox);
-            secret.string_data.get_or_insert_default().insert(PASSWORD_KEY.to_owned(), hash.clone());
-            secrets.push(secret);
-        }
+    let mut secrets = Vec::new();
+    for (mailbox, hash) in inherited::password_hashes(admin, heirs).await? {
+        let mut secret = credentials(mailbox);
+        secret.string_data.get_or_insert_default().insert(PASSWORD_KEY.to_owned(), hash);
+        secrets.push(secret);
     }
     Ok(secrets)
 }
@@ -91,9 +76,7 @@ async fn dkim_keys(
         if lacks(context, &**domain, &members.tenancy, dkim_secret_name(domain))
             && listing.is_served_for(&domain.spec.domain, &members.tenancy.owner(&**domain))
         {
-            let keys = admin.dkim_keys(&domain.spec.domain).await?;
-            let keys: Vec<_> =
-                keys.into_iter().filter_map(|key| StoredKey::from_proto(key, Timestamp::now())).collect();
+            let keys = inherited::dkim_keys(admin, &domain.spec.domain).await?;
             if !keys.is_empty() {
                 secrets.push(dkim_secrets::secret(domain, dkim::write(&keys)));
             }

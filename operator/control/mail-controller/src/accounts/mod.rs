@@ -6,6 +6,7 @@
 mod approvals;
 pub mod dkim_secrets;
 mod finalizers;
+mod host;
 mod in_flight;
 mod inherited;
 pub mod secrets;
@@ -293,6 +294,6 @@ fn leaving(members: &Members) -> impl Iterator<Item = String> {
 }
 
 /// Whether what the object asks is carried out.
-fn is_looked_after<K: Ours>(object: &K, tenancy: &Tenancy) -> bool {
+fn is_reconciled<K: Ours>(object: &K, tenancy: &Tenancy) -> bool {
     object.meta().deletion_timestamp.is_none() && !is_paused(object) && tenancy.allows(object)
 }

@@ -11,15 +11,9 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{ResourceExt as _, core::object::HasStatus};
-use quorumail_client::{
-    admin::{AdminError, Listing},
-    ownership::domain_of,
-};
+use quorumail_client::admin::{AdminError, Listing};
 use quorumail_core::{
-    accounts::{
-        Members,
-        plan::{Plan, Verdict},
-    },
+    accounts::Members,
     dkim::StoredKey,
     dns,
     mailbox::{self, Facts},
@@ -33,6 +27,7 @@ use quorumail_crds::{
     mailbox::Usage,
     maildomain::DnsRecord,
 };
+use quorumail_reconcile::accounts::{Disposition, Report};
 
 use super::{CONCURRENCY, in_flight::Unanswered, secrets::discard};
 use crate::{
@@ -49,22 +44,20 @@ const USAGE_BATCH: usize = 1_000;
 /// Statuses that are written in one round only because the usage changed; the others follow in the next round.
 const MAX_USAGE_WRITES: usize = 500;
 
-/// What one round of the worker has gathered and planned.
-pub(super) struct Round<'a> {
-    pub(super) members: &'a Members,
-    pub(super) plan: &'a Plan,
-    /// DKIM keys by the uid of the domain, or why there are none.
-    pub(super) keys: &'a BTreeMap<String, Result<Vec<StoredKey>, Observed>>,
+/// DKIM keys by the uid of the domain, or why there are none.
+pub(super) type DkimKeys = BTreeMap<String, Result<Vec<StoredKey>, Observed>>;
+
+/// The inputs of a domain's status.
+struct Round<'a> {
+    report: &'a Report<'a>,
+    keys: &'a DkimKeys,
     /// `spec.hostname` of the MailCluster.
-    pub(super) hostname: Option<&'a str>,
+    hostname: Option<&'a str>,
 }
 
 /// Writes them, from what the mailnodes answered, and remembers what it wrote.
 pub(super) struct Statuses {
     context: Arc<Context>,
-    /// What the mailnodes refused since the last full listing, by name: the revision, and why. Without a revision: what the API server
-    /// refused, or a removal.
-    pub(super) refused: HashMap<String, (String, Observed)>,
     pub(super) unanswered: Unanswered,
     usage: HashMap<String, Usage>,
     /// Of mailing lists, by address.
@@ -81,7 +74,6 @@ impl Statuses {
     pub(super) fn new(context: Arc<Context>) -> Self {
         Self {
             context,
-            refused: HashMap::new(),
             unanswered: Unanswered::new(Instant::now()),
             usage: HashMap::new(),
             list_facts: HashMap::new(),
@@ -105,21 +97,21 @@ impl Statuses {
         self.list_facts = list_facts(connection, members).await?;
         self.usage_writes = 0;
         self.usage.clear();
-        self.ask_usage(connection, members, |_| true).await?;
+        self.read_usage(connection, members, |_| true).await?;
         self.unanswered.forget(asked);
         Ok(())
     }
 
     /// Asks for the usage of mailboxes that the mailnodes hold and that it is not known of: of those that came since the last full
     /// listing, and may have mail.
-    pub(super) async fn ask_usage(
+    pub(super) async fn read_usage(
         &mut self,
         connection: &Connection,
         members: &Members,
-        holds: impl Fn(&str) -> bool,
+        is_stored: impl Fn(&str) -> bool,
     ) -> Result<(), AdminError> {
         let addresses = members.mailboxes.iter().map(|mailbox| mailbox.spec.address.to_lowercase());
-        let unknown = |address: &String| holds(address) && !self.usage.contains_key(address);
+        let unknown = |address: &String| is_stored(address) && !self.usage.contains_key(address);
         let addresses: Vec<_> = addresses.filter(unknown).collect();
         for chunk in addresses.chunks(USAGE_BATCH) {
             for usage in connection.admin.usage(chunk.to_vec()).await? {
@@ -131,8 +123,8 @@ impl Statuses {
     }
 
     /// The mailnodes hold a mailbox that they did not hold before: a new one is empty, one that comes back may not be.
-    pub(super) fn arrived(&mut self, address: &str, comes_back: bool) {
-        if comes_back {
+    pub(super) fn mailbox_created(&mut self, address: &str, is_revived: bool) {
+        if is_revived {
             self.usage.remove(address);
         } else {
             self.usage.insert(address.to_owned(), Usage::default());
@@ -149,46 +141,42 @@ impl Statuses {
         outsiders.for_each(|l| drop(self.lists.remove(&l.uid().unwrap_or_default())));
     }
 
-    /// Writes statuses, and takes finalizers off, of the resources whose name is to be reported on.
-    pub(super) async fn report(
+    /// Writes the statuses, or removes the finalizers, of the resources whose name `is_settled` accepts.
+    pub(super) async fn write(
         &mut self,
-        round: &Round<'_>,
-        listing: &Listing,
-        about: impl Fn(&str) -> bool,
+        report: &Report<'_>,
+        keys: &DkimKeys,
+        hostname: Option<&str>,
+        is_settled: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<(), kube::Error> {
-        let &Round { members, plan, .. } = round;
-        let now = Timestamp::now();
-        let mut counts: HashMap<&str, u32> = HashMap::new();
-        for address in listing.mailboxes.keys() {
-            *counts.entry(domain_of(address)).or_default() += 1;
-        }
+        let &Report { members, plan, listing, .. } = report;
+        let (round, counts, now) =
+            (Round { report, keys, hostname }, report.mailbox_counts(), Timestamp::now());
         let mut work = Vec::new();
-        for domain in members.domains.iter().filter(|d| about(&d.spec.domain.to_lowercase())) {
-            let name = domain.spec.domain.to_lowercase();
-            let is_held = listing.domains.contains_key(&name);
-            match self.outcome(plan, domain.metadata.uid.as_deref(), &name, is_held) {
-                Outcome::Skip => {}
-                Outcome::Release => {
-                    let is_outlived = domain.uid().is_some_and(|uid| plan.outlived.contains(&uid));
-                    work.push(Work::ReleaseDomain(domain.clone(), is_outlived));
+        for domain in members.domains.iter().filter(|d| is_settled(&d.spec.domain.to_lowercase())) {
+            let (uid, name) = (domain.uid().unwrap_or_default(), domain.spec.domain.to_lowercase());
+            let is_stored = listing.domains.contains_key(&name);
+            match self.disposition(report, &uid, &name, is_stored) {
+                Disposition::Skip => {}
+                Disposition::Release => {
+                    work.push(Work::ReleaseDomain(domain.clone(), plan.outlived.contains(&uid)))
                 }
-                Outcome::Show(observed) => {
-                    let mailboxes = is_held.then(|| counts.get(name.as_str()).copied().unwrap_or(0));
-                    work.extend(self.domain_work(round, listing, domain, observed, mailboxes, now));
+                Disposition::Show(observed) => {
+                    let mailboxes = is_stored.then(|| counts.get(name.as_str()).copied().unwrap_or(0));
+                    work.extend(self.domain_work(&round, domain, observed, mailboxes, now));
                 }
             }
         }
-        for mailbox in members.mailboxes.iter().filter(|m| about(&m.spec.address.to_lowercase())) {
-            let name = mailbox.spec.address.to_lowercase();
-            let held = listing.mailboxes.get(&name);
-            match self.outcome(plan, mailbox.metadata.uid.as_deref(), &name, held.is_some()) {
-                Outcome::Skip => {}
-                Outcome::Release => work.push(Work::ReleaseMailbox(mailbox.clone())),
-                Outcome::Show(mut observed) => {
-                    let uid = mailbox.metadata.uid.as_deref().unwrap_or_default();
-                    observed.extend(plan.lacking.get(uid).cloned());
+        for mailbox in members.mailboxes.iter().filter(|m| is_settled(&m.spec.address.to_lowercase())) {
+            let (uid, name) = (mailbox.uid().unwrap_or_default(), mailbox.spec.address.to_lowercase());
+            let entry = listing.mailboxes.get(&name);
+            match self.disposition(report, &uid, &name, entry.is_some()) {
+                Disposition::Skip => {}
+                Disposition::Release => work.push(Work::ReleaseMailbox(mailbox.clone())),
+                Disposition::Show(mut observed) => {
+                    observed.extend(report.findings(&uid));
                     let facts = Facts {
-                        partition: held.map(|m| m.partition),
+                        partition: entry.map(|entry| entry.partition),
                         usage: self.usage.get(&name).copied(),
                         default_quota: plan.default_quota(&name),
                     };
@@ -196,15 +184,13 @@ impl Statuses {
                 }
             }
         }
-        for list in members.lists.iter().filter(|l| about(&l.spec.address.to_lowercase())) {
-            let name = list.spec.address.to_lowercase();
-            let held = listing.lists.contains_key(&name);
-            match self.outcome(plan, list.metadata.uid.as_deref(), &name, held) {
-                Outcome::Skip => {}
-                Outcome::Release => work.push(Work::ReleaseList(list.clone())),
-                Outcome::Show(mut observed) => {
-                    let uid = list.metadata.uid.as_deref().unwrap_or_default();
-                    observed.extend(plan.lacking.get(uid).cloned());
+        for list in members.lists.iter().filter(|l| is_settled(&l.spec.address.to_lowercase())) {
+            let (uid, name) = (list.uid().unwrap_or_default(), list.spec.address.to_lowercase());
+            match self.disposition(report, &uid, &name, listing.lists.contains_key(&name)) {
+                Disposition::Skip => {}
+                Disposition::Release => work.push(Work::ReleaseList(list.clone())),
+                Disposition::Show(mut observed) => {
+                    observed.extend(report.findings(&uid));
                     work.extend(self.list_work(list, &observed, now));
                 }
             }
@@ -215,7 +201,6 @@ impl Statuses {
     fn domain_work(
         &mut self,
         round: &Round<'_>,
-        listing: &Listing,
         domain: &Arc<MailDomain>,
         mut observed: Vec<Observed>,
         mailboxes: Option<u32>,
@@ -223,12 +208,8 @@ impl Statuses {
     ) -> Option<Work> {
         let base = with_written(domain, &self.domains);
         let uid = base.metadata.uid.as_deref().unwrap_or_default();
-        let facts = self.domain_facts(round, listing, &base, &mut observed);
-        if round.plan.contested.contains(uid) {
-            observed.push(contested());
-        }
-        observed.extend(round.plan.lacking.get(uid).cloned());
-        observed.extend(round.plan.verifications.get(uid).and_then(|found| found.condition.clone()));
+        let facts = self.domain_facts(round, &base, &mut observed);
+        observed.extend(round.report.findings(uid));
         if !self.context.settings.no_probes {
             let old = base.status.as_ref().map_or(&[][..], |status| &status.conditions);
             let incoming = !self.context.settings.no_incoming_probes;
@@ -283,7 +264,6 @@ impl Statuses {
     fn domain_facts(
         &self,
         round: &Round<'_>,
-        listing: &Listing,
         domain: &MailDomain,
         observed: &mut Vec<Observed>,
     ) -> maildomain::Facts {
@@ -300,7 +280,7 @@ impl Statuses {
                 maildomain::Facts::default()
             }
             Some(Ok(keys)) => {
-                let spec = as_served(domain, observed, listing);
+                let spec = as_served(domain, observed, round.report.listing);
                 let wanted = dns::records(&spec, round.hostname, keys);
                 let records = self.context.dns.with_states(uid, wanted, old);
                 observed.push(dns::dkim_ready(keys, &records));
@@ -316,61 +296,20 @@ impl Statuses {
                     records: Some(records),
                     mta_sts_policy: round.hostname.and_then(|name| dns::sts_policy(&spec, name)),
                     mailboxes: None,
-                    unverified: round
-                        .plan
-                        .verifications
-                        .get(uid)
-                        .map(|found| found.unverified.clone())
-                        .unwrap_or_default(),
+                    unverified: round.report.unverified(uid),
                 }
             }
         }
     }
 
-    /// What is to be said of a resource now.
-    fn outcome(&self, plan: &Plan, uid: Option<&str>, name: &str, held: bool) -> Outcome {
-        match self.outcome_by(plan, uid, name, held) {
-            // An account that still arrived would be left with nobody.
-            Outcome::Release if self.unanswered.until(name).is_some() => {
+    /// As [`Report::disposition`], but a finalizer stays while an earlier change may still create the account.
+    fn disposition(&self, report: &Report<'_>, uid: &str, name: &str, is_stored: bool) -> Disposition {
+        match report.disposition(uid, name, is_stored) {
+            Disposition::Release if self.unanswered.until(name).is_some() => {
                 let text = "waiting for earlier requests that the mailnodes may still apply";
-                Outcome::Show(vec![Observed::no(kind::READY, reason::DELETING, text)])
+                Disposition::Show(vec![Observed::no(kind::READY, reason::DELETING, text)])
             }
-            outcome => outcome,
-        }
-    }
-
-    fn outcome_by(&self, plan: &Plan, uid: Option<&str>, name: &str, held: bool) -> Outcome {
-        let refused = self.refused.get(name).map(|(_, observed)| observed.clone());
-        match uid.and_then(|uid| plan.verdicts.get(uid)) {
-            Some(Verdict::Released) => Outcome::Release,
-            Some(Verdict::Outside) => Outcome::Skip,
-            Some(Verdict::Leaving) => match refused {
-                // Refused for good: the resource must not hang on it.
-                Some(observed) if held && observed.reason == reason::PENDING => Outcome::Show(vec![observed]),
-                _ if held && (refused.is_none() || has_pending(&self.refused, name)) => {
-                    let text = "waiting for the mailnodes to remove it";
-                    Outcome::Show(vec![Observed::no(kind::READY, reason::DELETING, text)])
-                }
-                _ => Outcome::Release,
-            },
-            Some(Verdict::Blocked(observed)) => Outcome::Show(vec![observed.clone()]),
-            Some(Verdict::Paused) => Outcome::Show(vec![
-                Observed::unknown(kind::READY, reason::BY_ANNOTATION, "not reconciled while paused"),
-                Observed::yes(
-                    kind::PAUSED,
-                    reason::BY_ANNOTATION,
-                    "reconciliation is paused by the annotation quorumail.io/paused; remove it to resume",
-                ),
-            ]),
-            Some(Verdict::Partly(why)) => Outcome::Show(vec![refused.unwrap_or_else(|| why.clone())]),
-            Some(Verdict::Wanted) => match refused {
-                Some(observed) => Outcome::Show(vec![observed]),
-                None => {
-                    let text = "the mailnodes have applied the spec";
-                    Outcome::Show(vec![Observed::yes(kind::READY, reason::SYNCED, text)])
-                }
-            },
-            None => Outcome::Show(vec![Observed::no(kind::READY, reason::PENDING, "not reconciled yet")]),
+            disposition => disposition,
         }
     }
 
@@ -420,13 +359,6 @@ fn as_served<'a>(
         spec.to_mut().aliases.retain(|alias| listing.aliases.get(&alias.to_lowercase()) == Some(&own));
     }
     spec
-}
-
-enum Outcome {
-    Show(Vec<Observed>),
-    Release,
-    /// Somebody else tells it.
-    Skip,
 }
 
 enum Work {
@@ -511,12 +443,6 @@ async fn release<K: Ours>(context: &Context, object: &K) -> Result<(), kube::Err
     }
 }
 
-/// Whether something in a domain could not be changed yet, as a mailing list that goes with it: until then the mailnodes refuse to remove
-/// the domain, and not for good.
-fn has_pending(refused: &HashMap<String, (String, Observed)>, domain: &str) -> bool {
-    refused.iter().any(|(name, (_, why))| why.reason == reason::PENDING && domain_of(name) == domain)
-}
-
 /// Whether it is told what it waits for while the mailnodes cannot be asked. `told` is the generation that its status was observed for,
 /// and its conditions.
 fn is_waiting<K: Ours>(object: &K, told: Option<(Option<i64>, &[Condition])>, tenancy: &Tenancy) -> bool {
@@ -524,13 +450,6 @@ fn is_waiting<K: Ours>(object: &K, told: Option<(Option<i64>, &[Condition])>, te
         generation == object.meta().generation && find(conditions, kind::READY).is_some()
     });
     !is_confirmed && !is_paused(object) && tenancy.allows(object)
-}
-
-/// Of a domain that another namespace claims as well.
-fn contested() -> Observed {
-    let text =
-        "a MailDomain in another namespace also claims this domain or one of its aliases; this one keeps it";
-    Observed::yes(kind::CONTESTED, reason::CONFLICT, text)
 }
 
 /// The object with the status that was written last.
@@ -566,27 +485,4 @@ async fn list_facts(
         (state.address.to_lowercase(), facts)
     });
     Ok(facts.collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_domain_is_not_done_with_while_something_in_it_has_to_go() {
-        let refused = |reason, name: &str| {
-            let why = Observed::no(kind::READY, reason, "the mailnodes answered");
-            HashMap::from([(name.to_owned(), (String::new(), why))])
-        };
-        assert!(has_pending(&refused(reason::PENDING, "all@x.org"), "x.org"));
-        for (reason, name) in [
-            (reason::PENDING, "all@y.org"),
-            (reason::PENDING, "x.org"),
-            // A mailbox of another domain has an alias in it, and stays.
-            (reason::CONFLICT, "x.org"),
-            (reason::REFUSED, "all@x.org"),
-        ] {
-            assert!(!has_pending(&refused(reason, name), "x.org"), "{reason} {name}");
-        }
-    }
 }

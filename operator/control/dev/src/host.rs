@@ -1,0 +1,232 @@
+//! The files as the host of a reconcile round.
+//!
+//! An object that no file defines is deleted, because there is no API server to keep it. Nothing is deleted while a file
+//! has an error, and `removals` keeps the mail of objects that may have vanished by accident.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+use async_trait::async_trait;
+use kube::{Resource, ResourceExt as _};
+use quorumail_client::{admin::Listing, ownership::domain_of};
+use quorumail_core::{
+    accounts::{
+        Members,
+        plan::{DEFAULT_KEEP_SECONDS, Plan, Verdict, keep_list_seconds, keep_seconds},
+        renames::{Rename, Renames},
+    },
+    directory::{Orphans, Step},
+};
+use quorumail_crds::awaits_restore;
+use quorumail_desk::Desk;
+use quorumail_proto::admin::directory_result::Code;
+use quorumail_reconcile::accounts::{Approvals, Deferred, Host, Report, Secrets};
+
+use crate::{
+    apply::{ApplyError, Outcome},
+    approvers,
+    desk::snapshot::Observations,
+    holders,
+    removals::Removals,
+    resources::Resources,
+    secrets, state,
+    tenants::{self, Proofs},
+};
+
+/// The accounts in the files, with the names that they declare.
+pub(crate) fn members(resources: &Resources) -> Members {
+    Members {
+        tenancy: tenants::tenancy(resources),
+        domains: resources.domains.clone(),
+        mailboxes: resources.mailboxes.clone(),
+        lists: resources.lists.clone(),
+    }
+}
+
+/// The state that outlasts a reading of the files.
+#[derive(Default)]
+pub(crate) struct Memory {
+    /// The state directory.
+    dir: PathBuf,
+    /// In DNS records.
+    hostname: Option<String>,
+    /// By address: the seconds for which a mailbox or a list is kept once its resource is gone.
+    keep: BTreeMap<String, u64>,
+    removals: Removals,
+    pub(crate) proofs: Proofs,
+    /// The result of the last round that finished.
+    pub(crate) observations: Observations,
+    /// The desks in service, which hold the approvals.
+    pub(crate) desks: Vec<Desk>,
+}
+
+impl Memory {
+    pub(crate) fn new(dir: &Path, hostname: Option<String>) -> Self {
+        Self { dir: dir.to_owned(), hostname, ..Self::default() }
+    }
+
+    /// The secrets of `members`. It generates the missing ones, and adds new passwords to `new_passwords`.
+    pub(crate) async fn secrets(
+        &self,
+        members: &Members,
+        resources: &Resources,
+        new_passwords: &mut Vec<(String, String)>,
+    ) -> Result<Secrets, ApplyError> {
+        let mut all = Secrets::default();
+        all.credentials = secrets::credentials(&self.dir, &members.mailboxes, resources, new_passwords)?;
+        all.keys = secrets::dkim_keys(&self.dir, self.hostname.as_deref(), &members.domains).await?;
+        Ok(all)
+    }
+
+    /// Records the deletion policies, which can no longer be read once their objects are gone.
+    fn remember(&mut self, members: &Members, resources: &Resources) {
+        let mailboxes = members.mailboxes.iter().map(|m| (m.spec.address.to_lowercase(), keep_seconds(m)));
+        let lists = members.lists.iter().map(|l| (l.spec.address.to_lowercase(), keep_list_seconds(l)));
+        self.keep.extend(mailboxes.chain(lists));
+        self.removals.remember(members, resources);
+    }
+}
+
+/// One reading of the files.
+pub(crate) struct Files<'a> {
+    pub(crate) memory: &'a mut Memory,
+    pub(crate) resources: &'a Resources,
+    /// The changes of all rounds, and the problems of the last one.
+    pub(crate) outcome: Outcome,
+    /// About the removals of all rounds.
+    pub(crate) warnings: Vec<String>,
+}
+
+#[async_trait]
+impl Host for Files<'_> {
+    type Error = ApplyError;
+
+    fn sees_all_mailboxes(&self) -> bool {
+        self.resources.problems.is_empty()
+    }
+
+    async fn prepare(&mut self, members: &mut Members, listing: &Listing) -> Result<Secrets, ApplyError> {
+        let memory = &mut *self.memory;
+        holders::discard_passwords(&memory.dir, &members.mailboxes, listing)?;
+        let secrets = memory.secrets(members, self.resources, &mut self.outcome.new_passwords).await?;
+        memory.proofs.refresh(members, &state::dns_records(&memory.dir)?).await;
+        members.domains = memory.proofs.with_status(&members.domains);
+        Ok(secrets)
+    }
+
+    fn ownership<'l>(&self, members: &Members, listing: &'l Listing) -> Cow<'l, Listing> {
+        Cow::Owned(tenants::with_current_owners(listing, members))
+    }
+
+    async fn approvals(&mut self, _: &Members) -> Result<Approvals, ApplyError> {
+        let mut approvals = Approvals::default();
+        approvals.policy = approvers::policy(self.resources, &self.memory.dir)?;
+        approvals.desks.clone_from(&self.memory.desks);
+        approvals.is_incomplete = !self.resources.problems.is_empty();
+        Ok(approvals)
+    }
+
+    fn awaits_restore(&self) -> bool {
+        self.resources.clusters.iter().any(awaits_restore)
+    }
+
+    /// The secrets are copied first, so that they are found under either name after a crash.
+    fn before_rename(&mut self, rename: &Rename) -> Result<(), ApplyError> {
+        Ok(secrets::move_secrets(&self.memory.dir, rename, false)?)
+    }
+
+    fn after_rename(&mut self, rename: &Rename) -> Result<(), ApplyError> {
+        self.outcome.changes += 1;
+        Ok(secrets::move_secrets(&self.memory.dir, rename, true)?)
+    }
+
+    fn orphans(&self, plan: &mut Plan, _: &Members, _: &Listing) -> Orphans {
+        // An address is either a mailbox's or a list's, so one of these two has no effect.
+        plan.desired.remove_mailboxes.extend(self.memory.keep.clone());
+        plan.desired.remove_lists.extend(self.memory.keep.clone());
+        Orphans::RemoveAll { keep_seconds: DEFAULT_KEEP_SECONDS }
+    }
+
+    async fn select(&mut self, steps: &mut Vec<Step>, report: &Report<'_>, renames: &Renames) -> Deferred {
+        keep_what_is_written(steps, report, renames, self.resources.problems.is_empty());
+        self.warnings.extend(self.memory.removals.review(steps, self.resources).await);
+        self.memory.remember(report.members, self.resources);
+        Deferred::default()
+    }
+
+    fn observe(&mut self, step: &Step, code: Option<Code>, _: &Listing) {
+        if code != Some(Code::Ok) {
+            return;
+        }
+        self.outcome.changes += 1;
+        if let Step::DeleteMailbox { address, .. } | Step::DeleteList { address, .. } = step {
+            self.memory.keep.remove(address);
+            self.memory.removals.forget(address);
+        }
+    }
+
+    async fn finish(&mut self, report: &Report<'_>, _: &Deferred) -> Result<(), ApplyError> {
+        self.memory.observations = Observations::of(report);
+        self.outcome.problems = problems(report, self.resources);
+        Ok(())
+    }
+}
+
+/// Takes removals out of `steps`: all of them unless all files are valid, and otherwise those of names that some file
+/// still has, where an object is blocked rather than gone.
+fn keep_what_is_written(steps: &mut Vec<Step>, report: &Report<'_>, renames: &Renames, is_valid: bool) {
+    let Report { members, listing, .. } = report;
+    let mailboxes: BTreeSet<String> =
+        members.mailboxes.iter().map(|m| m.spec.address.to_lowercase()).collect();
+    let lists: BTreeSet<String> = members.lists.iter().map(|l| l.spec.address.to_lowercase()).collect();
+    let mut domains: BTreeSet<String> =
+        members.domains.iter().map(|d| d.spec.domain.to_lowercase()).collect();
+    let staying = listing.mailboxes.keys().filter(|address| mailboxes.contains(*address));
+    let staying = staying.chain(listing.lists.keys().filter(|address| lists.contains(*address)));
+    domains.extend(staying.map(|address| domain_of(address).to_owned()));
+    steps.retain(|step| match step {
+        Step::DeleteMailbox { address, .. } => {
+            is_valid && !mailboxes.contains(address) && !renames.protects(address)
+        }
+        Step::DeleteList { address, .. } => {
+            is_valid && !lists.contains(address) && !renames.protects(address)
+        }
+        Step::DeleteDomain(domain) => is_valid && !domains.contains(domain),
+        Step::PutDomain(_) | Step::PutMailbox(_) | Step::PutList(_) => true,
+    });
+}
+
+/// For the user: the errors in the files, and each object that is not applied as it is written.
+fn problems(report: &Report<'_>, resources: &Resources) -> Vec<String> {
+    fn describe<K: Resource>(object: &K, name: &str, resources: &Resources) -> (String, String, String) {
+        (object.uid().unwrap_or_default(), name.to_lowercase(), resources.origin(object))
+    }
+    let Report { members, plan, refusals, .. } = report;
+    let domains = members.domains.iter().map(|d| describe(&**d, &d.spec.domain, resources));
+    let mailboxes = members.mailboxes.iter().map(|m| describe(&**m, &m.spec.address, resources));
+    let lists = members.lists.iter().map(|l| describe(&**l, &l.spec.address, resources));
+    let mut problems: Vec<String> = resources.problems.iter().chain(&resources.ignored).cloned().collect();
+    let mut refused: BTreeMap<&str, &str> = refusals.causes().collect();
+    for (uid, name, origin) in domains.chain(mailboxes).chain(lists) {
+        let verdict = plan.verdicts.get(&uid);
+        let ownership = plan.verifications.get(&uid).and_then(|found| found.condition.as_ref());
+        let unverified = ownership.filter(|one| one.status == Some(false)).map(|one| one.message.as_str());
+        let blocked = match verdict {
+            Some(Verdict::Blocked(observed) | Verdict::Partly(observed)) => Some(observed.message.as_str()),
+            Some(Verdict::Outside) => {
+                Some("its namespace is not in the MailCluster's spec.allowedNamespaces")
+            }
+            _ => plan.lacking.get(&uid).map(|one| one.message.as_str()),
+        };
+        let is_sent = matches!(verdict, Some(Verdict::Wanted | Verdict::Partly(_)));
+        let cause = if is_sent { refused.remove(name.as_str()) } else { None };
+        let texts = [unverified, blocked, cause].into_iter().flatten();
+        problems.extend(texts.map(|text| format!("{origin}: {text}")));
+    }
+    // A removal has no object.
+    problems.extend(refused.iter().map(|(name, cause)| format!("{name}: {cause}")));
+    problems
+}

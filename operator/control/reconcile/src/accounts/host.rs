@@ -1,0 +1,113 @@
+//! What a round needs from the place where the resources are kept.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashSet},
+};
+
+use async_trait::async_trait;
+use quorumail_client::admin::Listing;
+use quorumail_core::{
+    accounts::{
+        Members,
+        gate::Policy,
+        plan::{DomainKeys, Plan},
+        renames::{Rename, Renames},
+    },
+    directory::{Credential, Orphans, Step},
+};
+use quorumail_crds::condition::Observed;
+use quorumail_desk::Desk;
+use quorumail_proto::admin::directory_result::Code;
+
+use super::{Report, RoundError};
+
+/// The secrets of the resources, by uid.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Secrets {
+    /// The password of each Mailbox that is reconciled, or why it has none.
+    pub credentials: BTreeMap<String, Result<Credential, Observed>>,
+    /// The signing keys of each MailDomain that is reconciled.
+    pub keys: DomainKeys,
+}
+
+/// Who approves changes.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Approvals {
+    /// From all SupportDesks, including those that are not in service.
+    pub policy: Policy,
+    /// The desks in service, which store the requests.
+    pub desks: Vec<Desk>,
+    /// Whether a Mailbox or a MailingList may be missing because it cannot be read.
+    pub is_incomplete: bool,
+}
+
+/// The work that a host leaves for a later round.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Deferred {
+    /// The domains and addresses whose status is not reported in this round.
+    pub names: HashSet<String>,
+    /// Whether the next round can continue at once.
+    pub has_more: bool,
+}
+
+/// The resources, secrets and statuses of one cluster, for one round. The methods are in the order of their calls.
+#[async_trait]
+pub trait Host: Send + Sync {
+    /// The failures of the host, and those of the round.
+    type Error: From<RoundError> + Send;
+
+    /// False while a Mailbox may be missing because it cannot be read.
+    fn sees_all_mailboxes(&self) -> bool;
+
+    /// Returns the secrets of `members`, which have the names in force, and creates the missing ones. It may also add
+    /// DNS results to the statuses of the domains, where the verification of ownership reads them.
+    async fn prepare(&mut self, members: &mut Members, listing: &Listing) -> Result<Secrets, Self::Error>;
+
+    /// The listing from which the plan reads who owns each entry.
+    fn ownership<'l>(&self, _members: &Members, listing: &'l Listing) -> Cow<'l, Listing> {
+        Cow::Borrowed(listing)
+    }
+
+    /// Reads who approves changes to `members`.
+    async fn approvals(&mut self, members: &Members) -> Result<Approvals, Self::Error>;
+
+    /// Whether the MailCluster is annotated as awaiting a restore.
+    fn awaits_restore(&self) -> bool;
+
+    /// Called before a rename is sent, for a host that stores secrets by name.
+    fn before_rename(&mut self, _rename: &Rename) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Called once the mailnodes have accepted a rename.
+    fn after_rename(&mut self, _rename: &Rename) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Decides on the entries that have no resource: adds removals and exceptions to the plan, and returns the rule
+    /// for the rest.
+    fn orphans(&self, plan: &mut Plan, members: &Members, listing: &Listing) -> Orphans;
+
+    /// Removes the steps that must not be sent in this round.
+    async fn select(&mut self, steps: &mut Vec<Step>, report: &Report<'_>, renames: &Renames) -> Deferred;
+
+    /// Called with the result of each step, or with `None` if its request failed. `listing` does not have the change
+    /// yet.
+    fn observe(&mut self, step: &Step, code: Option<Code>, listing: &Listing);
+
+    /// Called whenever the state of some resources is settled: those whose domain or address `is_settled` accepts.
+    async fn progress(
+        &mut self,
+        _report: &Report<'_>,
+        _is_settled: &(dyn for<'n> Fn(&'n str) -> bool + Sync),
+    ) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Called once every selected step has been accepted or refused.
+    async fn finish(&mut self, report: &Report<'_>, deferred: &Deferred) -> Result<(), Self::Error>;
+}

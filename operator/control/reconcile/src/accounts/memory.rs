@@ -1,0 +1,140 @@
+//! A directory in memory, for the tests of rounds and of hosts.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use quorumail_client::{
+    admin::{AdminClient, AdminError, Listing},
+    pki::CertifiedPem,
+};
+use quorumail_proto::admin::{
+    DirectoryChange, DirectoryResult, RenamedEntry, ReusedReference, directory_change::Change,
+    directory_result::Code,
+};
+
+use super::{Directory, directory::record};
+
+/// The content of a [`MemoryDirectory`], and the faults that a test has set.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct State {
+    listing: Listing,
+    history: Vec<RenamedEntry>,
+    /// References to previous holders.
+    pub reused: Vec<ReusedReference>,
+    /// Added to `reused` when the next mailbox is put.
+    pub reused_after_put: Vec<ReusedReference>,
+    /// Aliases that belong to accounts outside the listing.
+    pub taken: BTreeSet<String>,
+    /// The result of every change to these names.
+    pub failing: BTreeMap<String, Code>,
+    /// The result of every rename.
+    pub rename_refusal: Option<&'static str>,
+    /// The requests that change something, such as `put a@x.org +alias@x.org`.
+    pub calls: Vec<String>,
+}
+
+/// Accepts every change for which no fault is set.
+pub struct MemoryDirectory {
+    /// Its content.
+    pub state: Mutex<State>,
+    /// Has no nodes, so nothing is ever approved.
+    admin: AdminClient,
+}
+
+impl Default for MemoryDirectory {
+    fn default() -> Self {
+        let admin = AdminClient::new(&[], "", &CertifiedPem { cert: String::new(), key: String::new() });
+        Self { state: Mutex::default(), admin: admin.expect("a client without nodes has nothing to set up") }
+    }
+}
+
+impl State {
+    fn apply(&mut self, change: &DirectoryChange) -> Code {
+        let Some(kind) = &change.change else { return Code::Invalid };
+        let removal = |address: &str, seconds: u64| {
+            format!("{} {address}", if seconds == 0 { "purge" } else { "delete" })
+        };
+        let (name, call, aliases) = match kind {
+            Change::PutDomain(put) => (&put.domain, format!("put {}", put.domain), &put.aliases[..]),
+            Change::PutMailbox(put) => {
+                self.reused.append(&mut self.reused_after_put);
+                let suspended = if put.suspended { " suspended" } else { "" };
+                (&put.address, format!("put {}{suspended}", put.address), &put.aliases[..])
+            }
+            Change::PutList(put) => {
+                let is_member = |address: &String| put.members.iter().any(|one| one.address == *address);
+                self.reused.retain(|one| one.owner != put.address || is_member(&one.address));
+                (&put.address, format!("put {} of {}", put.address, put.members.len()), &[][..])
+            }
+            Change::DeleteMailbox(delete) => {
+                (&delete.address, removal(&delete.address, delete.keep_seconds), &[][..])
+            }
+            Change::DeleteList(delete) => {
+                (&delete.address, removal(&delete.address, delete.keep_seconds), &[][..])
+            }
+            Change::DeleteDomain(delete) => (&delete.domain, format!("delete {}", delete.domain), &[][..]),
+        };
+        self.calls.push(aliases.iter().fold(call, |call, alias| format!("{call} +{alias}")));
+        if let Some(code) = self.failing.get(name) {
+            return *code;
+        }
+        if aliases.iter().any(|alias| self.taken.contains(alias)) {
+            return Code::Conflict;
+        }
+        record(&mut self.listing, change, 0);
+        Code::Ok
+    }
+}
+
+#[async_trait]
+impl Directory for MemoryDirectory {
+    fn admin(&self) -> &AdminClient {
+        &self.admin
+    }
+
+    async fn listing(&self) -> Result<Listing, AdminError> {
+        Ok(self.state.lock().listing.clone())
+    }
+
+    async fn history(&self) -> Result<Vec<RenamedEntry>, AdminError> {
+        Ok(self.state.lock().history.clone())
+    }
+
+    async fn reused(&self) -> Result<Vec<ReusedReference>, AdminError> {
+        Ok(self.state.lock().reused.clone())
+    }
+
+    async fn hashes(&self, _: Vec<String>) -> Result<HashMap<String, String>, AdminError> {
+        Ok(HashMap::new())
+    }
+
+    async fn apply(&self, changes: Vec<DirectoryChange>) -> Result<Vec<DirectoryResult>, AdminError> {
+        let mut state = self.state.lock();
+        let result =
+            |code: Code| DirectoryResult { code: code.into(), message: "no".to_owned(), partition: 0 };
+        Ok(changes.iter().map(|change| result(state.apply(change))).collect())
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> Result<Result<(), String>, AdminError> {
+        let mut state = self.state.lock();
+        state.calls.push(format!("rename {from} {to}"));
+        if let Some(why) = state.rename_refusal {
+            return Ok(Err(why.to_owned()));
+        }
+        let Some(mut entry) = state.listing.mailboxes.remove(from) else {
+            return Ok(Err("not found".to_owned()));
+        };
+        (entry.address, entry.aliases) = (to.to_owned(), vec![from.to_owned()]);
+        state.listing.mailboxes.insert(to.to_owned(), entry);
+        let (name, previous) = (to.to_owned(), vec![from.to_owned()]);
+        state.history.push(RenamedEntry { name, previous, mailbox_id: 1, released: Vec::new() });
+        Ok(Ok(()))
+    }
+
+    async fn expect_restore(&self) -> Result<(), AdminError> {
+        self.state.lock().calls.push("expect a restore".to_owned());
+        Ok(())
+    }
+}

@@ -1,0 +1,27 @@
+//! Brings the directory of one cluster to the state that its MailDomains, Mailboxes and MailingLists describe.
+//!
+//! [`Reconciler::round`] is the only place that lists the steps and their order. A [`Host`] supplies secrets and takes
+//! statuses: the operator's keeps them in Kubernetes, and that of `quorumail dev` in files. The decisions themselves
+//! are pure functions of `quorumail-core`.
+
+mod directory;
+mod host;
+pub mod inherited;
+#[cfg(any(test, feature = "testkit"))]
+pub mod memory;
+mod refusals;
+mod report;
+mod round;
+mod send;
+#[cfg(test)]
+mod testkit;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    directory::{Directory, Snapshot},
+    host::{Approvals, Deferred, Host, Secrets},
+    refusals::Refusals,
+    report::{Disposition, Report},
+    round::{Progress, Reconciler, RoundError, plan},
+};

@@ -1,0 +1,230 @@
+//! The steps of a round, in their order.
+
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+use jiff::Timestamp;
+use quorumail_client::admin::{AdminError, Listing};
+use quorumail_core::{
+    accounts::{self, Members, gate::Gate, plan::Plan, renames::Renames, reused},
+    directory::{FingerprintKey, Step, diff},
+    verification::verify,
+};
+use quorumail_desk::approvals::{Gatekeeper, Review};
+
+use super::{Directory, Host, Refusals, Secrets, Snapshot, send::Sender};
+
+/// A probe's mailbox lives for an hour. One that is still there after this time was abandoned.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
+
+/// Why a round did not finish.
+#[derive(Debug, thiserror::Error)]
+pub enum RoundError {
+    /// The mailnodes could not be reached, or returned an invalid response.
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    /// A password could not be hashed.
+    #[error("failed to hash a password: {0}")]
+    Hash(String),
+    /// Some changes reached no majority, and must be sent again.
+    #[error("{count} changes are not committed yet")]
+    Unfinished {
+        /// How many.
+        count: usize,
+        /// The last one, with the reason.
+        unavailable: String,
+    },
+}
+
+/// When the next round is due, if no resource changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// Nothing is left to do.
+    Done,
+    /// At once.
+    Again,
+    /// Soon: a rename waits for the cluster to raise its format level.
+    AwaitsLevel,
+}
+
+/// The state that one cluster's rounds share.
+#[derive(Default)]
+pub struct Reconciler {
+    /// The changes that were refused since [`Self::reset`].
+    pub refusals: Refusals,
+    /// Keeps unapproved changes out of the plans.
+    pub gatekeeper: Gatekeeper,
+    snapshot: Option<Snapshot>,
+    /// The mailboxes of probes, and when each was first listed.
+    probes: HashMap<String, Instant>,
+}
+
+impl Reconciler {
+    /// Makes the next round read the directory, and send refused changes again.
+    pub fn reset(&mut self) {
+        self.snapshot = None;
+        self.refusals = Refusals::default();
+    }
+
+    /// The directory as the next round will see it; `None` if that round will read it.
+    pub fn listing(&self) -> Option<&Listing> {
+        self.snapshot.as_ref().map(|snapshot| &snapshot.listing)
+    }
+
+    /// Reads the directory for the next round.
+    pub async fn refresh(&mut self, directory: &dyn Directory) -> Result<(), AdminError> {
+        self.snapshot = None;
+        self.snapshot = Some(Snapshot::read(directory).await?);
+        Ok(())
+    }
+
+    /// Runs one round for `members`. `key` must be the same in all rounds of a cluster. The reconciler is
+    /// [reset](Self::reset) after an error, a rename, or a conflict that other changes may have resolved.
+    pub async fn round<H: Host>(
+        &mut self,
+        host: &mut H,
+        directory: &dyn Directory,
+        key: &FingerprintKey,
+        members: Members,
+    ) -> Result<Progress, H::Error> {
+        let result = self.try_round(host, directory, key, members).await;
+        if self.snapshot.is_none() {
+            self.reset();
+        }
+        result
+    }
+
+    /// Puts the snapshot back only if it still equals the directory.
+    async fn try_round<H: Host>(
+        &mut self,
+        host: &mut H,
+        directory: &dyn Directory,
+        key: &FingerprintKey,
+        mut members: Members,
+    ) -> Result<Progress, H::Error> {
+        let mut snapshot = match self.snapshot.take() {
+            Some(snapshot) => snapshot,
+            None => Snapshot::read(directory).await.map_err(RoundError::from)?,
+        };
+        let mut renames = snapshot.resolve_names(&mut members, host.sees_all_mailboxes());
+        let secrets = host.prepare(&mut members, &snapshot.listing).await?;
+        let mut plan = plan(&members, &secrets, &host.ownership(&members, &snapshot.listing));
+        self.hold_unapproved(host, directory, key, &mut plan, &members, &snapshot.listing).await?;
+        // After the approvals, which must see the new alias in force under the old address.
+        if rename(host, directory, &mut renames).await? {
+            return Ok(Progress::Again);
+        }
+        renames.report(&mut plan);
+
+        let abandoned = self.abandoned_probes(&snapshot.listing);
+        let Snapshot { listing, reused, .. } = &mut snapshot;
+        let mut sender = Sender { host, directory, key, listing, refusals: &mut self.refusals };
+        // Before the diff, which then adds the selected members again, for the new holders of their addresses.
+        for step in reused::deselect(&plan, &members.lists, reused) {
+            sender.send_one(step).await?;
+        }
+        reused::report(&mut plan, &members.mailboxes, &members.lists, reused);
+
+        let orphans = sender.host.orphans(&mut plan, &members, sender.listing);
+        let mut steps = abandoned;
+        steps.extend(diff(&plan.desired, sender.listing, key, orphans));
+        let deferred = sender.select(&mut steps, &members, &plan, &renames).await;
+        let has_steps = !steps.is_empty();
+        if has_steps && sender.listing.domains.is_empty() && sender.host.awaits_restore() {
+            expect_restore(directory).await.map_err(RoundError::from)?;
+        }
+        if !sender.send_all(steps, &members, &plan, &deferred).await? {
+            return Ok(Progress::Again);
+        }
+
+        // A new account may have taken an address that other resources still refer to.
+        let mut has_new_references = false;
+        if has_steps {
+            let current = directory.reused().await.map_err(RoundError::from)?;
+            has_new_references = current != *reused;
+            *reused = current;
+        }
+        self.snapshot = Some(snapshot);
+        Ok(if deferred.has_more || has_new_references || (has_steps && renames.awaits_alias()) {
+            Progress::Again
+        } else if renames.awaits_level() {
+            Progress::AwaitsLevel
+        } else {
+            Progress::Done
+        })
+    }
+
+    /// Removes the changes that await approval from the plan.
+    async fn hold_unapproved<H: Host>(
+        &mut self,
+        host: &mut H,
+        directory: &dyn Directory,
+        key: &FingerprintKey,
+        plan: &mut Plan,
+        members: &Members,
+        listing: &Listing,
+    ) -> Result<(), H::Error> {
+        let approvals = host.approvals(members).await?;
+        let (mailboxes, lists) = (&members.mailboxes, &members.lists);
+        let review = Review {
+            gate: Gate { policy: &approvals.policy, mailboxes, lists, listing, key },
+            admin: directory.admin(),
+            desks: &approvals.desks,
+            awaits_restore: host.awaits_restore(),
+            sees_all: !approvals.is_incomplete,
+        };
+        self.gatekeeper.review(plan, review).await;
+        Ok(())
+    }
+
+    /// The removals of the mailboxes that interrupted probes have left behind.
+    fn abandoned_probes(&mut self, listing: &Listing) -> Vec<Step> {
+        let now = Instant::now();
+        self.probes.retain(|address, _| listing.probes.contains(address));
+        for address in &listing.probes {
+            self.probes.entry(address.clone()).or_insert(now);
+        }
+        let old = self.probes.iter().filter(|(_, since)| now.duration_since(**since) > PROBE_TIMEOUT);
+        old.map(|(address, _)| Step::DeleteMailbox { address: address.clone(), keep_seconds: 0 }).collect()
+    }
+}
+
+/// The desired state of the directory, before approvals. `members` have the names in force.
+pub fn plan(members: &Members, secrets: &Secrets, listing: &Listing) -> Plan {
+    let Members { tenancy, domains, mailboxes, lists } = members;
+    let Secrets { credentials, keys } = secrets;
+    let mut plan = accounts::plan::plan(domains, mailboxes, lists, credentials, keys, listing, tenancy);
+    verify(&mut plan, domains, listing, tenancy, Timestamp::now());
+    plan
+}
+
+/// Carries out the renames that are due, and returns whether the directory has changed.
+async fn rename<H: Host>(
+    host: &mut H,
+    directory: &dyn Directory,
+    renames: &mut Renames,
+) -> Result<bool, H::Error> {
+    let mut has_changed = false;
+    for rename in renames.take_due() {
+        host.before_rename(&rename)?;
+        match directory.rename(&rename.from, &rename.to).await.map_err(RoundError::from)? {
+            Ok(()) => {
+                host.after_rename(&rename)?;
+                has_changed = true;
+            }
+            Err(why) => renames.refused(&rename, why),
+        }
+    }
+    Ok(has_changed)
+}
+
+/// Called before the first domain is put, because the mailnodes then start to reject unknown recipients.
+async fn expect_restore(directory: &dyn Directory) -> Result<(), AdminError> {
+    // The restore may have finished since the snapshot was read.
+    if directory.listing().await?.domains.is_empty() {
+        directory.expect_restore().await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! A host in memory, and a cluster to run rounds on.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use kube::ResourceExt as _;
+use quorumail_client::admin::Listing;
+use quorumail_core::{
+    accounts::{Members, gate::Policy, plan::Plan, renames::Renames},
+    directory::{Credential, FingerprintKey, Orphans, Step},
+    tenancy::Tenancy,
+};
+use quorumail_crds::{MailDomain, Mailbox, MailingList, SupportDesk};
+use quorumail_proto::admin::directory_result::Code;
+
+use super::{
+    memory::{MemoryDirectory, State},
+    *,
+};
+
+pub(super) fn object<K: serde::de::DeserializeOwned>(kind: &str, name: &str, spec: &str) -> Arc<K> {
+    let text = format!(
+        "{{apiVersion: quorumail.io/v1alpha1, kind: {kind}, spec: {spec}, \
+         metadata: {{name: {name}, uid: {name}, namespace: mail}}}}"
+    );
+    Arc::new(serde_yaml::from_str(&text).unwrap())
+}
+
+#[derive(Default)]
+pub(super) struct MemoryHost {
+    pub(super) desk: Option<Arc<SupportDesk>>,
+    pub(super) awaits_restore: bool,
+    /// Steps of one round.
+    pub(super) limit: Option<usize>,
+    /// Of the mailboxes and lists, by uid.
+    pub(super) statuses: BTreeMap<String, Disposition>,
+}
+
+#[async_trait]
+impl Host for MemoryHost {
+    type Error = RoundError;
+
+    fn sees_all_mailboxes(&self) -> bool {
+        true
+    }
+
+    async fn prepare(&mut self, members: &mut Members, _: &Listing) -> Result<Secrets, RoundError> {
+        Ok(Secrets {
+            credentials: members.mailboxes.iter().map(|one| (one.name_any(), Ok(Credential::None))).collect(),
+            keys: members.domains.iter().map(|one| (one.name_any(), Some(Vec::new()))).collect(),
+        })
+    }
+
+    async fn approvals(&mut self, members: &Members) -> Result<Approvals, RoundError> {
+        Ok(Approvals { policy: Policy::new(self.desk.clone(), [], &members.tenancy), ..Approvals::default() })
+    }
+
+    fn awaits_restore(&self) -> bool {
+        self.awaits_restore
+    }
+
+    fn orphans(&self, _: &mut Plan, _: &Members, _: &Listing) -> Orphans {
+        Orphans::RemoveEmptyDomains
+    }
+
+    async fn select(&mut self, steps: &mut Vec<Step>, _: &Report<'_>, _: &Renames) -> Deferred {
+        let rest = steps.split_off(self.limit.map_or(steps.len(), |limit| limit.min(steps.len())));
+        Deferred {
+            names: rest.iter().map(|step| step.subject().to_owned()).collect(),
+            has_more: !rest.is_empty(),
+        }
+    }
+
+    fn observe(&mut self, _: &Step, _: Option<Code>, _: &Listing) {}
+
+    async fn progress(
+        &mut self,
+        report: &Report<'_>,
+        is_settled: &(dyn for<'n> Fn(&'n str) -> bool + Sync),
+    ) -> Result<(), RoundError> {
+        let Report { members, listing, .. } = report;
+        let mailboxes = members.mailboxes.iter().map(|one| (one.name_any(), &one.spec.address));
+        let lists = members.lists.iter().map(|one| (one.name_any(), &one.spec.address));
+        for (uid, address) in mailboxes.chain(lists).filter(|(_, address)| is_settled(address)) {
+            let is_stored = listing.mailboxes.contains_key(address) || listing.lists.contains_key(address);
+            let mut disposition = report.disposition(&uid, address, is_stored);
+            if let Disposition::Show(conditions) = &mut disposition {
+                conditions.extend(report.findings(&uid));
+            }
+            self.statuses.insert(uid, disposition);
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self, _: &Report<'_>, _: &Deferred) -> Result<(), RoundError> {
+        Ok(())
+    }
+}
+
+/// Serves the domain `x.org`.
+pub(super) struct Cluster {
+    pub(super) reconciler: Reconciler,
+    pub(super) host: MemoryHost,
+    pub(super) directory: MemoryDirectory,
+    pub(super) mailboxes: Vec<Arc<Mailbox>>,
+    pub(super) lists: Vec<Arc<MailingList>>,
+}
+
+impl Cluster {
+    pub(super) fn new() -> Self {
+        Self {
+            reconciler: Reconciler::default(),
+            host: MemoryHost::default(),
+            directory: MemoryDirectory::default(),
+            mailboxes: Vec::new(),
+            lists: Vec::new(),
+        }
+    }
+
+    /// Creates or replaces the Mailbox `name`.
+    pub(super) fn set(&mut self, name: &str, spec: &str) {
+        self.mailboxes.retain(|mailbox| mailbox.name_any() != name);
+        self.mailboxes.push(object("Mailbox", name, spec));
+    }
+
+    pub(super) fn state(&mut self) -> &mut State {
+        self.directory.state.get_mut()
+    }
+
+    pub(super) async fn round(&mut self) -> Result<Progress, RoundError> {
+        let members = Members {
+            tenancy: Tenancy::without_namespaces(),
+            domains: vec![object::<MailDomain>("MailDomain", "x", "{domain: x.org}")],
+            mailboxes: self.mailboxes.clone(),
+            lists: self.lists.clone(),
+        };
+        self.reconciler.round(&mut self.host, &self.directory, &FingerprintKey::derive("test"), members).await
+    }
+
+    /// Runs rounds until nothing is left to do, and returns the requests since the last call.
+    pub(super) async fn settle(&mut self) -> Vec<String> {
+        for _ in 0..10 {
+            if matches!(self.round().await, Ok(Progress::Done)) {
+                return std::mem::take(&mut self.state().calls);
+            }
+        }
+        panic!("the rounds do not end: {:?}", self.state().calls);
+    }
+
+    /// The reasons of a resource's conditions, Ready first.
+    pub(super) fn reasons(&self, name: &str) -> Vec<&'static str> {
+        match self.host.statuses.get(name) {
+            Some(Disposition::Show(conditions)) => conditions.iter().map(|one| one.reason).collect(),
+            _ => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! The reconciliation that the operator and `quorumail dev` share.
+
+pub mod accounts;
