@@ -25,16 +25,16 @@ use quorumail_crds::{
 use super::secrets::{Data, Secrets};
 use crate::dns::watch::look_up;
 
-/// Times that keys are written while somebody else writes as well.
+/// Attempts to write keys that are being changed concurrently.
 const WRITES: usize = 5;
 
-/// The owners of the Secret. It goes with its MailDomain only where the domain's mailboxes do as well.
+/// The owners of the Secret. It is deleted with its MailDomain only if the domain's mailboxes are too.
 fn owners(domain: &MailDomain) -> Option<Vec<OwnerReference>> {
     let owner = domain.controller_owner_ref(&()).map(|owner| vec![owner]);
     owner.filter(|_| domain.spec.deletion_policy == DeletionPolicy::Delete)
 }
 
-/// Whether a Secret with this owner, by uid, would go or stay with its MailDomain otherwise than `deletionPolicy` says by now.
+/// Whether the Secret's owner, given by uid, disagrees with the MailDomain's current `deletionPolicy`.
 fn is_bound_wrongly(domain: &MailDomain, owner: Option<&str>) -> bool {
     match domain.spec.deletion_policy {
         DeletionPolicy::Delete => owner.is_none(),
@@ -61,7 +61,7 @@ pub(super) fn secret(domain: &MailDomain, text: String) -> Secret {
 }
 
 impl Secrets {
-    /// The keys of a domain, or why it has none that can be used. Makes, replaces and forgets keys as it is time to.
+    /// The keys of a domain, or why it has no usable one. Creates, rotates and drops keys when that is due.
     pub async fn dkim_keys(
         &self,
         domain: &MailDomain,
@@ -69,7 +69,7 @@ impl Secrets {
     ) -> Result<Result<Vec<StoredKey>, Observed>, kube::Error> {
         let key = (domain.namespace().unwrap_or_default(), dkim_secret_name(domain));
         let read = match self.read(&key).await? {
-            // The watch may not have told yet of one that was made a moment ago: keys are not made on its word.
+            // The watch may not have delivered a new Secret yet, so ask the API server before creating keys.
             None => self.api(&key).get_opt(&key.1).await?.map(|secret| self.remember(&key, &secret)),
             read => read,
         };
@@ -100,7 +100,7 @@ impl Secrets {
         Ok(Ok(keys))
     }
 
-    /// Has a domain sign with the keys of a backup again, where DNS has their records and none of those that were made since.
+    /// Returns a domain to the keys of a backup, if DNS has their records and none of the newer keys'.
     pub async fn adopt_dkim_keys(
         &self,
         domain: &MailDomain,
@@ -112,11 +112,11 @@ impl Secrets {
         let from: Vec<_> = from.iter().map(|key| StoredKey::restored(key, now)).collect();
         for _ in 0..WRITES {
             let Some(secret) = self.api(&key).get_opt(&key.1).await? else {
-                // The domain is not looked after yet, or not signed.
+                // The domain is not reconciled yet, or not signed.
                 return Ok(());
             };
             let read = self.remember(&key, &secret);
-            // What is wrong with it is told by its domain, and is not overwritten.
+            // An invalid Secret is reported in the domain's status, and is not overwritten.
             let Ok(keys) = keys_of(&read.data, &key) else { return Ok(()) };
             let found = look_up(resolver, records_of(domain, [keys.as_slice(), &from].concat()), now).await;
             let state = |key: &StoredKey| {
@@ -146,7 +146,7 @@ impl Secrets {
         Api::namespaced(self.client.clone(), &key.0)
     }
 
-    /// Writes the keys; refused when somebody wrote since they were read, and then tried again with what stands there.
+    /// Writes the keys. It fails if the Secret has changed since it was read, and the caller then tries again.
     async fn write_keys(
         &self,
         domain: &MailDomain,
@@ -230,7 +230,7 @@ mod tests {
             ))
             .unwrap();
             assert_eq!(is_bound_wrongly(&domain, owner), is_wrong, "{policy} {owner:?}");
-            // And then it is as it should be.
+            // After that, its owner is correct.
             let bound = owners(&domain).map(|owners| owners[0].uid.clone());
             assert!(!is_bound_wrongly(&domain, bound.as_deref()), "{policy}");
         }

@@ -1,4 +1,4 @@
-//! Finalizers: what the mailnodes are to hold has one before they hear of it, so that it does not go before its mail does.
+//! Adds a finalizer to each resource before its entry is put, so that the resource is not deleted before its mail.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -17,27 +17,27 @@ use quorumail_crds::{
 use super::{CONCURRENCY, is_reconciled};
 use crate::runtime::status::{Ours, has_finalizer, or_told, set_finalizer};
 
-/// What became of finalizers since the last full listing: the watch may not have brought it back yet.
+/// The finalizer requests since the last full listing. The watch may not have delivered their results yet.
 #[derive(Default)]
 pub(super) struct Marks {
-    /// What was given its finalizer, by uid.
+    /// The uids of the resources that got a finalizer.
     given: HashSet<String>,
-    /// What the API server lets nobody give one, by uid.
+    /// The uids of those for which the API server refused one.
     refused: HashSet<String>,
 }
 
-/// What has no finalizer after some were given.
+/// The resources that still have no finalizer.
 pub(super) struct Unmarked {
-    /// The names that the mailnodes know it by.
+    /// Their domains and addresses.
     pub(super) names: HashSet<String>,
-    /// Of these, what the API server has refused now, and why.
+    /// Those that the API server has refused in this round, and why.
     pub(super) refused: Vec<(String, Observed)>,
-    /// The next round can give some of it one.
+    /// Whether the next round can add more finalizers.
     pub(super) has_more: bool,
 }
 
 impl Marks {
-    /// Gives a finalizer to what has none yet, the oldest first and at most so many.
+    /// Adds the finalizer to at most `most` resources that lack it, the oldest first.
     pub(super) async fn add(
         &mut self,
         client: &Client,
@@ -78,8 +78,8 @@ impl Marks {
                     self.refused.insert(object.uid());
                     unmarked.refused.push((object.subject(), observed));
                 }
-                // Somebody wrote or deleted it in between; the watch tells what is there now. Until then nothing else of that name goes
-                // either: what the mailnodes hold would be left to an object that is gone.
+                // It was changed or deleted concurrently. Until the watch delivers the new state, no other resource of
+                // that name is released either, or the entry could be left to an object that no longer exists.
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {
                     unmarked.names.insert(object.subject());
                     unmarked.has_more = true;
@@ -95,7 +95,7 @@ fn lacking<K: Ours>(all: &[Arc<K>], tenancy: &Tenancy) -> impl Iterator<Item = A
     all.iter().filter(|object| is_reconciled(&***object, tenancy) && !has_finalizer(&***object)).cloned()
 }
 
-/// What has no finalizer yet.
+/// A resource without a finalizer.
 enum Missing {
     Domain(Arc<MailDomain>),
     Mailbox(Arc<Mailbox>),
@@ -103,7 +103,7 @@ enum Missing {
 }
 
 impl Missing {
-    /// The name that the mailnodes know it by.
+    /// Its domain or address.
     fn subject(&self) -> String {
         match self {
             Self::Domain(domain) => domain.spec.domain.to_lowercase(),

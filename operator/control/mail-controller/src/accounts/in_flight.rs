@@ -1,38 +1,39 @@
-//! Changes that nobody answered may still reach the directory: what they are about must not go before a listing is sure to tell of them.
+//! Tracks unanswered changes, which may still be committed. A resource keeps its finalizer until a listing is certain
+//! to show their outcome.
 
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
 };
 
-/// So long after it was sent a change may still reach the directory when nobody was answered: the mailnodes give up a proposal after 10 s.
+/// How long an unanswered change may still be committed. The mailnodes abandon a proposal after 10 s.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// From when on a listing tells what became of them.
+/// The times from which a listing shows the outcome of unanswered changes.
 pub(super) struct Unanswered {
-    /// Of all names, until a listing does: an operator before this one may have been killed in the middle.
+    /// For all names, because the previous operator may have been killed during a request.
     all: Option<Instant>,
-    /// Of single names: no other must wait for a partition that has no leader.
+    /// By name, so that other names do not wait for a partition without a leader.
     names: HashMap<String, Instant>,
 }
 
 impl Unanswered {
-    /// Of an operator that starts now.
+    /// For an operator that starts now.
     pub(super) fn new(now: Instant) -> Self {
         Self { all: Some(now + COMMIT_TIMEOUT), names: HashMap::new() }
     }
 
-    /// Takes in the names of changes that were not answered until now.
+    /// Records the names of changes that got no response.
     pub(super) fn add(&mut self, names: impl IntoIterator<Item = String>, now: Instant) {
         self.names.extend(names.into_iter().map(|name| (name, now + COMMIT_TIMEOUT)));
     }
 
-    /// From when on a listing tells all of a name; none where the last one does.
+    /// The time from which a listing is conclusive for a name; `None` if the last one was.
     pub(super) fn until(&self, name: &str) -> Option<Instant> {
         self.all.max(self.names.get(name).copied())
     }
 
-    /// Forgets those that a listing of then tells of.
+    /// Forgets the changes for which a listing that was requested at `listed` is conclusive.
     pub(super) fn forget(&mut self, listed: Instant) {
         self.all = self.all.filter(|then| *then > listed);
         self.names.retain(|_, then| *then > listed);

@@ -1,7 +1,9 @@
-//! Accounts: one worker per MailCluster keeps its directory as MailDomains, Mailboxes, MailingLists and Secrets ask.
+//! Accounts: one worker per MailCluster keeps its directory in sync with MailDomains, Mailboxes, MailingLists and
+//! Secrets. The round itself is in `quorumail-reconcile`.
 //!
-//! The supervisor starts a worker for every MailCluster and wakes it when something that concerns it changes. It also
-//! answers for resources that belong to no MailCluster: they get a condition that says so, and their finalizers go.
+//! The supervisor starts a worker for every MailCluster and wakes it when an object that concerns it changes. It also
+//! handles resources that belong to no MailCluster: it reports that in a condition, and removes their finalizers when
+//! they are deleted.
 
 mod approvals;
 pub mod dkim_secrets;
@@ -45,12 +47,12 @@ use crate::runtime::{
     stores::Changed,
 };
 
-/// Changes that come within this time are worked on together.
+/// Changes that arrive within this time are handled together.
 pub const DEBOUNCE: Duration = Duration::from_millis(200);
-/// Requests to the API server at the same time, for one MailCluster.
+/// Concurrent requests to the API server, for one MailCluster.
 pub const CONCURRENCY: usize = 16;
-/// How often resources without a MailCluster are looked at when nothing changes.
-const IDLE: Duration = Duration::from_secs(60);
+/// How often resources without a MailCluster are checked when nothing changes.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 struct Running {
     wake: Arc<Notify>,
@@ -62,10 +64,10 @@ pub async fn run(context: Arc<Context>) {
     let mut changes = context.stores.subscribe();
     let secrets = Arc::new(Secrets::new(context.client.clone(), context.stores.clone()));
     let mut supervisor = Supervisor { context, secrets, workers: HashMap::new() };
-    supervisor.look(&[Changed::All]).await;
+    supervisor.dispatch(&[Changed::All]).await;
     loop {
         let mut gathered = Vec::new();
-        match tokio::time::timeout(IDLE, changes.recv()).await {
+        match tokio::time::timeout(IDLE_INTERVAL, changes.recv()).await {
             Ok(Ok(change)) => gathered.push(change),
             Ok(Err(_)) | Err(_) => gathered.push(Changed::All),
         }
@@ -77,7 +79,7 @@ pub async fn run(context: Arc<Context>) {
                 Err(_) => gathered.push(Changed::All),
             }
         }
-        supervisor.look(&gathered).await;
+        supervisor.dispatch(&gathered).await;
     }
 }
 
@@ -94,7 +96,7 @@ impl Drop for Supervisor {
 }
 
 impl Supervisor {
-    async fn look(&mut self, changes: &[Changed]) {
+    async fn dispatch(&mut self, changes: &[Changed]) {
         let clusters: BTreeSet<Key> =
             self.context.stores.clusters.state_filter(has_accounts).iter().map(|c| key(&**c)).collect();
         self.workers.retain(|cluster, running| {
@@ -116,7 +118,7 @@ impl Supervisor {
             }
         }
         if changes.iter().any(|change| !matches!(change, Changed::Secret(_) | Changed::Backups)) {
-            self.homeless().await;
+            self.handle_orphans().await;
         }
         if changes.contains(&Changed::All) {
             self.secrets.prune();
@@ -157,17 +159,18 @@ impl Supervisor {
         }
     }
 
-    /// Answers for resources whose MailCluster is not there.
-    async fn homeless(&self) {
+    /// Handles the resources whose MailCluster does not exist.
+    async fn handle_orphans(&self) {
         let stores = &self.context.stores;
         let domains = stores.domains.state();
-        // Hardly any of thousands.
+        // Filtered in the store, because hardly any of thousands match.
         let mailboxes =
             stores.mailboxes.state_filter(|m| self.lacks_cluster(m, m.spec.cluster_ref.as_ref()).is_some());
         let lists =
             stores.lists.state_filter(|l| self.lacks_cluster(l, l.spec.cluster_ref.as_ref()).is_some());
         let (now, context) = (Timestamp::now(), &self.context);
-        // Before their finalizers go: the MailCluster may come back with its volumes, and they must not come back with it.
+        // Recorded before their finalizers are removed: if the MailCluster returns with its volumes, the deleted
+        // accounts must not return with it.
         let is_leaving = |meta: &ObjectMeta| meta.deletion_timestamp.is_some();
         let mailboxes_leave = mailboxes.iter().filter(|mailbox| is_leaving(&mailbox.metadata));
         let lists_leave = lists.iter().filter(|list| is_leaving(&list.metadata));
@@ -223,7 +226,7 @@ impl Supervisor {
         lists.await;
     }
 
-    /// The conditions of a resource whose MailCluster is not there, or is on its way out.
+    /// The conditions of a resource whose MailCluster does not exist, or is being deleted.
     fn lacks_cluster<K: Resource>(&self, object: &K, named: Option<&ClusterRef>) -> Option<Vec<Observed>> {
         if is_paused(object) {
             return None;
@@ -232,17 +235,17 @@ impl Supervisor {
         let stores = &self.context.stores;
         if object.meta().deletion_timestamp.is_some() {
             let home = named.map_or(&*namespace, |named| named.namespace_for(&namespace));
-            // It may belong to one that cannot be read, and must not go before its mail does.
+            // It may belong to a MailCluster that cannot be read, and must not be deleted before its mail.
             let may_be_hidden = !stores.unreadable.of::<MailCluster>(home).is_empty();
-            // Who may not use a MailCluster any more leaves it all the same: that is for its worker.
+            // The worker also handles the deletion of a resource that may no longer use its MailCluster.
             let has_worker =
-                named.is_some_and(|named| stores.cluster(home, &named.name).is_some_and(|c| is_there(&c)));
+                named.is_some_and(|named| stores.cluster(home, &named.name).is_some_and(|c| is_live(&c)));
             if may_be_hidden || has_worker {
                 return None;
             }
         }
         let observed = match stores.cluster_of(&namespace, named) {
-            Ok(cluster) if is_there(&cluster) => return None,
+            Ok(cluster) if is_live(&cluster) => return None,
             Ok(cluster) => {
                 let text =
                     format!("MailCluster {} is being deleted; apply it again to keep it", cluster.name_any());
@@ -254,16 +257,16 @@ impl Supervisor {
     }
 }
 
-fn is_there(cluster: &MailCluster) -> bool {
+fn is_live(cluster: &MailCluster) -> bool {
     cluster.metadata.deletion_timestamp.is_none()
 }
 
-/// What a rehearsal restored is nobody's wish.
+/// No resource describes the accounts that a rehearsal has restored.
 fn has_accounts(cluster: &MailCluster) -> bool {
-    is_there(cluster) && !is_rehearsal(cluster)
+    is_live(cluster) && !is_rehearsal(cluster)
 }
 
-/// Takes the finalizer off an object that is being deleted; answers whether the object stays.
+/// Removes the finalizer of an object that is being deleted. Returns whether the object stays.
 async fn leave<K: crate::runtime::status::Ours>(context: &Context, object: &K) -> bool {
     if object.meta().deletion_timestamp.is_none() {
         return true;
@@ -272,14 +275,14 @@ async fn leave<K: crate::runtime::status::Ours>(context: &Context, object: &K) -
     false
 }
 
-/// What fails here is tried again when the object is looked at next.
+/// A failed write is retried when the object is next checked.
 fn warn_on(result: Result<(), kube::Error>) {
     if let Err(error) = result {
         tracing::warn!(%error, "failed to update an object that belongs to no MailCluster");
     }
 }
 
-/// What is being deleted and waits for its finalizer to go, by the names that the mailnodes know it by.
+/// The directory's names for the resources that are being deleted and still have their finalizer.
 fn leaving(members: &Members) -> impl Iterator<Item = String> {
     fn leaves<K: Ours>(object: &K) -> bool {
         object.meta().deletion_timestamp.is_some() && has_finalizer(object)
@@ -293,7 +296,7 @@ fn leaving(members: &Members) -> impl Iterator<Item = String> {
         .chain(lists.map(|list| list.spec.address.to_lowercase()))
 }
 
-/// Whether what the object asks is carried out.
+/// Whether the object's spec is applied.
 fn is_reconciled<K: Ours>(object: &K, tenancy: &Tenancy) -> bool {
     object.meta().deletion_timestamp.is_none() && !is_paused(object) && tenancy.allows(object)
 }

@@ -1,4 +1,4 @@
-//! The credentials of mailboxes: read from the Secrets they refer to, or made where they refer to none.
+//! Reads the passwords of mailboxes from the Secrets that they refer to, and generates a Secret for the others.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -32,17 +32,17 @@ use crate::runtime::{status::refusal, stores::Stores};
 /// Values of a Secret that are kept in memory; a larger one is read each time.
 const MAX_CACHED: usize = 64 << 10;
 
-/// Label with who made an object.
+/// The label that names the creator of an object.
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 pub(super) type Data = Arc<BTreeMap<String, ByteString>>;
 
-/// What was read, with its version and, where there is one, the uid of its owner.
+/// A Secret's data, its version, and the uid of its owner if it has one.
 #[derive(Clone)]
 pub(super) struct Read {
     pub(super) version: String,
     pub(super) owner: Option<String>,
-    /// Whether the operator made it, here or where a backup comes from.
+    /// Whether an operator created it, in this cluster or in the one that was backed up.
     is_ours: bool,
     pub(super) data: Data,
 }
@@ -59,12 +59,12 @@ fn no(reason: &'static str, message: String) -> Observed {
 }
 
 impl Secrets {
-    /// Nothing read yet.
+    /// Starts with an empty cache.
     pub fn new(client: Client, stores: Arc<Stores>) -> Self {
         Self { client, stores, cache: Mutex::default() }
     }
 
-    /// The credential of a mailbox, or why it has none. Makes a Secret where the mailbox refers to none.
+    /// The credential of a mailbox, or why it has none. Creates a Secret if the mailbox refers to none.
     pub async fn credential(&self, mailbox: &Mailbox) -> Result<Result<Credential, Observed>, kube::Error> {
         if let Some(credential) = directory_credential(mailbox) {
             return Ok(Ok(credential));
@@ -134,7 +134,7 @@ impl Secrets {
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         match api.create(&params, &credentials(mailbox)).await {
             Ok(secret) => Ok(self.remember(key, &secret)),
-            // It was made a moment ago and the watch has not told yet.
+            // It was just created, and the watch has not delivered it yet.
             Err(kube::Error::Api(status)) if status.code == 409 => {
                 Ok(self.remember(key, &api.get(&key.1).await?))
             }
@@ -142,7 +142,7 @@ impl Secrets {
         }
     }
 
-    /// Gives a Secret these owners in place of those that it had.
+    /// Replaces the owners of a Secret.
     pub(super) async fn set_owners(
         &self,
         key: &Key,
@@ -156,8 +156,8 @@ impl Secrets {
         Ok(self.remember(key, &api.patch(&key.1, &params, &Patch::Merge(patch)).await?))
     }
 
-    /// Has a mailbox open with the password of a backup again, of which this is the hash, where the operator has drawn another one `when`
-    /// the first was lost.
+    /// Puts the password hash from a backup into a mailbox's Secret, if the operator generated that Secret during
+    /// `when` because the original was lost.
     pub async fn adopt_password(
         &self,
         mailbox: &Mailbox,
@@ -176,7 +176,7 @@ impl Secrets {
         });
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         match api.patch(&name, &params, &Patch::Merge(patch)).await {
-            // Somebody has changed it at this moment, or it went with its Mailbox.
+            // It was changed concurrently, or deleted with its Mailbox.
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
             done => done.map(drop),
         }
@@ -216,8 +216,8 @@ impl Secrets {
     }
 }
 
-/// Deletes the Secret that was made for a mailbox, once the mailnodes have taken the password that it refers to now: until then people log
-/// in with the one that was made, and may have it again. Answers false where the API server refuses it.
+/// Deletes a mailbox's generated Secret. Call it once the mailnodes have accepted the password that the mailbox now
+/// refers to, because users log in with the generated one until then. Returns false if the API server refuses.
 pub(super) async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, kube::Error> {
     let name = credentials_name(mailbox);
     if mailbox.spec.password_secret_ref.as_ref().is_some_and(|r| r.name == name) {
@@ -240,19 +240,19 @@ pub(super) async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, 
     }
 }
 
-/// Whether the operator made a Secret, here or where a backup comes from.
+/// Whether an operator created a Secret, in this cluster or in the one that was backed up.
 pub fn is_ours(secret: &Secret) -> bool {
     secret.labels().get(MANAGED_BY).is_some_and(|manager| manager == FIELD_MANAGER)
 }
 
-/// Whether a Secret was made for a mailbox of this address and has come back without its owner, as one from a backup does.
+/// Whether a Secret was generated for a mailbox with this address and has no owner, as after a restore.
 fn is_of_backup(read: &Read, mailbox: &Mailbox) -> bool {
     let address = read.data.get(ADDRESS_KEY).map(|address| address.0.as_slice());
     let mut names = mailbox.spec.previous_addresses.iter().chain([&mailbox.spec.address]);
     read.owner.is_none() && read.is_ours && names.any(|name| address == Some(name.as_bytes()))
 }
 
-/// Whether the operator made the Secret of a mailbox in this time, and nobody has put a password of their own there.
+/// Whether the operator generated a mailbox's Secret during this period, and no user has replaced its password.
 fn is_drawn(secret: &impl Resource, mailbox: &Mailbox, when: &Range<Timestamp>) -> bool {
     let is_of_then = secret.creation_timestamp().is_some_and(|made| when.contains(&made.0));
     let is_its =

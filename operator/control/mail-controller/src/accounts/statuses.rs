@@ -1,4 +1,4 @@
-//! Statuses of the resources of one MailCluster, and the end of their finalizers once the mailnodes hold nothing of them.
+//! Writes the statuses of one MailCluster's resources, and removes their finalizers once their entries are gone.
 
 use std::{
     borrow::Cow,
@@ -39,9 +39,9 @@ use crate::{
     },
 };
 
-/// Addresses in one question for usage.
+/// Addresses in one request for usage.
 const USAGE_BATCH: usize = 1_000;
-/// Statuses that are written in one round only because the usage changed; the others follow in the next round.
+/// Statuses that are written between two full listings only because the usage changed; the others wait for the next.
 const MAX_USAGE_WRITES: usize = 500;
 
 /// DKIM keys by the uid of the domain, or why there are none.
@@ -55,14 +55,14 @@ struct Round<'a> {
     hostname: Option<&'a str>,
 }
 
-/// Writes them, from what the mailnodes answered, and remembers what it wrote.
+/// Writes statuses, and caches the mailnodes' figures and its own writes.
 pub(super) struct Statuses {
     context: Arc<Context>,
     pub(super) unanswered: Unanswered,
     usage: HashMap<String, Usage>,
     /// Of mailing lists, by address.
     list_facts: HashMap<String, mailinglist::Facts>,
-    /// Statuses written since the last full listing, by uid: the watch may not have brought them back yet.
+    /// Statuses written since the last full listing, by uid. The watch may not have delivered them yet.
     domains: HashMap<String, MailDomainStatus>,
     mailboxes: HashMap<String, MailboxStatus>,
     lists: HashMap<String, MailingListStatus>,
@@ -70,7 +70,7 @@ pub(super) struct Statuses {
 }
 
 impl Statuses {
-    /// Of a worker that starts now.
+    /// For a worker that starts now.
     pub(super) fn new(context: Arc<Context>) -> Self {
         Self {
             context,
@@ -84,7 +84,7 @@ impl Statuses {
         }
     }
 
-    /// Begins anew with a full listing that was `asked` for then: asks the mailnodes for what else is told.
+    /// Clears the caches after a full listing that was requested at `asked`, and reads usage and list figures again.
     pub(super) async fn renew(
         &mut self,
         connection: &Connection,
@@ -102,8 +102,7 @@ impl Statuses {
         Ok(())
     }
 
-    /// Asks for the usage of mailboxes that the mailnodes hold and that it is not known of: of those that came since the last full
-    /// listing, and may have mail.
+    /// Reads the usage of stored mailboxes for which it is unknown, such as those revived since the last full listing.
     pub(super) async fn read_usage(
         &mut self,
         connection: &Connection,
@@ -122,7 +121,7 @@ impl Statuses {
         Ok(())
     }
 
-    /// The mailnodes hold a mailbox that they did not hold before: a new one is empty, one that comes back may not be.
+    /// Records a mailbox that was just created. A new one is empty; a revived one may have mail.
     pub(super) fn mailbox_created(&mut self, address: &str, is_revived: bool) {
         if is_revived {
             self.usage.remove(address);
@@ -131,7 +130,7 @@ impl Statuses {
         }
     }
 
-    /// What is said of those that may not use the MailCluster is not written here.
+    /// Forgets the resources that may not use the MailCluster, because the supervisor writes their statuses.
     pub(super) fn forget_outsiders(&mut self, members: &Members) {
         let outsiders = members.domains.iter().filter(|d| !members.tenancy.allows(&***d));
         outsiders.for_each(|d| drop(self.domains.remove(&d.uid().unwrap_or_default())));
@@ -260,7 +259,7 @@ impl Statuses {
         Some(Work::Mailbox(base, status))
     }
 
-    /// What is to be said of a domain's keys and records, besides that it is served.
+    /// The figures of a domain's status. It adds the conditions about its keys and records to `observed`.
     fn domain_facts(
         &self,
         round: &Round<'_>,
@@ -313,26 +312,26 @@ impl Statuses {
         }
     }
 
-    /// The mailnodes cannot be asked: what was confirmed stays so, the rest says what it waits for.
+    /// Reports that the mailnodes are unreachable. A resource whose current generation has a status keeps it.
     pub(super) async fn unreachable(&mut self, members: &Members, why: String) -> Result<(), kube::Error> {
         let observed = vec![Observed::no(kind::READY, reason::PENDING, why)];
         let now = Timestamp::now();
         let mut work = Vec::new();
         for domain in &members.domains {
-            let told = domain.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
-            if is_waiting(&**domain, told, &members.tenancy) {
+            let reported = domain.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
+            if is_waiting(&**domain, reported, &members.tenancy) {
                 work.push(Work::Domain(domain.clone(), maildomain::waiting(domain, &observed, now)));
             }
         }
         for mailbox in &members.mailboxes {
-            let told = mailbox.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
-            if is_waiting(&**mailbox, told, &members.tenancy) {
+            let reported = mailbox.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
+            if is_waiting(&**mailbox, reported, &members.tenancy) {
                 work.extend(self.mailbox_work(mailbox, &observed, Facts::default(), now));
             }
         }
         for list in &members.lists {
-            let told = list.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
-            if is_waiting(&**list, told, &members.tenancy) {
+            let reported = list.status.as_ref().map(|s| (s.observed_generation, s.conditions.as_slice()));
+            if is_waiting(&**list, reported, &members.tenancy) {
                 work.extend(self.list_work(list, &observed, now));
             }
         }
@@ -347,14 +346,14 @@ impl Statuses {
     }
 }
 
-/// What a domain asks for, without the aliases that it did not get: it must not publish records for them.
+/// A domain's spec without the aliases that it did not get, for which it must not publish records.
 fn as_served<'a>(
     domain: &'a MailDomain,
     observed: &[Observed],
     listing: &Listing,
 ) -> Cow<'a, MailDomainSpec> {
     let mut spec = Cow::Borrowed(&domain.spec);
-    if observed.iter().any(|told| maildomain::lacks_alias(told.reason)) {
+    if observed.iter().any(|reported| maildomain::lacks_alias(reported.reason)) {
         let own = domain.spec.domain.to_lowercase();
         spec.to_mut().aliases.retain(|alias| listing.aliases.get(&alias.to_lowercase()) == Some(&own));
     }
@@ -365,14 +364,14 @@ enum Work {
     Domain(Arc<MailDomain>, MailDomainStatus),
     Mailbox(Arc<Mailbox>, MailboxStatus),
     List(Arc<MailingList>, MailingListStatus),
-    /// And whether its domain is served on.
+    /// The flag says whether its domain is still served.
     ReleaseDomain(Arc<MailDomain>, bool),
     ReleaseMailbox(Arc<Mailbox>),
     ReleaseList(Arc<MailingList>),
 }
 
 impl Work {
-    /// Does it. What the API server refuses for this object is tried again after the next full listing.
+    /// If the API server refuses this object's write, it is retried after the next full listing.
     async fn carry_out(self, context: &Context) -> Result<(), kube::Error> {
         let what = self.what();
         match self.try_to(context).await {
@@ -437,16 +436,16 @@ impl Work {
 
 async fn release<K: Ours>(context: &Context, object: &K) -> Result<(), kube::Error> {
     match set_finalizer(&context.client, object, false).await {
-        // Somebody wrote in between; the watch brings the new version, and the resync the next try.
+        // A concurrent write. The watch delivers the new version, and the next round tries again.
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
         other => other,
     }
 }
 
-/// Whether it is told what it waits for while the mailnodes cannot be asked. `told` is the generation that its status was observed for,
-/// and its conditions.
-fn is_waiting<K: Ours>(object: &K, told: Option<(Option<i64>, &[Condition])>, tenancy: &Tenancy) -> bool {
-    let is_confirmed = told.is_some_and(|(generation, conditions)| {
+/// Whether the object gets a pending status while the mailnodes are unreachable. `reported` has the observed generation and
+/// the conditions of its current status.
+fn is_waiting<K: Ours>(object: &K, reported: Option<(Option<i64>, &[Condition])>, tenancy: &Tenancy) -> bool {
+    let is_confirmed = reported.is_some_and(|(generation, conditions)| {
         generation == object.meta().generation && find(conditions, kind::READY).is_some()
     });
     !is_confirmed && !is_paused(object) && tenancy.allows(object)
@@ -466,7 +465,7 @@ where
     Arc::new(object)
 }
 
-/// What the mailnodes tell of the lists.
+/// The mailnodes' figures for each list, by address.
 async fn list_facts(
     connection: &Connection,
     members: &Members,

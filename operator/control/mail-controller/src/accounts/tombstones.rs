@@ -1,5 +1,6 @@
-//! Accounts that were deleted while their MailCluster was not there. It may come back with its volumes, and has them again: so they are
-//! written down in ConfigMaps beside it, from which its worker removes them then. A missing object alone never takes an account away.
+//! Records the accounts that were deleted while their MailCluster was absent. The cluster may return with its volumes,
+//! and with these accounts, so they are recorded in ConfigMaps in its namespace, and its worker then removes them. A
+//! missing object alone never removes an account.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -25,23 +26,23 @@ use crate::runtime::{
     unreadable::Unreadable,
 };
 
-/// The first ConfigMap, in the namespace of the MailCluster. The others have a number behind it.
+/// The first ConfigMap, in the namespace of the MailCluster. The others have a numeric suffix.
 const NAME: &str = "quorumail-deleted-accounts";
-/// ConfigMaps at most: room for some 40,000 accounts, several times as many as there are Mailbox objects.
+/// The most ConfigMaps. They hold about 40,000 accounts, several times the supported number of Mailboxes.
 const MAPS: usize = 8;
-/// Bytes that are put into one, by [`size`]: the API server takes a mebibyte.
+/// The most bytes in one ConfigMap, by [`size`]. The API server accepts 1 MiB.
 const LARGEST: usize = 900_000;
 
-/// What is in one of the ConfigMaps: accounts as JSON, by [`Departed::key`].
+/// The content of a ConfigMap: accounts as JSON, by [`Departed::key`].
 type Data = BTreeMap<String, String>;
 
-/// One of them.
+/// A deleted account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Departed {
     /// In lower case.
     address: String,
-    /// The MailCluster that was named; without one the only one of the namespace.
+    /// The MailCluster that the resource named; `None` for the only one of the namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster: Option<String>,
     /// Of the resource.
@@ -49,7 +50,7 @@ pub(super) struct Departed {
     /// Seconds for which its mail is kept; none for a mailing list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     keep_seconds: Option<u64>,
-    /// Nothing of the mailing list is kept.
+    /// Whether the mailing list is purged at once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     purge_list: bool,
 }
@@ -68,7 +69,7 @@ impl Departed {
         (home, Self { address, cluster, namespace, keep_seconds, purge_list: false })
     }
 
-    /// Of a mailbox that the mailnodes may have, with the namespace of its MailCluster.
+    /// The record of a mailbox that may be in the directory, with the namespace of its MailCluster.
     pub(super) fn mailbox(mailbox: &Mailbox) -> Option<(String, Self)> {
         let spec = &mailbox.spec;
         let keep = Some(keep_seconds(mailbox));
@@ -76,14 +77,14 @@ impl Departed {
             .then(|| Self::new(mailbox, mailbox.served_address(), spec.cluster_ref.as_ref(), keep))
     }
 
-    /// Of a mailing list that the mailnodes may have, with the namespace of its MailCluster.
+    /// The record of a mailing list that may be in the directory, with the namespace of its MailCluster.
     pub(super) fn list(list: &MailingList) -> Option<(String, Self)> {
         let spec = &list.spec;
         let (home, one) = Self::new(list, &spec.address, spec.cluster_ref.as_ref(), None);
         has_finalizer(list).then(|| (home, Self { purge_list: keep_list_seconds(list) == 0, ..one }))
     }
 
-    /// Whether an object that cannot be read may want the account.
+    /// Whether an object that cannot be read may define the account.
     pub(super) fn may_be_wanted(&self, unreadable: &Unreadable) -> bool {
         match self.keep_seconds {
             Some(_) => !unreadable.of::<Mailbox>(&self.namespace).is_empty(),
@@ -91,14 +92,14 @@ impl Departed {
         }
     }
 
-    /// The same for the same account.
+    /// Its key in the ConfigMap, which depends only on the address.
     fn key(&self) -> String {
         blake3::hash(self.address.as_bytes()).to_hex()[..32].to_owned()
     }
 }
 
-/// Writes them down. What the API server refuses, as in a namespace that is about to go, is told in the log: no object may hang on it.
-/// Answers the namespaces where it failed otherwise: what belongs there waits, and nothing else does.
+/// Stores the records. A refusal by the API server, as in a namespace that is being deleted, is only logged, because it
+/// must not block the deletion of an object. Returns the namespaces with other failures, whose objects must wait.
 pub(super) async fn write_down(client: &Client, departed: Vec<(String, Departed)>) -> BTreeSet<String> {
     let mut by_home: BTreeMap<String, Data> = BTreeMap::new();
     for (home, one) in departed {
@@ -134,7 +135,7 @@ fn name(number: usize) -> String {
     if number == 0 { NAME.to_owned() } else { format!("{NAME}-{number}") }
 }
 
-/// What is in each of the ConfigMaps; nothing in those that are not there.
+/// The content of each ConfigMap; empty for one that does not exist.
 async fn held(maps: &Api<ConfigMap>) -> Result<Vec<Data>, kube::Error> {
     let read = async |number| {
         let map = maps.get_opt(&name(number)).await?;
@@ -143,12 +144,12 @@ async fn held(maps: &Api<ConfigMap>) -> Result<Vec<Data>, kube::Error> {
     futures::future::try_join_all((0..MAPS).map(read)).await
 }
 
-/// Bytes that an entry takes: its key is in the ConfigMap twice, also among the fields that the operator manages.
+/// The bytes of an entry. Its key counts twice, because `managedFields` repeats it.
 fn size((key, text): (&String, &String)) -> usize {
     2 * key.len() + text.len() + 16
 }
 
-/// What to write into each ConfigMap, and how many accounts have no room in any. One that is in a ConfigMap stays in that one.
+/// The entries to write into each ConfigMap, and the number that fit in none. An existing entry stays where it is.
 fn place(held: &[Data], new: Data) -> (Vec<Data>, usize) {
     let mut room: Vec<usize> =
         held.iter().map(|data| LARGEST.saturating_sub(data.iter().map(size).sum())).collect();
@@ -172,7 +173,7 @@ fn place(held: &[Data], new: Data) -> (Vec<Data>, usize) {
     (placed, left_out)
 }
 
-/// Answers how many have no room.
+/// Returns the number of entries that did not fit.
 async fn add(maps: &Api<ConfigMap>, new: Data) -> Result<usize, kube::Error> {
     let (placed, left_out) = place(&held(maps).await?, new);
     for (number, data) in placed.into_iter().enumerate().filter(|(_, data)| !data.is_empty()) {
@@ -189,13 +190,13 @@ async fn add_to(maps: &Api<ConfigMap>, name: String, data: Data) -> Result<(), k
     let map = ConfigMap { metadata, data: Some(data), ..ConfigMap::default() };
     let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     match maps.create(&params, &map).await {
-        // The namespace is gone, with all that was in it.
+        // The namespace has been deleted, with all of its objects.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
         done => done.map(drop),
     }
 }
 
-/// Whether it was there to be changed.
+/// Patches a ConfigMap, and returns whether it exists.
 async fn change(maps: &Api<ConfigMap>, name: &str, body: &serde_json::Value) -> Result<bool, kube::Error> {
     let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
     match maps.patch(name, &params, &Patch::Merge(body)).await {
@@ -205,7 +206,7 @@ async fn change(maps: &Api<ConfigMap>, name: &str, body: &serde_json::Value) -> 
     }
 }
 
-/// Those of a MailCluster. `alone`: whether it is the only one of its namespace.
+/// The records of a MailCluster. `alone` says whether it is the only one of its namespace.
 pub(super) async fn read(
     client: &Client,
     (home, name): &Key,
@@ -218,7 +219,7 @@ pub(super) async fn read(
     Ok(all.filter(|one| one.cluster.as_ref().map_or(alone, |cluster| cluster == name)).collect())
 }
 
-/// Takes them off the ConfigMaps, once the mailnodes have none of them any more.
+/// Deletes records. Call it once their accounts have been removed from the directory.
 pub(super) async fn forget(client: &Client, home: &str, departed: &[Departed]) -> Result<(), kube::Error> {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), home);
     let keys: BTreeSet<String> = departed.iter().map(Departed::key).collect();
@@ -232,7 +233,8 @@ pub(super) async fn forget(client: &Client, home: &str, departed: &[Departed]) -
     Ok(())
 }
 
-/// Addresses that living objects have or want as their own, and whether for a mailbox: what is there of the other kind is in their way.
+/// The addresses of the resources that are not being deleted, and whether each is a mailbox. An entry of the other kind
+/// under such an address must still be removed.
 pub(super) fn wanted(members: &Members) -> HashSet<(String, bool)> {
     let is_living = |meta: &ObjectMeta| meta.deletion_timestamp.is_none();
     let mailboxes = members.mailboxes.iter().filter(|mailbox| is_living(&mailbox.metadata));
@@ -241,7 +243,7 @@ pub(super) fn wanted(members: &Members) -> HashSet<(String, bool)> {
     mailboxes.map(|mailbox| (mailbox.spec.address.to_lowercase(), true)).chain(lists).collect()
 }
 
-/// Has those removed that the mailnodes still have for the namespace that deleted them, unless they are [`wanted`] by now.
+/// Plans the removal of the accounts that the deleting namespace still owns, unless they are [`wanted`] again.
 pub(super) fn remove(
     plan: &mut Plan,
     departed: &[Departed],
@@ -287,7 +289,7 @@ mod tests {
             numbers.map(account).map(entry).collect()
         };
         let mut held = vec![Data::new(); MAPS];
-        // Of a version that knew one.
+        // Written by a version that used only one ConfigMap.
         held[0] = accounts(0..6_000);
         let before = held[0].clone();
         let (placed, left_out) = place(&held, accounts(5_000..20_000));
