@@ -5,8 +5,8 @@ ARG BUILD_IMAGE=rust:1.95-bookworm
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
-# Debug information would be stripped anyway, and takes time and memory.
-ENV CARGO_PROFILE_RELEASE_DEBUG=false
+# The `release` profile builds quickly. The published image (`make dist`) builds the mailnode with the `dist` profile,
+# which takes much longer and saves about 15 % of its CPU time.
 RUN cargo build --release --locked -p quorumail-server -p quorumail-operator \
     && install -D -m 755 -t /out/usr/bin target/release/mailnode target/release/operator target/release/quorumail \
     && rm -rf target

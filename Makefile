@@ -10,7 +10,7 @@ $(shell CARGO_TARGET_DIR='$(CARGO_TARGET_DIR)' tests/claim-build.sh >&2)
 endif
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 
-# dev: quickest to build. test: the mail path is optimised. Both have assertions on. release: shipped and measured.
+# dev: quickest to build. test: the mail path is optimised. Both have assertions on. release: optimised, for benchmarks.
 PROFILE ?= test
 TARGET  := $(if $(filter dev test,$(PROFILE)),debug,$(PROFILE))
 BIN     := $(CARGO_TARGET_DIR)/$(TARGET)

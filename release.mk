@@ -1,18 +1,21 @@
 # Packaging and release checks; included by the Makefile. The version is that of the workspace in Cargo.toml.
 VERSION        = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 DIST           = $(OUT)/dist
-DIST_BIN      ?= $(CARGO_TARGET_DIR)/release
+DIST_BIN      ?= $(CARGO_TARGET_DIR)/dist
 DIST_NAME      = quorumail-$(VERSION)-$(shell rustc --print host-tuple)
 DIST_ROOT      = $(OUT)/dist-root/$(DIST_NAME)
 # It must know the rustdoc JSON format of the installed Rust.
 SEMVER_VERSION = 0.51.0
 SEMVER         = $(TOOLS)/cargo-semver-checks-$(SEMVER_VERSION)/bin/cargo-semver-checks
 
+# Only the mailnode gains enough from the `dist` profile to justify its build time.
 .PHONY: dist
 dist: ## The files of a release in out/dist: programs, image, chart, manifests and checksums
 	tests/packages.sh $(DEMO_PACKAGES)
 	$(MAKE) lint-version cluster EXTRAS=none
-	CARGO_PROFILE_RELEASE_DEBUG=false cargo build --release --locked -p quorumail-server -p quorumail-operator
+	cargo build --profile dist --locked -p quorumail-server
+	cargo build --release --locked -p quorumail-operator
+	install -t $(CARGO_TARGET_DIR)/dist $(addprefix $(CARGO_TARGET_DIR)/release/,operator quorumail)
 	$(MAKE) dist-package
 
 # Packages the programs in DIST_BIN without building anything.
