@@ -281,9 +281,10 @@ e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 e2e-dev-short: MARKED = -m 'not long'
 e2e-dev-long: MARKED = -m long
 e2e-dev-long: E2E_WORKERS = 2
-e2e-dev-built e2e-dev-short e2e-dev-long: axe-core node-tools python-tools
+e2e-dev-built e2e-dev-short e2e-dev-long: EXTRAS = versitygw
+e2e-dev-built e2e-dev-short e2e-dev-long: packages cluster axe-core node-tools python-tools
 	$(call say,End-to-end tests without Kubernetes)
-	export QUORUMAIL_E2E=dev QUORUMAIL_CLUSTER_BIN=$$([ ! -x $(OUT)/cluster ] || $(OUT)/cluster bin); \
+	export QUORUMAIL_E2E=dev $(WITH_S3); \
 	$(call pytest,tests/e2e $(addprefix --ignore=,$(UPGRADE)) -n $(E2E_WORKERS) --dist loadfile $(MARKED))
 
 # Built once and cached; before the suite, because the build would starve the tests beside it.
@@ -292,23 +293,24 @@ released-programs: packages
 	$(PYTHON) tests/e2e/release.py
 
 .PHONY: e2e-upgrade
-e2e-upgrade:
+e2e-upgrade: EXTRAS = versitygw
+e2e-upgrade: packages cluster
 	$(call say,Rolling upgrade from each release)
-	$(call pytest,$(UPGRADE))
+	export $(WITH_S3); $(call pytest,$(UPGRADE))
 
 .PHONY: e2e-kubernetes-core
 e2e-kubernetes-core: EXTRAS = versitygw
-e2e-kubernetes-core: cluster
+e2e-kubernetes-core: packages cluster
 	$(call say,Core promises on Kubernetes)
 	$(call on_kubernetes,,tests/e2e -m core)
 
 .PHONY: e2e-kubernetes-1
-e2e-kubernetes-1: cluster
+e2e-kubernetes-1: packages cluster
 	$(call say,End-to-end tests on Kubernetes)
 	$(call on_kubernetes,,tests/e2e $(SECOND:%=--ignore=%))
 
 .PHONY: e2e-kubernetes-2
-e2e-kubernetes-2: cluster
+e2e-kubernetes-2: packages cluster
 	$(call say,End-to-end tests on a second Kubernetes)
 	$(call on_kubernetes,QUORUMAIL_CLUSTER_NAME=qm2 QUORUMAIL_CLUSTER_NETWORK=10.215,$(SECOND))
 

@@ -82,7 +82,7 @@ class Deployment(Sites):
         """`clock` is the number of seconds that the command's clock is ahead."""
         environment = os.environ | {"QUORUMAIL_BACKUP_KEY_FILE": str(self.bucket.key)} | self.bucket.secrets
         if clock:
-            assert FAKETIME, "libfaketime is not installed"
+            assert FAKETIME, "libfaketime is not installed; run `make packages`"
             environment |= {"LD_PRELOAD": str(FAKETIME), "FAKETIME": f"{clock:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         line = [BIN / "quorumail", *(["--dev", site.data] if site else []), "-o", "json", *words]
         line += self.bucket.flags if uses_bucket else []

@@ -15,7 +15,6 @@ import kubernetes  # noqa: E402
 import resume  # noqa: E402
 import upgrade  # noqa: E402
 from prometheus import Prometheus, service_monitors, without_waits  # noqa: E402
-from repository import versitygw  # noqa: E402
 from sites import Sites  # noqa: E402
 
 SCRATCH_PREFIX = "quorumail-e2e-"
@@ -57,8 +56,6 @@ def cluster(request, tmp_path_factory):
 @pytest.fixture
 def watch(cluster, tmp_path_factory):
     """To be called: has a Prometheus look at the operators that there are by then, until the test ends. `cut` changes the text of the rules."""
-    if not shutil.which("prometheus"):
-        pytest.skip("prometheus is not installed")
     with contextlib.ExitStack() as stack:
         def begin(cut=without_waits):
             jobs = service_monitors(cluster, ["quorumail-system"])
@@ -70,8 +67,6 @@ def watch(cluster, tmp_path_factory):
 @pytest.fixture
 def sites(tmp_path):
     """Starts clusters of `quorumail dev` that share a bucket."""
-    if not versitygw():
-        pytest.skip("versitygw is not built (make cluster)")
     with Sites(tmp_path) as started:
         yield started
 

@@ -51,6 +51,13 @@ def free_offset(nodes=5):
     raise RuntimeError("no free ports on loopback")
 
 
+def libfaketime(name="libfaketime.so.1"):
+    """The path of the library that gives programs another date."""
+    path = next(Path("/usr/lib").glob(f"*/faketime/{name}"), None)
+    assert path, "libfaketime is not installed; run `make packages`"
+    return str(path)
+
+
 class Dev:
     """One `quorumail dev`. `node(i)` is the newest JSON line of node i. Without `nodes` the MailCluster says how many. `by`: a
     command that takes its command line, and becomes it."""

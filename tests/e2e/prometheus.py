@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import subprocess
 import urllib.parse
 import urllib.request
@@ -77,6 +78,7 @@ class Prometheus:
     """One that scrapes every second what `jobs` say, as in scrape_configs. `cut` changes the text of the rules."""
 
     def __init__(self, directory, jobs, cut=without_waits):
+        assert shutil.which("prometheus"), "prometheus is not installed; run `make packages`"
         self.directory = Path(directory)
         self.port = free_port()
         (self.directory / "alerts.yaml").write_text(cut((CHART / "alerts.yaml").read_text()))

@@ -20,7 +20,9 @@ def versitygw():
     built = os.environ.get("QUORUMAIL_CLUSTER_BIN")
     if built and (Path(built) / "versitygw").exists():
         return str(Path(built) / "versitygw")
-    return shutil.which("versitygw")
+    path = shutil.which("versitygw")
+    assert path, "versitygw is missing; run `make cluster` and set QUORUMAIL_CLUSTER_BIN=$(out/cluster bin)"
+    return path
 
 
 class Repository:

@@ -5,7 +5,6 @@ import http.server
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -151,7 +150,6 @@ def test_who_waits_for_a_report_sees_how_far_it_is_and_a_program_does_not():
         server.server_close()
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
     (tmp_path / "prometheus").mkdir()
     with (Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev, Operator() as operator,
@@ -214,7 +212,6 @@ def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
     assert quorumail("report", "--prometheus", "http://127.0.0.1:1", "--since", "soon", check=False).returncode == 2
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 def test_what_breaks_fires_and_what_is_mended_resolves(tmp_path):
     # What no operator tells here, and what the disk of this machine makes of it.
     others = {"OperatorDown", "DiskFilling", "DiskSlow"}
@@ -271,7 +268,6 @@ ON_A_SMALL_DISK = 'mount -t tmpfs -o size=1g tmpfs "$1" && shift && exec "$@"'
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a file system is mounted")
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 @pytest.mark.long
 def test_a_disk_that_fills_up_and_accepted_mail_that_waits_fire_and_resolve(tmp_path):
     disk = tmp_path / "dev" / "data" / "node-0"
@@ -361,7 +357,6 @@ def rot(dev, words):
     return lambda: write(words[:1])
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 @pytest.mark.long
 def test_an_update_that_stops_half_way_and_disks_that_are_slow_or_rot_fire_and_resolve(tmp_path):
     (tmp_path / "prometheus").mkdir()

@@ -8,8 +8,8 @@ import shutil
 import pytest
 
 import mail
+from dev import libfaketime
 from sites import ALICE, TIMEOUT, objects, source
-from test_lists import FAKETIME
 
 
 def archived_primary(sites):
@@ -165,7 +165,7 @@ def test_a_fast_clock_hides_no_later_mail(sites, monkeypatch):
     primary = sites.primary()
     sites.bucket.backup(primary)
     with monkeypatch.context() as fast:
-        fast.setenv("LD_PRELOAD", str(FAKETIME.with_name("libfaketimeMT.so.1")))
+        fast.setenv("LD_PRELOAD", libfaketime("libfaketimeMT.so.1"))
         fast.setenv("FAKETIME", "+600")
         fast.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
         primary = restart_and_deliver(primary, "fast")

@@ -20,7 +20,7 @@ import pytest
 
 import mail
 from dev import BIN, Dev, people
-from repository import Bucket, Directory, versitygw
+from repository import Bucket, Directory
 from terminal import Terminal
 from test_import import imported
 from test_remote import sink, with_relay
@@ -117,8 +117,8 @@ def three(tmp_path_factory):
 
 @pytest.fixture
 def place(tmp_path):
-    """A repository: in an S3 server where there is one, else in a directory."""
-    made = Bucket(tmp_path / "s3") if versitygw() else Directory(tmp_path / "files")
+    """A repository in an S3 server."""
+    made = Bucket(tmp_path / "s3")
     yield made
     made.close()
 
@@ -582,7 +582,6 @@ def test_who_waits_for_a_restore_or_a_verification_sees_how_far_it_is(place, tmp
         assert re.search(wanted, text), text
 
 
-@pytest.mark.skipif(not versitygw(), reason="there is no S3 server here; `make e2e` builds one")
 @pytest.mark.long
 def test_a_backup_fails_with_a_reason_when_the_s3_server_is_killed(three, tmp_path):
     place = Bucket(tmp_path / "s3")

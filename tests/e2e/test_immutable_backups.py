@@ -7,14 +7,12 @@ import pytest
 
 import mail
 from locked_bucket import LockedBucket
-from repository import BUCKET, versitygw
+from repository import BUCKET
 from sites import COLD, TIMEOUT, Sites, bucket_resources, objects
 
 
 @pytest.fixture
 def locked(tmp_path):
-    if not versitygw():
-        pytest.skip("versitygw is not built (make cluster)")
     with Sites(tmp_path, LockedBucket(tmp_path / "s3")) as sites:
         sites.bucket.lock()
         yield sites

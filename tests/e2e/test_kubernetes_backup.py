@@ -31,8 +31,6 @@ PASSWORD = "correct horse battery staple"
 @pytest.fixture(scope="module")
 def s3(cluster, tmp_path_factory):
     program = shutil.which("versitygw", path=cluster.env["PATH"]) or versitygw()
-    if not program:
-        pytest.skip("versitygw is not built (make cluster)")
     if not isinstance(cluster, kubernetes.Local):
         pytest.skip("pods reach this machine only from the local cluster")
     # The host is the first address of the network whose second is the API server's.

@@ -56,6 +56,7 @@ def signed(cluster, tmp_path_factory):
     """A MailCluster `signed` that asks an issuer, and one `lost` that asks an issuer which is not there."""
     only_local(cluster, "is known to have no cert-manager")
     program = shutil.which("certmanager", path=cluster.env["PATH"])
+    assert program, "certmanager is missing; run `make cluster`"
     types = str(Path(program).with_name("certmanager-crds"))
     with contextlib.ExitStack() as undo:
         # Those of the tests that play cert-manager end first.

@@ -4,7 +4,6 @@ nothing anywhere else."""
 import json
 import os
 import re
-import shutil
 import signal
 
 import pytest
@@ -112,8 +111,6 @@ def test_it_asks_for_nothing_that_it_may_not_do_and_leaves_other_namespaces_alon
 
 
 def test_an_operator_that_hangs_fires_and_resolves_when_it_works_again(team, tmp_path):
-    if not shutil.which("prometheus"):
-        pytest.skip("prometheus is not installed")
     [pod] = team.get("-n", SYSTEM, "pods", "-l", "app.kubernetes.io/component=operator")["items"]
     jobs = [{"job_name": "operator", "static_configs": [{"targets": [f"{pod['status']['podIP']}:8080"]}]}]
 

@@ -301,8 +301,6 @@ class Watched:
 @pytest.fixture(scope="module")
 def alerts(cluster, s3, tmp_path_factory):  # noqa: F811
     """What comes of it, later."""
-    if not shutil.which("prometheus"):
-        pytest.skip("prometheus is not installed")
     watched = Watched(cluster, s3, tmp_path_factory.mktemp("watched"))
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
         yield thread.submit(watched.alert)

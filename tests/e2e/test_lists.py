@@ -16,13 +16,12 @@ import subprocess
 import time
 import urllib.parse
 import urllib.request
-from pathlib import Path
 
 import pytest
 
 import mail
 import repository
-from dev import BIN, Dev, people
+from dev import BIN, Dev, libfaketime, people
 
 PASSWORD = "a password"
 # Domains whose mailbox takes mail for all of their addresses: many members of a list can be had with few mailboxes.
@@ -402,11 +401,6 @@ def test_a_bad_hour_at_a_receiver_suspends_no_member(three):
     assert state(three, "broken") | {"members": 2, "bouncing": []} == state(three, "broken")
 
 
-# Gives programs another date.
-FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
-
-
-@pytest.mark.skipif(not FAKETIME, reason="libfaketime is not installed")
 def test_a_member_whose_mail_comes_back_day_after_day_gets_none_until_somebody_lets_it(tmp_path):
     clock, gone = tmp_path / "clock", "nobody@example.org"
 
@@ -420,7 +414,7 @@ def test_a_member_whose_mail_comes_back_day_after_day_gets_none_until_somebody_l
         mail.wait_for(lambda: waiting(dev) == 0, what="the end of the queue")
 
     begin(0)
-    dated = ["env", f"LD_PRELOAD={FAKETIME}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_NO_CACHE=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"]
+    dated = ["env", f"LD_PRELOAD={libfaketime()}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_NO_CACHE=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"]
     resources = {"people.yaml": people(["alice"]), "lists.yaml": mailing_list("broken", [gone, "alice@example.org"], posting="Anyone")}
     with Dev(tmp_path / "dev", resources, by=dated) as dev:
         for day in range(5):

@@ -17,12 +17,11 @@ import released_features as features
 import released_level4 as level4
 import released_takeover as takeover
 from console import DESK, documents
-from dev import BIN, Dev, people
+from dev import BIN, Dev, libfaketime, people
 from issuer import Issuer
 from release import CURRENT_LEVEL, RELEASES
 from released_data import PASSWORD, ask
 from test_domain_auth import Dns, verify_all
-from test_lists import FAKETIME
 from test_remote import sink
 
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
@@ -39,10 +38,9 @@ def clock_offset(expected, monkeypatch):
     """Sets the clock of all programs to shortly after the sample was written, if it has records that expire."""
     if "written" not in expected:
         return 0
-    assert FAKETIME, "libfaketime is not installed"
     # In whole steps of one-time codes.
     offset = (expected["written"] + 120 - int(time.time())) // 30 * 30
-    monkeypatch.setenv("LD_PRELOAD", str(FAKETIME.with_name("libfaketimeMT.so.1")))
+    monkeypatch.setenv("LD_PRELOAD", libfaketime("libfaketimeMT.so.1"))
     monkeypatch.setenv("FAKETIME", f"{offset:+}")
     monkeypatch.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
     return offset

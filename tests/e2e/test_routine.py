@@ -9,10 +9,8 @@ import pytest
 
 import mail
 from console import ADMIN, AGENT, ALICE, BOB, PASSWORD, VIEWER, Console, eventually, mailbox, manifest, passwords
-from test_lists import FAKETIME
+from dev import libfaketime
 from test_remote import sink
-
-pytestmark = pytest.mark.skipif(not FAKETIME, reason="libfaketime is not installed")
 
 OWNER = "owner@club.example"
 MARKUP = "<script>alert(1)</script> Looked at the queue."
@@ -53,7 +51,7 @@ def desk(tmp_path_factory):
         (directory / "next").rename(clock)
 
     clock.write_text("+0")
-    dated = ["env", f"LD_PRELOAD={FAKETIME}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_CACHE_DURATION=1"]
+    dated = ["env", f"LD_PRELOAD={libfaketime()}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_CACHE_DURATION=1"]
     dated.append("FAKETIME_DONT_FAKE_MONOTONIC=1")
     handler, controller = sink()
     spec = {"monthlyReport": {"recipients": [ALICE], "day": 2}}
