@@ -78,7 +78,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         with Dev(
-            directory / "dev", {"people.yaml": people([f"user{count}" for count in sizes], password=PASSWORD)}
+            directory / "dev", {"people.yaml": people([f"user{count}" for count in sizes], password=PASSWORD)}, nodes=3
         ) as dev:
             for count in sizes:
                 client, file = dav.connect(dev, f"user{count}@example.org", PASSWORD), directory / f"{count}.ics"

@@ -131,7 +131,7 @@ def main():
     parser.add_argument("--nothing", type=int, default=20)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="failover-") as directory:
-        with Dev(directory, {"people.yaml": people(NAMES)}) as dev:
+        with Dev(directory, {"people.yaml": people(NAMES)}, nodes=3) as dev:
             if arguments.nothing:
                 show("nothing", events(dev, arguments.nothing, None))
             if arguments.kills:

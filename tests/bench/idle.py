@@ -30,7 +30,7 @@ def cluster(partitions):
 
 def measure(partitions, seconds):
     with tempfile.TemporaryDirectory(prefix="idle-") as directory:
-        with Dev(directory, {"cluster.yaml": cluster(partitions), "people.yaml": people(["alice"])}) as dev:
+        with Dev(directory, {"cluster.yaml": cluster(partitions), "people.yaml": people(["alice"])}, nodes=3) as dev:
             end = time.monotonic() + SETTLE
             groups = [partitions + 1] * 3
             while (quiet := [metric(dev, node, "group_quiet") for node in range(3)]) != groups and time.monotonic() < end:

@@ -99,7 +99,7 @@ def main():
     asked = parser.parse_args()
     names = {count: f"user{count}" for count in asked.messages}
     resources = {"people.yaml": people(list(names.values()), password=PASSWORD)}
-    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Dev(directory, resources) as dev:
+    with tempfile.TemporaryDirectory(prefix="bench-") as directory, Dev(directory, resources, nodes=3) as dev:
         wait_for(lambda: all(metric(dev.node(node), "quorumail_format_level") >= 3 for node in range(3)), within=60)
         runs = {count: measure(dev, name, count, asked.size, asked.moves) for count, name in names.items()}
     print(f"\n{f'messages of {asked.size} bytes':34}" + "".join(f"{count:>14,}" for count in runs))

@@ -86,7 +86,7 @@ def space(messages: int) -> None:
 
 
 def refill(gib: float) -> None:
-    with tempfile.TemporaryDirectory(prefix="scale-") as directory, Dev(directory, resources()) as dev:
+    with tempfile.TemporaryDirectory(prefix="scale-") as directory, Dev(directory, resources(), nodes=3) as dev:
         stored = fill(dev, gib * GIB / TYPICAL, TYPICAL) * TYPICAL
         # Otherwise the empty node would replay the logs.
         mail.wait_for(lambda: all(metric(dev, node, "journal_floor_segment") > 1 for node in range(3)), within=180,

@@ -55,7 +55,7 @@ def partitions(settings, rounds, seconds):
         for setting in settings:
             with tempfile.TemporaryDirectory(prefix="sweep-") as directory:
                 resources = {"cluster.yaml": cluster(3, setting), "people.yaml": people(MAILBOXES, password=PASSWORD)}
-                with Dev(directory, resources) as dev:
+                with Dev(directory, resources, nodes=3) as dev:
                     send(dev.all("smtp"), MAILBOXES, 1)
                     figures[setting].append(send(dev.all("smtp"), MAILBOXES, seconds))
     show("partitions", figures)

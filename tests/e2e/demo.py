@@ -120,7 +120,7 @@ def on_kubernetes(cluster):
 def on_this_machine():
     directory = tempfile.mkdtemp(prefix="quorumail-demo-")
     step("quorumail dev -f manifests/samples/quickstart.yaml: three real mailnodes, no Kubernetes")
-    with dev.Dev(directory, {"quickstart.yaml": SAMPLE.read_text()}) as nodes:
+    with dev.Dev(directory, {"quickstart.yaml": SAMPLE.read_text()}, nodes=3) as nodes:
         msg = attachment_message()
         mail.send(nodes.node(0)["smtp"], msg)
         same, size = read_back(lambda: mail.login(nodes.node(2)["imaps"], "alice@example.org", PASSWORD), msg)

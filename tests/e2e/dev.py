@@ -59,10 +59,10 @@ def libfaketime(name="libfaketime.so.1"):
 
 
 class Dev:
-    """One `quorumail dev`. `node(i)` is the newest JSON line of node i. Without `nodes` the MailCluster says how many. `by`: a
-    command that takes its command line, and becomes it."""
+    """One `quorumail dev`. `node(i)` is the newest JSON line of node i. With `nodes=None` the MailCluster says how many.
+    `by`: a command that takes its command line, and becomes it."""
 
-    def __init__(self, directory, resources, nodes=3, restart=True, data=None, extra=(), by=(), own_keys=False):
+    def __init__(self, directory, resources, nodes=1, restart=True, data=None, extra=(), by=(), own_keys=False):
         self.directory = Path(directory)
         self.directory.mkdir(parents=True, exist_ok=True)
         self.files = self.directory / "resources"

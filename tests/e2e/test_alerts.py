@@ -79,7 +79,7 @@ def quorumail(*arguments, check=True):
 
 
 def test_a_probe_tells_whether_mail_goes_its_way(tmp_path):
-    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev:
+    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3) as dev:
         here = ["--dev", dev.directory / "data"]
 
         def addresses(*command):
@@ -152,7 +152,7 @@ def test_who_waits_for_a_report_sees_how_far_it_is_and_a_program_does_not():
 
 def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
     (tmp_path / "prometheus").mkdir()
-    with (Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev, Operator() as operator,
+    with (Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3) as dev, Operator() as operator,
           Prometheus(tmp_path / "prometheus", scraped(dev, [operator.address])) as prometheus):
         uptime = {"UptimeBudgetBurn", "ProbeFailing"}
 
@@ -216,7 +216,7 @@ def test_what_breaks_fires_and_what_is_mended_resolves(tmp_path):
     # What no operator tells here, and what the disk of this machine makes of it.
     others = {"OperatorDown", "DiskFilling", "DiskSlow"}
     (tmp_path / "prometheus").mkdir()
-    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev, Prometheus(tmp_path / "prometheus", scraped(dev)) as prometheus:
+    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3) as dev, Prometheus(tmp_path / "prometheus", scraped(dev)) as prometheus:
         mail.wait_for(lambda: len(prometheus.query("quorumail_ready == 1")) == 3, what="three mailnodes")
         mail.wait_for(lambda: prometheus.firing() <= others, what="no alert")
 
@@ -365,7 +365,7 @@ def test_an_update_that_stops_half_way_and_disks_that_are_slow_or_rot_fire_and_r
     program.write_text(PROGRAM.format(faults=faults, image=image, mailnode=BIN / "mailnode"))
     program.chmod(0o755)
     with contextlib.ExitStack() as stack:
-        dev = Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, extra=["--mailnode", str(program)])
+        dev = Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3, extra=["--mailnode", str(program)])
         stack.callback(dev.stop)
         mail.wait_for(lambda: len(dev.nodes) == 3, what="three mailnodes")
         prometheus = stack.enter_context(Prometheus(tmp_path / "prometheus", scraped(dev)))

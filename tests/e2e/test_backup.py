@@ -108,7 +108,7 @@ def three(tmp_path_factory):
                "spec": {"nodes": 3, "smtp": {"relay": relay}}}
     everybody = people(NAMES).replace('"address": "carol@example.org"', '"address": "carol@example.org", "quota": {"messages": 500}')
     resources = {"people.yaml": everybody, "cluster.yaml": json.dumps(cluster)}
-    with Dev(tmp_path_factory.mktemp("three"), resources) as dev:
+    with Dev(tmp_path_factory.mktemp("three"), resources, nodes=3) as dev:
         fill(dev, seed)
         for name in NAMES:
             mail.wait_for(lambda: count(contents(dev, name)) >= 15, what=f"the mail of {name}")
@@ -866,7 +866,7 @@ def test_everything_comes_back_after_a_disaster(three, place, tmp_path, outside)
     assert three.stop() == 0
     shutil.rmtree(three.directory / "data")
 
-    with Dev(tmp_path / "fresh", {"cluster.yaml": with_relay(outside[1])}) as fresh:
+    with Dev(tmp_path / "fresh", {"cluster.yaml": with_relay(outside[1])}, nodes=3) as fresh:
         # Mail comes in before anybody restores. Who is not known yet is not refused for good.
         early = mail.message("x@elsewhere.example", "alice@example.org", "early")
         with pytest.raises(smtplib.SMTPRecipientsRefused) as refused:

@@ -64,7 +64,7 @@ def console(tmp_path_factory):
     with socket.socket() as relay:
         relay.bind(("127.0.0.1", 0))
         manifests = resources(relay.getsockname()[1])
-        with Console(tmp_path_factory.mktemp("pages"), resources=manifests, restart=False) as console:
+        with Console(tmp_path_factory.mktemp("pages"), nodes=3, resources=manifests, restart=False) as console:
             console.viewer, console.agent, console.admin, console.tenant = map(
                 console.login, [VIEWER, AGENT, ADMIN, CHAIR]
             )

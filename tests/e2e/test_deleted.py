@@ -27,7 +27,7 @@ def cluster(nodes, **spec):
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("three"), {"people.yaml": people(NAMES)}) as dev:
+    with Dev(tmp_path_factory.mktemp("three"), {"people.yaml": people(NAMES)}, nodes=3) as dev:
         yield dev
 
 
@@ -174,7 +174,7 @@ def test_a_deleted_mailbox_is_listed_and_comes_back_with_its_resource(three):
 
 def test_deleted_mail_goes_for_good_when_its_time_is_over_and_no_sooner(tmp_path):
     resources = {"people.yaml": people(NAMES), "cluster.yaml": cluster(3, deletedMail={"keep": "8s"})}
-    with Dev(tmp_path, resources) as dev:
+    with Dev(tmp_path, resources, nodes=3) as dev:
         client = session(dev, ALICE)
         for number in range(4):
             append(client, "INBOX", number)

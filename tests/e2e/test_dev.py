@@ -22,7 +22,7 @@ PASSWORD = "a password"
 def three(tmp_path_factory):
     """Three nodes with a few people, shared by the tests that break nothing."""
     directory = tmp_path_factory.mktemp("three")
-    with Dev(directory, {"people.yaml": people(["alice", "bob", "carol", "dora", "sync"])}) as dev:
+    with Dev(directory, {"people.yaml": people(["alice", "bob", "carol", "dora", "sync"])}, nodes=3) as dev:
         yield dev
 
 
@@ -276,7 +276,7 @@ def test_an_edited_resource_is_applied(tmp_path):
 def test_mail_is_still_there_after_a_clean_stop_and_a_kill_of_all(tmp_path):
     resources = {"people.yaml": people(["alice"])}
     msgs = [mail.message("x@elsewhere.example", "alice@example.org", f"m{i}") for i in range(20)]
-    with Dev(tmp_path, resources) as dev:
+    with Dev(tmp_path, resources, nodes=3) as dev:
         for number, msg in enumerate(msgs):
             mail.send(dev.node(number % 3)["smtp"], msg)
         for node in range(3):
@@ -285,7 +285,7 @@ def test_mail_is_still_there_after_a_clean_stop_and_a_kill_of_all(tmp_path):
         found = mail.tokens(client)
         assert all(found[m["X-Token"]] == 1 for m in msgs)
         assert dev.stop() == 0
-    with Dev(tmp_path, resources) as dev:
+    with Dev(tmp_path, resources, nodes=3) as dev:
         found = mail.tokens(imap(dev, 2, "alice"))
         assert all(found[m["X-Token"]] == 1 for m in msgs)
 
@@ -295,7 +295,7 @@ def test_acknowledged_mail_survives_kill_of_any_mailnode(tmp_path):
     print(f"seed {seed}")
     names = [f"user{i}" for i in range(12)]
     recipients = [f"{n}@example.org" for n in names]
-    with Dev(tmp_path, {"people.yaml": people(names)}) as dev:
+    with Dev(tmp_path, {"people.yaml": people(names)}, nodes=3) as dev:
         ledger, stop = mail.Ledger(), threading.Event()
         smtp = dev.all("smtp")
         senders = [threading.Thread(target=mail.keep_sending, args=(smtp, recipients, ledger, stop, seed + i)) for i in range(6)]

@@ -36,7 +36,7 @@ def test_it_tells_one_user_from_everybody_without_a_desk_and_without_quorum(tmp_
         mailbox("moved@example.org", forwarding={"to": [ALICE], "keepCopy": False}),
         mailbox("guessed@example.org"),
     ]
-    with Dev(tmp_path, {"all.yaml": documents(resources)}, restart=False) as dev:
+    with Dev(tmp_path, {"all.yaml": documents(resources)}, nodes=3, restart=False) as dev:
         eventually(lambda: verdict(dev)[0] == "nobody")
         assert diagnose(dev, ALICE).stdout.startswith(f"No fault was found in the mail service or for {ALICE}.")
         smtp, imap = dev.node(0)["smtp"], dev.node(0)["imaps"]

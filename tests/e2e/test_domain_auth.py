@@ -100,7 +100,7 @@ def test_submitted_mail_is_signed_so_that_another_implementation_verifies_it(tmp
     handler.handle_DATA = remember
     resources = {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}
     try:
-        with Dev(tmp_path, resources, own_keys=True) as dev:
+        with Dev(tmp_path, resources, nodes=3, own_keys=True) as dev:
             texts = records(dev)
             for node in range(3):
                 submit(dev, subject=f"from node {node}", node=node)
@@ -113,7 +113,7 @@ def test_submitted_mail_is_signed_so_that_another_implementation_verifies_it(tmp
             # The attempt that was put off sent the same bytes as the one that was taken.
             assert len(attempts) == 4 and len(set(attempts)) == 3
         # With the same directory the keys are the same.
-        with Dev(tmp_path, resources) as dev:
+        with Dev(tmp_path, resources, nodes=3) as dev:
             assert records(dev) == texts
             submit(dev, subject="again")
             mail.wait_for(lambda: len(handler.messages) == 4, what="another message at the relay")
@@ -137,7 +137,7 @@ def test_a_report_is_signed_as_the_domain_that_its_host_lies_in(tmp_path, answer
     cluster["spec"]["hostname"] = "mail.example.org"
     resources = {"people.yaml": people(["alice"]), "cluster.yaml": json.dumps(cluster)}
     try:
-        with Dev(tmp_path, resources) as dev:
+        with Dev(tmp_path, resources, nodes=3) as dev:
             submit(dev)
             if answer.startswith("4"):
                 command = [str(BIN / "quorumail"), "--dev", str(dev.directory / "data"), "queue", "bounce", "--all", "--class", "remote"]
@@ -184,7 +184,7 @@ def test_incoming_mail_tells_whose_it_is_and_forged_mail_is_refused(tmp_path, dn
     cluster = {"apiVersion": "quorumail.io/v1alpha1", "kind": "MailCluster", "metadata": {"name": "dev"},
                "spec": {"smtp": {"dmarc": "Enforce"}}}
     resources = {"people.yaml": people(["alice"]), "cluster.yaml": json.dumps(cluster)}
-    with Dev(tmp_path, resources, extra=["--dns-server", dns.address]) as dev:
+    with Dev(tmp_path, resources, nodes=3, extra=["--dns-server", dns.address]) as dev:
         deliver(dev, "good.test", "Authentication-Results: localhost; dmarc=pass header.from=bank.test\r\n")
         with pytest.raises(smtplib.SMTPDataError) as refused:
             deliver(dev, "strict.test")
@@ -224,7 +224,7 @@ def test_the_sts_policy_and_settings_for_mail_programs_are_served(tmp_path):
     policy_path, settings_path = "/.well-known/mta-sts.txt", "/mail/config-v1.1.xml"
     resources = people(["alice"]).replace("domain: example.org", "domain: example.org, mtaSts: {mode: Testing}")
     assert "mtaSts" in resources
-    with Dev(tmp_path, {"people.yaml": resources}) as dev:
+    with Dev(tmp_path, {"people.yaml": resources}, nodes=3) as dev:
         for port in ("http", "web", "https"):
             for node in range(3):
                 status, text = ask(dev, port, "mta-sts.Example.ORG:443", policy_path, node)

@@ -44,7 +44,7 @@ def site(tmp_path_factory):
         gate = stack.enter_context(contextlib.closing(Gate("127.0.0.1", clamd.address)))
         filters = {"rspamd": rspamd.spec(), "clamav": {"address": gate.address, "timeout": TIMEOUT},
                    "spamassassin": spamd.spec(learn=True), "milters": [opendkim.spec(name="dkim")]}
-        dev = stack.enter_context(Dev(directory, resources(filters)))
+        dev = stack.enter_context(Dev(directory, resources(filters), nodes=3))
         yield SimpleNamespace(dev=dev, rspamd=rspamd, clamd=clamd, spamd=spamd, opendkim=opendkim, gate=gate)
 
 

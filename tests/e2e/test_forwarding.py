@@ -43,7 +43,7 @@ def three(tmp_path_factory, outside):
         ]),
         "ivan.yaml": forwards("ivan", FRIEND, keepCopy=False),
     }
-    with Dev(tmp_path_factory.mktemp("forwarding"), resources) as dev:
+    with Dev(tmp_path_factory.mktemp("forwarding"), resources, nodes=3) as dev:
         yield dev
 
 
@@ -121,7 +121,7 @@ def test_what_others_refuse_comes_back_to_the_mailbox_whole_and_stays(three, out
 def test_a_mailbox_that_is_restored_forwards_as_it_did(three, outside, tmp_path):
     place = Directory(tmp_path / "repository")
     place.backup(three)
-    with Dev(tmp_path / "fresh", {"cluster.yaml": with_relay(outside[1])}) as fresh:
+    with Dev(tmp_path / "fresh", {"cluster.yaml": with_relay(outside[1])}, nodes=3) as fresh:
         done = place.run("restore", "--all", dev=fresh)
         assert done["problems"] == [] and done["accounts"] == 10, done
         (kept, _), (sent_on, _) = write(fresh, "carol"), write(fresh, "dora", node=2)

@@ -81,7 +81,7 @@ def assert_fewer_are_refused(dev):
 
 def test_a_cluster_gains_partitions_and_its_backups_restore_them(tmp_path):
     place = Directory(tmp_path / "backups")
-    with Dev(tmp_path / "grown", {"cluster.yaml": cluster(2), "people.yaml": people(OLD)}) as dev:
+    with Dev(tmp_path / "grown", {"cluster.yaml": cluster(2), "people.yaml": people(OLD)}, nodes=3) as dev:
         before = place.backup(dev)
         archiving(place, dev)
         old = placement(dev)

@@ -32,7 +32,7 @@ def resources():
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("commands"), resources()) as dev:
+    with Dev(tmp_path_factory.mktemp("commands"), resources(), nodes=3) as dev:
         mail.wait_for(lambda: all(metric(dev.node(n), "quorumail_format_level") >= 3 for n in range(3)), within=60)
         yield dev
 

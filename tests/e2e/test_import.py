@@ -22,7 +22,7 @@ ALICE, BOB, CAROL, DAVE, ERIN, FRANK, GRACE, HEIDI = (f"{name}@example.org" for 
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("three"), {"people.yaml": people(NAMES)}) as dev:
+    with Dev(tmp_path_factory.mktemp("three"), {"people.yaml": people(NAMES)}, nodes=3) as dev:
         yield dev
 
 

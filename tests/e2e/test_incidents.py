@@ -95,7 +95,10 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
     )
     mailnode.chmod(0o755)
     cluster = manifest("MailCluster", "dev", {"partitions": 2})
-    with desk_with_webhook(tmp_path, cluster, extra=["--mailnode", mailnode]) as console, console.browser() as browser:
+    with (
+        desk_with_webhook(tmp_path, cluster, nodes=3, extra=["--mailnode", mailnode]) as console,
+        console.browser() as browser,
+    ):
         eventually(lambda: "Everything is working" in status(console))
         assert console.json("incident", "list") == []
 
@@ -187,7 +190,7 @@ def test_an_outage_opens_an_incident_that_staff_lead_to_the_review(tmp_path):
 
 @pytest.mark.long
 def test_slow_nodes_are_no_outage_and_a_relapse_is_announced(tmp_path):
-    with desk_with_webhook(tmp_path, manifest("MailCluster", "dev", {"partitions": 2})) as console:
+    with desk_with_webhook(tmp_path, manifest("MailCluster", "dev", {"partitions": 2}), nodes=3) as console:
 
         def signal_majority(number):
             for node in (1, 2):

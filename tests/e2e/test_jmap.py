@@ -39,7 +39,7 @@ def dev(tmp_path_factory):
         passwords(),
         *(mailbox(f"{name}@example.org", **SPECS.get(f"{name}@example.org", {})) for name in NAMES),
     ]
-    with Dev(tmp_path_factory.mktemp("jmap"), {"all.yaml": documents(resources)}, restart=False) as cluster:
+    with Dev(tmp_path_factory.mktemp("jmap"), {"all.yaml": documents(resources)}, nodes=3, restart=False) as cluster:
         yield cluster
 
 

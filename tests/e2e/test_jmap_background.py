@@ -32,7 +32,7 @@ def service(tmp_path_factory):
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory, service):
     files = {"all.yaml": documents(RESOURCES), "carol.yaml": documents([mailbox(CAROL)])}
-    with Dev(tmp_path_factory.mktemp("background"), files, by=service.launcher) as dev:
+    with Dev(tmp_path_factory.mktemp("background"), files, nodes=3, by=service.launcher) as dev:
         eventually(lambda: dev.status()["formatLevel"] >= 4)
         yield dev
 

@@ -52,7 +52,7 @@ def dev(tmp_path_factory):
         "own.yaml": "\n---\n".join(own),
         "list.yaml": mailing_list("club", [ALICE, DORA]),
     }
-    with Dev(tmp_path_factory.mktemp("jmap-email"), resources) as dev:
+    with Dev(tmp_path_factory.mktemp("jmap-email"), resources, nodes=3) as dev:
         carol = jmap.connect(dev, CAROL)
         mail.wait_for(lambda: carol.account_of(TEAM), within=60, what="the shares")
         yield dev

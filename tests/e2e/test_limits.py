@@ -90,7 +90,8 @@ def dev(tmp_path_factory):
     ]
     resources = {"cluster.yaml": resource("MailCluster", "mail", SPEC), "own.yaml": "\n---\n".join(mailboxes),
                  "people.yaml": people(["alice", "bob", "carol", "dave"])}
-    with Dev(tmp_path_factory.mktemp("dev"), resources, restart=False, extra=["--dns-server", dns.address]) as running:
+    extra = ["--dns-server", dns.address]
+    with Dev(tmp_path_factory.mktemp("dev"), resources, nodes=3, restart=False, extra=extra) as running:
         mail.wait_for(lambda: metric(running, "quorumail_format_level") >= 3 * 4, what="format level 4 on all nodes")
         yield running
     dns.close()

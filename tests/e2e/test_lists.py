@@ -93,7 +93,7 @@ def three(tmp_path_factory):
                                          "forwarding": {"to": ["dora@example.org"], "keepCopy": False}}),
         ),
     }
-    with Dev(directory, resources) as dev:
+    with Dev(directory, resources, nodes=3) as dev:
         yield dev
 
 
@@ -362,7 +362,7 @@ def test_people_come_and_go_by_mail(three):
 @pytest.mark.long
 def test_who_was_told_to_try_again_is_asked_to_confirm_when_they_do(tmp_path):
     resources = {"people.yaml": people(["alice", "carol"]), "lists.yaml": lists(mailing_list("news", ["alice@example.org", owner("carol")]))}
-    with Dev(tmp_path, resources) as dev:
+    with Dev(tmp_path, resources, nodes=3) as dev:
         msg = mail.message("alice@example.org", "news-leave@example.org", "let me go")
         others = [dev.node(node)["pid"] for node in (1, 2)]
         try:
@@ -416,7 +416,7 @@ def test_a_member_whose_mail_comes_back_day_after_day_gets_none_until_somebody_l
     begin(0)
     dated = ["env", f"LD_PRELOAD={libfaketime()}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_NO_CACHE=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"]
     resources = {"people.yaml": people(["alice"]), "lists.yaml": mailing_list("broken", [gone, "alice@example.org"], posting="Anyone")}
-    with Dev(tmp_path / "dev", resources, by=dated) as dev:
+    with Dev(tmp_path / "dev", resources, nodes=3, by=dated) as dev:
         for day in range(5):
             begin(day)
             assert state(dev, "broken")["bouncing"] == []
@@ -639,7 +639,7 @@ def test_what_a_list_remembers_comes_back_with_a_backup(three, tmp_path):
 
     place = repository.Directory(tmp_path / "backups")
     place.backup(three)
-    with Dev(tmp_path / "fresh", {}) as fresh:
+    with Dev(tmp_path / "fresh", {}, nodes=3) as fresh:
         restored = place.run("restore", "--all", dev=fresh)
         assert (restored["remembered"], restored["posts"], restored["problems"]) == (known, posts, []), restored
         assert restored["lists"] == len(names)
@@ -669,7 +669,7 @@ def test_what_a_list_took_before_it_was_deleted_goes_out_or_waits_for_the_list(t
     slow = mailing_list("slow", ["bob@example.org", owner("carol")], posting="Moderated")
     other = mailing_list("other", ["bob@example.org"])
     resources = {"people.yaml": people(["alice", "bob", "carol"]), "small.yaml": small, "lists.yaml": lists(brief, slow, other)}
-    with Dev(tmp_path, resources) as dev:
+    with Dev(tmp_path, resources, nodes=3) as dev:
         waits = post(dev, "slow", subject="to be decided")
         assert state(dev, "slow")["held"] == 1
         sent = [post(dev, "brief")["X-Token"] for _ in range(2)]
@@ -705,7 +705,7 @@ def test_what_a_list_took_before_it_was_deleted_goes_out_or_waits_for_the_list(t
 def test_lists_that_were_deleted_with_their_domain_come_back_with_all_that_they_had(tmp_path):
     kept = mailing_list("kept", ["alice@example.org", "bob@example.org", owner("carol")], subscription="Open", archive="Members")
     domain = people(["alice", "bob", "carol", "dora"]) + "---\n" + kept
-    with Dev(tmp_path, {"domain.yaml": domain}) as dev:
+    with Dev(tmp_path, {"domain.yaml": domain}, nodes=3) as dev:
         post(dev, "kept-leave", sender="bob")
         post(dev, "kept-join", sender="dora")
         one(dev, "bob", "Subject", "Your subscription to kept@example.org")
@@ -782,7 +782,7 @@ def test_people_leave_with_one_click_where_the_certificate_can_be_trusted(tmp_pa
     host = "mail.example.org"
     cluster = resource("MailCluster", "dev", {"hostname": host})
     some = mailing_list("news", ["alice@example.org", "bob@example.org", owner("carol")], posting="Anyone", archive="Members")
-    with Dev(tmp_path, {"cluster.json": cluster, "people.yaml": people(["alice", "bob", "carol"]), "lists.yaml": lists(some)}) as dev:
+    with Dev(tmp_path, {"cluster.json": cluster, "people.yaml": people(["alice", "bob", "carol"]), "lists.yaml": lists(some)}, nodes=3) as dev:
         def copy(user, subject):
             return one(dev, user, "X-Token", post(dev, "news", subject=subject)["X-Token"])
         # Nobody can be sure of a certificate that signs itself: by mail alone.
@@ -883,7 +883,7 @@ def resumed(directory):
 def test_an_expansion_survives_the_loss_of_its_leader_and_serves_each_of_2000_once(tmp_path):
     names, docs = crowd(2000, archive="Members")
     sent, rounds = [], 0
-    with Dev(tmp_path, {"people.yaml": people(["alice"]), "crowd.yaml": docs}) as dev:
+    with Dev(tmp_path, {"people.yaml": people(["alice"]), "crowd.yaml": docs}, nodes=3) as dev:
         assert state(dev, "crowd")["members"] == 2000
         # Until one was hit in the middle: an expansion takes a fraction of a second.
         while resumed(tmp_path) == 0 and rounds < 12:
@@ -911,7 +911,7 @@ def test_an_expansion_survives_the_loss_of_its_leader_and_serves_each_of_2000_on
 @pytest.mark.long
 def test_a_list_of_10000_members_is_expanded(tmp_path):
     names, docs = crowd(10_000)
-    with Dev(tmp_path, {"people.yaml": people(["alice"]), "crowd.yaml": docs}) as dev:
+    with Dev(tmp_path, {"people.yaml": people(["alice"]), "crowd.yaml": docs}, nodes=3) as dev:
         assert state(dev, "crowd")["members"] == 10_000
         begun = time.monotonic()
         token = post(dev, "crowd")["X-Token"]

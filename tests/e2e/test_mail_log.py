@@ -54,7 +54,7 @@ def dev(tmp_path_factory, relay):
         "carol.yaml": forwards("carol", "friend@remote.example"),
         "team.yaml": mailing_list("team", ["member@remote.example"], posting="Anyone"),
     }
-    with Dev(tmp_path_factory.mktemp("mail-log"), resources) as dev:
+    with Dev(tmp_path_factory.mktemp("mail-log"), resources, nodes=3) as dev:
         yield dev
 
 

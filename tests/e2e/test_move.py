@@ -34,7 +34,7 @@ def dev(tmp_path_factory):
     cluster = manifest("MailCluster", "dev", {"nodes": 3, "partitions": PARTITIONS, "filters": filters})
     desk = manifest("SupportDesk", "support", {"address": DESK})
     files = {"cluster.yaml": documents([cluster, desk]), "people.yaml": people(NAMES)}
-    with Dev(tmp_path_factory.mktemp("move"), files) as dev:
+    with Dev(tmp_path_factory.mktemp("move"), files, nodes=3) as dev:
         mail.wait_for(lambda: all(metric(dev.node(n), "quorumail_format_level") >= 3 for n in range(3)), within=60)
         mail.wait_for(lambda: run(dev, "audit").returncode == 0, within=60, what="the support desk")
         # Large enough for its moves to take a moment.

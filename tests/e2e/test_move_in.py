@@ -105,7 +105,7 @@ def test_users_move_in_from_dovecot_behind_haproxy_and_send_through_a_relay(tmp_
     hashes, stored = old_server(tmp_path / "old")
     trust = ["env", f"SSL_CERT_FILE={certificate}"]
     with (
-        Dev(tmp_path / "new", resources(hashes, relay_port), by=trust) as dev,
+        Dev(tmp_path / "new", resources(hashes, relay_port), nodes=3, by=trust) as dev,
         haproxy.Haproxy(tmp_path / "haproxy", dev) as proxy,
     ):
         # The old password opens the old mail; the hash is not a password.

@@ -41,7 +41,7 @@ def console(tmp_path_factory):
     known = [mailbox(address, identity=FACTS) for address in (ALICE, ADMIN, DESK, DEPUTY, GUESSED)]
     approver = mailbox(APPROVER, identity=FACTS, aliases=["board@example.org"], forwarding={"to": [DEPUTY]})
     desk = {"approvers": {"lists": ["board@example.org"]}}
-    with Console(tmp_path_factory.mktemp("reset"), desk, [*known, approver, mailbox(DORMANT)]) as running:
+    with Console(tmp_path_factory.mktemp("reset"), desk, [*known, approver, mailbox(DORMANT)], nodes=3) as running:
         yield running
 
 

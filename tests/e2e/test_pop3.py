@@ -35,7 +35,7 @@ def three(tmp_path_factory):
         "people.yaml": people(NAMES),
         "team.yaml": json.dumps(NO_LOGIN),
     }
-    with Dev(tmp_path_factory.mktemp("three"), resources) as dev:
+    with Dev(tmp_path_factory.mktemp("three"), resources, nodes=3) as dev:
         yield dev
 
 

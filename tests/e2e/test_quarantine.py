@@ -46,7 +46,7 @@ def rspamd(tmp_path_factory):
 def three(tmp_path_factory, rspamd):
     # If `enabled` had no effect, digests would arrive every second and upset the counts below.
     files = resources(rspamd, ["alice", "bob", "carol", "dave", "erin"], digest={"enabled": False, "interval": "1s"})
-    with Dev(tmp_path_factory.mktemp("three"), files) as dev:
+    with Dev(tmp_path_factory.mktemp("three"), files, nodes=3) as dev:
         yield available(dev)
 
 
@@ -287,7 +287,7 @@ def test_a_message_and_its_link_expire(rspamd, tmp_path):
 
 
 def test_killed_nodes_neither_lose_nor_repeat_a_digest_or_a_release(rspamd, tmp_path):
-    with Dev(tmp_path, resources(rspamd, ["frank", "grace"], partitions=1, digest={"interval": "1s"})) as dev:
+    with Dev(tmp_path, resources(rspamd, ["frank", "grace"], partitions=1, digest={"interval": "1s"}), nodes=3) as dev:
 
         def leader():
             [partition] = [group for group in dev.status()["groups"] if group["group"] == 1]

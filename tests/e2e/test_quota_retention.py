@@ -41,9 +41,8 @@ def resources(**changes):
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory):
-    with Dev(
-        tmp_path_factory.mktemp("three"), {"cluster.yaml": cluster(3, partitions=1), "people.yaml": resources()}
-    ) as dev:
+    files = {"cluster.yaml": cluster(3, partitions=1), "people.yaml": resources()}
+    with Dev(tmp_path_factory.mktemp("three"), files, nodes=3) as dev:
         yield dev
 
 

@@ -58,7 +58,7 @@ def submit(dev, msg, recipient, node=0):
 def relay(tmp_path):
     handler, controller = sink(["451 4.3.0 later", "250 2.0.0 kept", "550 5.1.1 no such user"])
     try:
-        with Dev(tmp_path, {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}) as dev:
+        with Dev(tmp_path, {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}, nodes=3) as dev:
             yield dev, handler
     finally:
         controller.stop()
@@ -99,7 +99,7 @@ def test_remote_mail_is_retried_delivered_once_and_reported_when_it_fails(relay)
 def test_a_queue_owned_by_a_lost_node_goes_on_elsewhere(tmp_path):
     handler, controller = sink(["451 4.3.0 later"] * 6)
     try:
-        with Dev(tmp_path, {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}, restart=False) as dev:
+        with Dev(tmp_path, {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}, nodes=3, restart=False) as dev:
             msg = mail.message("alice@example.org", "friend@remote.example", "goes on")
             submit(dev, msg, "friend@remote.example", node=0)
             dev.kill(0)
@@ -166,7 +166,7 @@ class Postfix:
 def test_postfix_takes_our_mail_and_we_take_its(tmp_path_factory):
     directory = tmp_path_factory.mktemp("postfix")
     port = free_port()
-    with Dev(directory / "dev", {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(port)}) as dev:
+    with Dev(directory / "dev", {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(port)}, nodes=3) as dev:
         with Postfix(directory / "postfix", port, mail.split(dev.node(2)["smtp"])) as postfix:
             incoming = mail.message("friend@remote.example", "alice@example.org", "from Postfix")
             mail.send(f"127.0.0.1:{port}", incoming)

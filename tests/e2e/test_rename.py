@@ -204,7 +204,7 @@ def test_a_rename_outlasts_a_crash_and_the_loss_of_the_cluster(tmp_path):
     old, new = "ann@example.org", "anna@example.org"
     before, after = Directory(tmp_path / "before"), Directory(tmp_path / "after")
     files = {"base.yaml": documents([cluster(3), *BASE]), "ann.yaml": documents([mailbox(old)])}
-    with Dev(tmp_path / "lost", files) as lost:
+    with Dev(tmp_path / "lost", files, nodes=3) as lost:
         wait_for_level(lost)
         token = send(lost, old)
         before.backup(lost)

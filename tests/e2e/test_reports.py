@@ -64,7 +64,7 @@ def dev(tmp_path_factory):
     dns = Dns(NAMES)
     files = resources(controller.port)
     try:
-        with Dev(tmp_path_factory.mktemp("reports"), files, extra=["--dns-server", dns.address]) as dev:
+        with Dev(tmp_path_factory.mktemp("reports"), files, nodes=3, extra=["--dns-server", dns.address]) as dev:
             dev.relay = relay
             yield dev
     finally:

@@ -21,7 +21,7 @@ def test_mail_survives_mistakes_in_a_file_and_a_change_of_ports(tmp_path):
     def logged(text):
         return text in (tmp_path / "dev.log").read_text()
 
-    with Dev(tmp_path, files) as dev:
+    with Dev(tmp_path, files, nodes=3) as dev:
         mail.send(dev.node(0)["smtp"], message)
         dev.write("people.yaml", GOOD.replace('"quorumail.io', '"quorummail.io'))
         mail.wait_for(lambda: logged("write apiVersion: quorumail.io/v1alpha1"), what="an error")
@@ -33,7 +33,7 @@ def test_mail_survives_mistakes_in_a_file_and_a_change_of_ports(tmp_path):
         before = dev.node(0)["peer"]
 
     # An occupied port makes the next run choose another --base-port.
-    with socket.create_server(mail.split(before)), Dev(tmp_path, files) as dev:
+    with socket.create_server(mail.split(before)), Dev(tmp_path, files, nodes=3) as dev:
         assert dev.node(0)["peer"] != before
         mail.send(dev.node(1)["smtp"], mail.message("x@elsewhere.example", BOB, "after the move"))
         assert has_mail(dev, 2)

@@ -131,7 +131,7 @@ def move_alice(dev):
 def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path, release):
     old, names, password = release.programs(), list(USERS), "another password"
     rollout, place = Rollout(tmp_path / "programs", old), Directory(tmp_path / "backups")
-    with Dev(tmp_path / "dev", {"people.yaml": people(names)}, by=release.launcher(),
+    with Dev(tmp_path / "dev", {"people.yaml": people(names)}, nodes=3, by=release.launcher(),
              extra=["--mailnode", str(rollout.selector)]) as dev:
         mail.wait_for(lambda: gauge(dev, "format_level") == [release.level] * 3, what="the level of the release")
         with load(dev) as ledger:
@@ -184,10 +184,10 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
         assert later.returncode == 0, later
     assert place.run("restore", "--all", "--backup", after, "--to-maildir", str(tmp_path / "new"))["problems"] == []
 
-    with Dev(tmp_path / "dev", {}) as dev:
+    with Dev(tmp_path / "dev", {}, nodes=3) as dev:
         check_mail(dev, ledger, password)
     if level == release.level:
         # The whole cluster can still be rolled back.
-        with Dev(tmp_path / "dev", {}, by=release.launcher()) as dev:
+        with Dev(tmp_path / "dev", {}, nodes=3, by=release.launcher()) as dev:
             check_mail(dev, ledger, password)
     print(f"{len(ledger.acknowledged)} messages acknowledged, longest pause {ledger.longest_pause():.1f} s")

@@ -42,7 +42,7 @@ SENDER = "sender@example.org"
 @pytest.fixture(scope="module")
 def console(tmp_path_factory):
     users = [mailbox(f"{name}@example.org") for name in NAMES] + [mailbox(SENDER, permissions={"login": False})]
-    with Console(tmp_path_factory.mktemp("sign-in"), resources=users, restart=False) as running:
+    with Console(tmp_path_factory.mktemp("sign-in"), nodes=3, resources=users, restart=False) as running:
         yield running
 
 

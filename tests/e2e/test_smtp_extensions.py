@@ -54,7 +54,7 @@ def both(tmp_path_factory):
     texts = {"remote.example": "v=spf1 ip4:127.0.0.1 -all", "forged.example": "v=spf1 -all"}
     with (
         contextlib.closing(Dns(texts)) as dns,
-        Dev(directory / "dev", resources(port, 3), extra=["--dns-server", dns.address]) as dev,
+        Dev(directory / "dev", resources(port, 3), nodes=3, extra=["--dns-server", dns.address]) as dev,
     ):
         wait_for_extensions(dev)
         host, mx_port = mail.split(dev.node(0)["smtp"])

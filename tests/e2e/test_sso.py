@@ -75,7 +75,7 @@ def console(issuer, tmp_path_factory):
     ]
     roles = STAFF | {CAROL: "Viewer", BOTH: "Viewer"}
     staff = [{"address": address, "role": role} for address, role in roles.items()]
-    with Console(tmp_path_factory.mktemp("sso"), {"staff": staff}, resources) as console:
+    with Console(tmp_path_factory.mktemp("sso"), {"staff": staff}, resources, nodes=3) as console:
         yield console
 
 

@@ -42,7 +42,7 @@ def offlineimap(directory, user, address):
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("sync"), {"people.yaml": people(["mbsync", "offlineimap"])}) as dev:
+    with Dev(tmp_path_factory.mktemp("sync"), {"people.yaml": people(["mbsync", "offlineimap"])}, nodes=3) as dev:
         yield dev
 
 

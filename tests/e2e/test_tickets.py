@@ -31,7 +31,7 @@ MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 @pytest.fixture(scope="module")
 def desk(tmp_path_factory):
     users = [mailbox(address) for address in (ROBOT, VICTIM, HURRIED, *CROWD)]
-    with Console(tmp_path_factory.mktemp("tickets"), desk=SPEC, resources=users) as console:
+    with Console(tmp_path_factory.mktemp("tickets"), nodes=3, desk=SPEC, resources=users) as console:
         yield console
 
 

@@ -71,7 +71,7 @@ def start(directory, relay, rspamd):
         "carol.yaml": forwards("carol", "friend@remote.example"),
         "team.yaml": mailing_list("team", ["bob@example.org", "carol@example.org"], posting="Anyone"),
     }
-    return Dev(directory, resources, restart=False, by=["env", "RUST_LOG=info,openraft=warn,maillog=off"])
+    return Dev(directory, resources, nodes=3, restart=False, by=["env", "RUST_LOG=info,openraft=warn,maillog=off"])
 
 
 @pytest.fixture(scope="module")

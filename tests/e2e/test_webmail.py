@@ -47,7 +47,7 @@ return document.elementFromPoint(left + 100, top + 20).closest(".row").querySele
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("webmail"), {"all.yaml": documents(RESOURCES)}, restart=False) as dev:
+    with Dev(tmp_path_factory.mktemp("webmail"), {"all.yaml": documents(RESOURCES)}, nodes=3, restart=False) as dev:
         portal.wait_for_level(dev)
         yield dev
 

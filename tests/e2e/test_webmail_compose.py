@@ -25,7 +25,7 @@ RESOURCES = [
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("compose"), {"all.yaml": documents(RESOURCES)}, restart=False) as dev:
+    with Dev(tmp_path_factory.mktemp("compose"), {"all.yaml": documents(RESOURCES)}, nodes=3, restart=False) as dev:
         portal.wait_for_level(dev)
         yield dev
 
