@@ -26,7 +26,9 @@ from typing import Self
 import mail
 
 HOST = "127.0.0.1"
-CREATE_CLASSIFIER = Path(__file__).parents[2] / "operator/control/mail-controller/src/mailcluster/filters/create-classifier.lua"
+CREATE_CLASSIFIER = (
+    Path(__file__).parents[2] / "operator/control/mail-controller/src/mailcluster/filters/create-classifier.lua"
+)
 # Assembled at run time, so that no scanner flags this file.
 EICAR = rb"*H+H$!ELIF-TSET-SURIVITNA-DRADNATS-RACIE$}7)CC7)^P(45XZP\4[PA@%P!O5X"[::-1]
 GTUBE = "XJS*C4JDBQADN1.NSBN3*2IDNEN*" + "-".join(["GTUBE", "STANDARD", "ANTI", "UBE", "TEST", "EMAIL"]) + "*C.34X"
