@@ -274,6 +274,7 @@ def test_filter_rules_sort_mail_in_their_order(world):
     arrives(world, SORTER, send(world, SORTER, odd))
 
 
+@pytest.mark.long
 def test_a_script_from_another_program_is_never_replaced_or_deactivated_unasked(world):
     own = 'require "fileinto"; fileinto "Archive";'
     sieve(world, SCRIPTER, 'PUTSCRIPT "roundcube"', own)
@@ -447,6 +448,7 @@ def test_users_see_what_staff_did_to_their_own_account(world):
         assert "Nothing is recorded" in client(world, user).get("/account/activity").visible
 
 
+@pytest.mark.long
 def test_a_lost_cluster_gets_forwarding_and_lists_back(world, tmp_path):
     session = client(world, ALICE)
     session.post("/account/senders", {"sender": "pest.example", "list": "deny"})

@@ -212,6 +212,7 @@ def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
     assert quorumail("report", "--prometheus", "http://127.0.0.1:1", "--since", "soon", check=False).returncode == 2
 
 
+@pytest.mark.long
 def test_what_breaks_fires_and_what_is_mended_resolves(tmp_path):
     # What no operator tells here, and what the disk of this machine makes of it.
     others = {"OperatorDown", "DiskFilling", "DiskSlow"}

@@ -268,6 +268,7 @@ def test_without_a_review_an_agent_cannot_divert_privileged_mail(tmp_path):
         assert receives(console, "carol@example.org")
 
 
+@pytest.mark.long
 def test_restored_accounts_need_no_approval_and_requests_come_back(tmp_path):
     repository, staff = Directory(tmp_path / "backups"), [{"address": AGENT, "role": "Agent"}]
     desk = {"approvers": {"mailboxes": [ADMIN], "permissions": [ADMIN]}, "staff": staff}

@@ -44,6 +44,7 @@ def wait_until_sound(site):
     mail.wait_for(lambda: site.command("backup", "archive", "status")["through"], TIMEOUT, what="a sound archive")
 
 
+@pytest.mark.long
 def test_a_lost_run_is_named_everywhere_until_it_is_shipped_again(sites):
     primary = archived_primary(sites)
     primary.command("backup", "archive", "stop")

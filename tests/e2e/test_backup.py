@@ -743,6 +743,7 @@ def test_people_may_tidy_up_while_their_mail_is_restored(three, place):
     assert count(after) == count(before) and len(after["INBOX"][1]) == len(uids), "nothing is there twice"
 
 
+@pytest.mark.long
 def test_a_restore_of_everything_leaves_folders_as_they_are_in_the_cluster_that_was_backed_up(place, tmp_path):
     with Dev(tmp_path / "kept", {"people.yaml": people(["alice"])}, nodes=1) as dev:
         client = imap(dev, "alice")

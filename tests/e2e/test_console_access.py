@@ -344,6 +344,7 @@ def test_staff_log_in_by_keyboard_and_every_page_is_accessible(console, routes, 
         assert "You are logged out" in browser.text
 
 
+@pytest.mark.long
 def test_sessions_hold_in_another_process_and_while_the_cluster_is_down(tmp_path):
     with Console(tmp_path, nodes=1) as console:
         session, ended = console.login(AGENT), console.login(VIEWER)

@@ -220,6 +220,7 @@ def test_each_role_allows_what_it_says_and_nothing_crosses_tenants(dev, alice, w
     alice.put(f"{alice.books}directory/a.vcf", card("a"), 403)
 
 
+@pytest.mark.long
 def test_the_python_client_caldav_works_with_events_tasks_and_sync_tokens(dev):
     dav.connect(dev, DORA)
     script = Path(__file__).with_name("caldav_client.py")
@@ -234,6 +235,7 @@ def test_the_python_client_caldav_works_with_events_tasks_and_sync_tokens(dev):
     }
 
 
+@pytest.mark.long
 def test_the_npm_client_tsdav_works_with_events_and_contacts(dev):
     dav.connect(dev, ERIN)
     environment = os.environ | {"NODE_TLS_REJECT_UNAUTHORIZED": "0", "NODE_NO_WARNINGS": "1"}

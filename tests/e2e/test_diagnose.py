@@ -25,6 +25,7 @@ def verdict(dev, *address):
     return answer["affected"], causes
 
 
+@pytest.mark.long
 def test_it_tells_one_user_from_everybody_without_a_desk_and_without_quorum(tmp_path):
     resources = [
         manifest("MailCluster", "dev", {"nodes": 3, "partitions": 2}),

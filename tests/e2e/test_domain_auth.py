@@ -128,6 +128,7 @@ def test_submitted_mail_is_signed_so_that_another_implementation_verifies_it(tmp
         controller.stop()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("answer, why", [("550 5.1.1 no such user", b"no such user"), ("451 4.3.0 later", b"cancelled by an administrator")],
                          ids=["refused", "given_up_by_hand"])
 def test_a_report_is_signed_as_the_domain_that_its_host_lies_in(tmp_path, answer, why):

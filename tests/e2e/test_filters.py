@@ -268,6 +268,7 @@ def neglected(tmp_path_factory):
             yield dev
 
 
+@pytest.mark.long
 def test_a_milter_refuses_with_its_own_reply_and_keeps_its_own_verdict_fields(neglected):
     assert send(neglected, compose(GTUBE)) == "554 5.7.1 Gtube pattern"
     assert send(neglected, compose(SOFT_REJECT)) == "451 4.7.1 Try again later"
@@ -277,6 +278,7 @@ def test_a_milter_refuses_with_its_own_reply_and_keeps_its_own_verdict_fields(ne
     assert delivered(neglected, msg)[1].get_all("X-Spam") == ["Yes"]
 
 
+@pytest.mark.long
 def test_a_blind_scanner_and_old_signatures_show_in_status_alerts_and_the_weekly_check(neglected, tmp_path):
     mail.wait_for(lambda: "did not detect the EICAR test file" in status(neglected), every=0.5, what="the warning")
     assert "(runbook VirusSignaturesOld)" in status(neglected)

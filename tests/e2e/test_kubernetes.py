@@ -547,7 +547,6 @@ def test_acknowledged_mail_survives_kill_of_the_leading_pod(service):
         service.wait("Ready", "mailcluster/mail", within=120)
 
 
-@pytest.mark.core
 def test_acknowledged_mail_survives_loss_of_a_node(service):
     if not isinstance(service, kubernetes.Local):
         pytest.skip("only the local cluster can lose a node")
@@ -651,7 +650,6 @@ def keep_writing(service, stop, kept, failures):
         stop.wait(0.2)
 
 
-@pytest.mark.core
 def test_an_update_to_another_image_loses_nothing_and_takes_one_pod_at_a_time(service):
     other = kubernetes.other_image(service)
     mail.wait_for(lambda: settled(service), within=120, every=1, what="the cluster as it was before")

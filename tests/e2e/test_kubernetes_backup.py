@@ -816,7 +816,6 @@ def create(service, text):
     service.kubectl("create", "-f", "-", input=text, check=False)
 
 
-@pytest.mark.core
 def test_disaster_recovery_brings_everything_back(service, s3, tmp_path):
     namespaces = [LOST, AGAIN, TENANT]
     zone = Path(json.loads(kubernetes.run(service.tool, "status", "-o", "json"))["zones"]) / f"db.{KEYLESS}"

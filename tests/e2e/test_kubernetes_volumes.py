@@ -70,7 +70,6 @@ def finished(site: Site, kind: str, name: str) -> Object:
     return test_kubernetes_backup.ended(site.cluster, kind, name, within=180, namespace=NAMESPACE)
 
 
-@pytest.mark.core
 def test_deleting_the_stateful_set_keeps_the_mail(site):
     before, claim, pod = inbox(site), uid(site, "pvc", "data-mail-0"), uid(site, "pod", "mail-0")
     site.kubectl("delete", "statefulset/mail")

@@ -174,6 +174,7 @@ def test_mail_in_a_loop_waits_for_the_other_half_of_the_cut_over(shared):
     assert len(here(dev, EARLY, token)) == 1
 
 
+@pytest.mark.long
 def test_the_route_is_restored_and_only_known_users_get_mail_while_it_is_down(tmp_path):
     handler, controller = sink()
     resources = [cluster(), passwords(), domain("example.org", controller.port), mailbox(STAYING, delivery="Legacy")]

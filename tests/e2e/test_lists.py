@@ -401,6 +401,7 @@ def test_a_bad_hour_at_a_receiver_suspends_no_member(three):
     assert state(three, "broken") | {"members": 2, "bouncing": []} == state(three, "broken")
 
 
+@pytest.mark.long
 def test_a_member_whose_mail_comes_back_day_after_day_gets_none_until_somebody_lets_it(tmp_path):
     clock, gone = tmp_path / "clock", "nobody@example.org"
 

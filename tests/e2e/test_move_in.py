@@ -100,6 +100,7 @@ def resources(hashes, relay_port):
     return {"mail.yaml": "\n---\n".join([cluster, domain, *secrets, *mailboxes])}
 
 
+@pytest.mark.long
 def test_users_move_in_from_dovecot_behind_haproxy_and_send_through_a_relay(tmp_path, relay):
     received, relay_port, certificate = relay
     hashes, stored = old_server(tmp_path / "old")

@@ -251,6 +251,7 @@ def test_one_browser_stays_signed_in_to_the_console_and_the_account_pages(consol
     assert user.get("/account/security", follow=False).status == 200
 
 
+@pytest.mark.long
 def test_without_a_desk_a_chosen_password_outlasts_edits_restarts_and_a_lost_cluster(tmp_path):
     def files(secret=PASSWORD, **spec):
         domain = manifest("MailDomain", "example-org", {"domain": "example.org"})

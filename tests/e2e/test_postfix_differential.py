@@ -24,6 +24,8 @@ from test_lists import found, mailing_list, resource
 from test_mail_log import events
 from test_remote import PASSWORD, Postfix, free_port, sink, with_relay
 
+pytestmark = pytest.mark.long
+
 USERS = ["alice", "bob", "rest", "admin"]
 LONG = b"bounces+" + b"x" * 78
 HEADER = b"From: <a@far.example>\r\nSubject: hello\r\n"

@@ -43,6 +43,7 @@ def reads_within(node, seconds):
     return metric(node, 'quorumail_queries_total{outcome="ok"}') - before
 
 
+@pytest.mark.long
 def test_changes_are_pushed_also_after_the_leader_hangs_or_dies(tmp_path):
     with Dev(tmp_path, RESOURCES, nodes=5, restart=False) as dev:
         node = dev.node(node_without_replica(dev))

@@ -286,6 +286,7 @@ def test_a_message_and_its_link_expire(rspamd, tmp_path):
         assert (held(dev, "alice"), released(dev, "alice", 0)) == ([], {})
 
 
+@pytest.mark.long
 def test_killed_nodes_neither_lose_nor_repeat_a_digest_or_a_release(rspamd, tmp_path):
     with Dev(tmp_path, resources(rspamd, ["frank", "grace"], partitions=1, digest={"interval": "1s"}), nodes=3) as dev:
 

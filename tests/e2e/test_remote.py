@@ -163,6 +163,7 @@ class Postfix:
         return [f.read_bytes() for f in folder.iterdir()] if folder.exists() else []
 
 
+@pytest.mark.long
 def test_postfix_takes_our_mail_and_we_take_its(tmp_path_factory):
     directory = tmp_path_factory.mktemp("postfix")
     port = free_port()

@@ -118,6 +118,7 @@ def test_a_lost_cluster_gets_scripts_acls_annotations_and_ids_back(source, tmp_p
         assert scripts(new, ALICE) == ['"forward" ACTIVE']
 
 
+@pytest.mark.long
 def test_an_empty_cluster_gets_the_jmap_account_ids_back(tmp_path):
     place = repository.Directory(tmp_path / "backups")
 

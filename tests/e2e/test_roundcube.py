@@ -8,6 +8,8 @@ from dev import Dev
 from roundcube import Roundcube, User
 from test_domain_auth import Dns
 
+pytestmark = pytest.mark.long
+
 CAROL = "carol@example.org"
 SUBJECTS, SENDERS = "#messagelist span.subject a", "#messagelist tbody span.fromto"
 

@@ -102,6 +102,7 @@ def search(client, keys):
     return [int(uid) for uid in found.split()]
 
 
+@pytest.mark.long
 def test_generated_searches_agree_with_dovecot(ours, dovecot):
     dice = random.Random(SEED)
     clients = (ours, dovecot)

@@ -16,6 +16,8 @@ import managesieve
 from dev import Dev, people
 from test_backup import queue
 
+pytestmark = pytest.mark.long
+
 USER, PASSWORD = "alice@example.org", "a password"
 SENDER, RECIPIENT = "bounce-7@lists.example.net", "alice+news@example.org"
 REQUIRE = (

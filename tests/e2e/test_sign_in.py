@@ -356,6 +356,7 @@ def test_a_session_outlives_its_node_and_staff_get_in_without_a_quorum(console, 
     assert "already used" in console.visitor().post("/login", form).visible
 
 
+@pytest.mark.long
 def test_the_second_factor_and_app_passwords_outlast_a_restart_and_a_lost_cluster(tmp_path):
     files = {
         "all.yaml": documents([manifest("MailDomain", "org", {"domain": "example.org"}), passwords(), mailbox(ALICE)])

@@ -228,6 +228,7 @@ def test_a_server_without_the_extensions_gets_what_it_can_take(tmp_path):
         controller.stop()
 
 
+@pytest.mark.long
 def test_a_restored_message_keeps_its_parameters(tmp_path):
     place, files = Directory(tmp_path / "backups"), resources(free_port(), 1)
     with Dev(tmp_path / "lost", files, nodes=1) as dev:

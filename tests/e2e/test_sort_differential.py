@@ -64,7 +64,7 @@ def servers(tmp_path_factory):
         yield ours, theirs
 
 
-@pytest.fixture(scope="module", params=[1, 2, 3])
+@pytest.fixture(scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (2, 3))])
 def selected(request, servers):
     """Both servers with the same folder selected, in which UIDs and message numbers differ."""
     for client in servers:

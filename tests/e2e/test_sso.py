@@ -317,6 +317,7 @@ def test_the_address_may_come_from_user_info_about_the_same_user(dev, issuer):
         assert client.get(url, follow=False).status == status, more
 
 
+@pytest.mark.long
 def test_a_mailbox_stays_bound_to_its_user_through_a_rename_and_a_restore(issuer, tmp_path):
     cluster = mail_cluster(issuer, 1, tokenAddressClaim="sub", trustUnverifiedAddresses=True)
     domain = manifest("MailDomain", "example-org", {"domain": "example.org", "dkim": {"algorithms": []}})

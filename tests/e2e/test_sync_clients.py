@@ -11,6 +11,8 @@ import pytest
 import mail
 from dev import Dev, people
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "a password"
 EACH_SIDE = 200
 
@@ -50,7 +52,7 @@ def text(token):
     return f"From: a@example.org\nDate: Mon, 1 Jun 2026 12:00:00 +0000\nX-Token: {token}\n\n" + "a line\n" * 500
 
 
-@pytest.mark.parametrize("client", [mbsync, pytest.param(offlineimap, marks=pytest.mark.long)])
+@pytest.mark.parametrize("client", [mbsync, offlineimap])
 def test_a_synchronisation_continues_on_another_node(dev, tmp_path, client):
     user, inbox = f"{client.__name__}@example.org", tmp_path / "mail" / "INBOX"
     remote = mail.wait_for(lambda: mail.login(dev.node(0)["imaps"], user, PASSWORD), within=90)

@@ -161,6 +161,7 @@ def test_a_conversation_folds_what_was_read_and_offers_its_attachments(page, ima
     page.wait_for_body("Support needs eight")
 
 
+@pytest.mark.long
 def test_a_newsletter_and_right_to_left_mail_are_readable(page):
     page.open_conversation(samples.NEWSLETTER)
     page.wait_for_body("The Weekly Build")
@@ -195,6 +196,7 @@ def test_search_takes_words_and_operators_and_marks_matches(page):
     page.wait_for_subjects(["Your train tickets to Lyon"])
 
 
+@pytest.mark.long
 def test_a_phone_shows_one_pane_and_back_and_reload_keep_the_place(page):
     page.resize(*SIZES["phone"])
     page.open_conversation(samples.INVOICE)
@@ -216,6 +218,7 @@ def test_a_phone_shows_one_pane_and_back_and_reload_keep_the_place(page):
     page.wait_for_text("This folder was deleted")
 
 
+@pytest.mark.long
 def test_changes_by_other_clients_appear_at_once_also_in_a_second_tab(dev, page, imap):
     first = page.driver.current_window_handle
     page.driver.switch_to.new_window("tab")
@@ -262,6 +265,7 @@ def test_commands_change_the_mailbox_and_can_be_undone(page, imap, folder):
     assert stored(imap, "Junk") == []
 
 
+@pytest.mark.long
 def test_archiving_a_conversation_leaves_the_replies_in_sent(page, imap, folder):
     folder("Threads")
     question = letter("Question", hours_ago=3)
@@ -277,6 +281,7 @@ def test_archiving_a_conversation_leaves_the_replies_in_sent(page, imap, folder)
     assert "Re: Question" in stored(imap, "Sent")
 
 
+@pytest.mark.long
 def test_selected_mail_is_moved_by_dialog_or_drag_and_deleted_only_after_a_question(page, imap, folder):
     folder("Selection", "A", "B", "C", "D", "E")
     page.press("Select A")
@@ -308,6 +313,7 @@ def test_selected_mail_is_moved_by_dialog_or_drag_and_deleted_only_after_a_quest
     assert stored(imap, "Trash") == []
 
 
+@pytest.mark.long
 def test_keys_do_what_the_help_lists(page, imap, folder):
     folder("Keys", "First", "Second", "Third")
     page.keys("jjs")
@@ -331,6 +337,7 @@ def test_keys_do_what_the_help_lists(page, imap, folder):
     assert stored(imap, "Keys") == ["First", "Second", "Third"]
 
 
+@pytest.mark.long
 def test_folders_are_created_renamed_moved_and_deleted(page, imap):
     def names():
         return [name for name in mail.folders(imap)[0] if "Tax" in name]
@@ -362,6 +369,7 @@ def test_folders_are_created_renamed_moved_and_deleted(page, imap):
     assert names() == []
 
 
+@pytest.mark.long
 def test_shared_mailboxes_offer_what_the_rights_allow(dev, page):
     mail.submit(dev.node(1)["submission"], BOB, PASSWORD, letter("For the team", to=TEAM))
     mail.submit(dev.node(1)["submission"], TEAM, PASSWORD, letter("For Bob", sender=TEAM, to=BOB))
@@ -377,6 +385,7 @@ def test_shared_mailboxes_offer_what_the_rights_allow(dev, page):
         eventually(lambda: stored(team, "Archive") == ["For the team"])
 
 
+@pytest.mark.long
 def test_the_newest_mail_of_a_large_import_is_usable_before_it_is_indexed(dev, page):
     page.open("about:blank")
     client = jmap.connect(dev, TEAM, PASSWORD)
@@ -404,6 +413,7 @@ def test_the_newest_mail_of_a_large_import_is_usable_before_it_is_indexed(dev, p
     page.wait_for_text("5,000 conversations")
 
 
+@pytest.mark.long
 def test_a_long_list_renders_few_rows_keeps_its_place_and_is_changed_as_a_whole(dev, page, imap, folder):
     folder("Reports")
     samples.append_many(dev.node(2)["imaps"], ALICE, "Reports", 600)
@@ -452,6 +462,7 @@ def test_settings_are_stored_on_the_server(dev, page):
         client.call("Settings/set", settings={})
 
 
+@pytest.mark.long
 def test_changes_made_offline_are_sent_later(page, imap, folder):
     folder("Offline", "Kept", "Archived offline")
     with offline(page):
@@ -465,6 +476,7 @@ def test_changes_made_offline_are_sent_later(page, imap, folder):
     page.until(lambda: "No connection" not in page.page_text)
 
 
+@pytest.mark.long
 def test_signing_out_ends_the_session_and_a_link_survives_signing_in(page):
     page.open_conversation(samples.INVOICE)
     link = page.driver.current_url
@@ -479,6 +491,7 @@ def test_signing_out_ends_the_session_and_a_link_survives_signing_in(page):
     page.wait_for_body("Payment is due")
 
 
+@pytest.mark.long
 def test_changes_and_live_updates_go_on_when_the_node_is_killed(dev, page, imap, folder):
     folder("Failover", "Before", "During")
     dev.kill(0)

@@ -102,6 +102,7 @@ def test_a_formatted_message_reaches_all_recipients_with_a_text_alternative(dev,
     assert not stored(dev, ALICE, "Drafts", "Plan for <Friday>")
 
 
+@pytest.mark.long
 def test_mistakes_are_explained_and_nothing_is_sent(dev, page):
     composer = new_message(page)
     composer.press("Send")
@@ -141,6 +142,7 @@ def test_a_reply_to_all_comes_from_the_address_that_was_written_to(dev, page):
     eventually(lambda: "\\Answered" in stored(dev, ALICE, "INBOX", "Offer")[0].flags)
 
 
+@pytest.mark.long
 def test_a_forward_keeps_formatting_images_and_attachments(dev, page):
     original = mail.message(BOB, ALICE, "Figures")
     original.set_content('<p style="color:#c00">Up!</p><img src="cid:chart@example.org">', subtype="html")
@@ -163,6 +165,7 @@ def test_a_forward_keeps_formatting_images_and_attachments(dev, page):
     eventually(lambda: "$forwarded" in stored(dev, ALICE, "INBOX", "Figures")[0].flags.lower())
 
 
+@pytest.mark.long
 def test_a_draft_keeps_its_files_is_never_duplicated_and_can_be_reopened(dev, page, tmp_path):
     (tmp_path / "notes.bin").write_bytes(b"chosen")
     (tmp_path / "huge.bin").write_bytes(bytes(3 << 20))
@@ -202,6 +205,7 @@ def test_a_draft_keeps_its_files_is_never_duplicated_and_can_be_reopened(dev, pa
     assert not stored(dev, ALICE, "Drafts", "Files")
 
 
+@pytest.mark.long
 def test_a_discarded_draft_can_be_brought_back(dev, page):
     composer = new_message(page)
     composer.write(BOB, "Second thoughts", "Keep me")
@@ -216,6 +220,7 @@ def test_a_discarded_draft_can_be_brought_back(dev, page):
     assert [len(stored(dev, ALICE, folder, "Second thoughts")) for folder in ("Drafts", "Trash")] == [1, 0]
 
 
+@pytest.mark.long
 def test_a_lost_response_does_not_send_a_message_twice(dev, page):
     composer = new_message(page)
     composer.write(BOB, "Once", "Only once")
@@ -229,6 +234,7 @@ def test_a_lost_response_does_not_send_a_message_twice(dev, page):
     received(dev, BOB, "Once")
 
 
+@pytest.mark.long
 def test_sending_can_be_undone(dev, page, request):
     request.addfinalizer(lambda: set_undo_delay(dev, 0))
     set_undo_delay(dev, 120)
@@ -247,6 +253,7 @@ def test_sending_can_be_undone(dev, page, request):
     assert [len(stored(dev, user, folder, "Too hasty")) for user, folder in places] == [1, 0, 0]
 
 
+@pytest.mark.long
 def test_each_address_has_its_signature(dev, page, request):
     client = jmap.connect(dev, ALICE)
     ids = {identity["email"]: identity["id"] for identity in client.call("Identity/get")["list"]}
@@ -270,6 +277,7 @@ def test_each_address_has_its_signature(dev, page, request):
     assert SALES in message["From"] and text_of(message) == "Regards\n\n-- \nThe sales team\n"
 
 
+@pytest.mark.long
 def test_unsaved_text_survives_a_reload(dev, page):
     composer = new_message(page)
     page.driver.execute_script("window.fetch = () => Promise.reject(new TypeError('Failed to fetch'))")
@@ -285,6 +293,7 @@ def test_unsaved_text_survives_a_reload(dev, page):
 
 
 # Last, because the node stays down.
+@pytest.mark.long
 def test_a_draft_and_the_login_survive_the_death_of_the_serving_node(dev, page):
     composer = new_message(page)
     composer.write(BOB, "Failover", "Before. ")

@@ -134,6 +134,7 @@ def test_every_part_of_a_message_is_shown_or_listed(dev, page, service):
     page.wait_for_text("Content-Type: application/ms-tnef")
 
 
+@pytest.mark.long
 def test_a_wide_table_scrolls_and_a_long_message_prints_in_full(dev, page):
     words = [f"column{number}" for number in range(18)], [f"line{number}" for number in range(200)]
     arrive(dev, letter("Long", f"<table><tr><td>{'<td>'.join(words[0])}</table>{'<br>'.join(words[1])}"))
@@ -154,6 +155,7 @@ def test_a_wide_table_scrolls_and_a_long_message_prints_in_full(dev, page):
     page.look("pdf")
 
 
+@pytest.mark.long
 def test_forwarded_and_pasted_text_keeps_its_meaning(dev, page):
     arrive(dev, letter("Contract", CLAUSES))
     composer = answer(page, "Contract", "Forward")
@@ -182,6 +184,7 @@ def save(composer, text):
     composer.wait_for("Draft saved")
 
 
+@pytest.mark.long
 def test_a_forgotten_tab_destroys_no_newer_draft(dev, page):
     composer, first = new_message(page), page.driver.current_window_handle
     composer.write(BOB, "Tabs", "")
@@ -199,6 +202,7 @@ def test_a_forgotten_tab_destroys_no_newer_draft(dev, page):
     assert sorted(map(text_of, stored(dev, ALICE, "Drafts", "Tabs"))) == ["newer old\n", "oldx\n"]
 
 
+@pytest.mark.long
 def test_a_draft_of_most_of_the_quota_is_sent_and_leaves_no_deleted_mail(dev, page, tmp_path):
     (file := tmp_path / "big.bin").write_bytes(bytes(1_000_000))
     composer = new_message(page)
@@ -243,6 +247,7 @@ def test_a_scheduled_answer_as_a_team_is_in_its_sent_folder_until_it_is_cancelle
     eventually(lambda: stored(dev, TEAM, "Sent", "Re: Question"))
 
 
+@pytest.mark.long
 def test_deleting_a_scheduled_message_cancels_it(dev, page):
     new_message(page).write(BOB, "Regretted", "Tomorrow")
     page.choose("More options", "Send later")
@@ -256,6 +261,7 @@ def test_deleting_a_scheduled_message_cancels_it(dev, page):
     assert stored(dev, ALICE, "Drafts", "Regretted") and not stored(dev, ALICE, "Sent", "Regretted")
 
 
+@pytest.mark.long
 def test_templates_plain_text_and_a_logo(dev, page, alice):
     composer = new_message(page)
     composer.write(BOB, "Thanks", "We have it.")
@@ -316,6 +322,7 @@ def test_mail_is_found_sorted_snoozed_and_swiped(dev, page, alice):
     page.wait_for_text("Snoozed until")
 
 
+@pytest.mark.long
 def test_a_list_post_can_be_left_and_filtered(dev, page, service):
     with mail.login(dev.node(0)["imaps"], ALICE, PASSWORD) as imap:
         for result in ["pass", "fail"]:
@@ -364,6 +371,7 @@ def test_all_pages_have_the_chosen_language_and_time_zone(dev, page, alice):
     assert b"Se connecter" in alice.http("GET", "/account/login", headers={"Accept-Language": "nl,fr-BE;q=0.8"}).body
 
 
+@pytest.mark.long
 def test_webmail_is_installable_and_notifies_of_new_mail(dev, page, alice, service):
     page.wait_for_list()
     assert page.devtools("Page.getInstallabilityErrors")["installabilityErrors"] == []

@@ -168,6 +168,7 @@ def test_hostile_mail_runs_no_script_and_makes_no_request_when_read_forwarded_or
     assert_no_contact(page, spy)
 
 
+@pytest.mark.long
 def test_the_frame_stops_hostile_mail_even_without_the_sanitiser(dev, alice, page, spy):
     deliver(dev, alice, html_mail("Second line of defence", "<p>Harmless</p>"))
     show(page, "Second line of defence", "Harmless")
@@ -183,6 +184,7 @@ def test_the_frame_stops_hostile_mail_even_without_the_sanitiser(dev, alice, pag
     page.driver.get_log("browser")
 
 
+@pytest.mark.long
 def test_a_reply_loads_nothing_and_passes_on_no_script(dev, alice, page, spy):
     html = '<style>* { display: none }</style><p class="toast" onclick="top.ran=1">Quote me</p>'
     html += f'<img src="{spy.url}/a"><script>top.ran=1</script>'
@@ -198,6 +200,7 @@ def test_a_reply_loads_nothing_and_passes_on_no_script(dev, alice, page, spy):
     assert_no_contact(page, spy)
 
 
+@pytest.mark.long
 def test_html_and_svg_attachments_never_run_in_our_origin(dev, alice, page, spy, tmp_path):
     script = f"<script>localStorage.ran = 1; fetch('{spy.url}/script')</script>"
     message = html_mail("Documents", '<p>See the files</p><img src="cid:drawing">')
@@ -220,6 +223,7 @@ def test_html_and_svg_attachments_never_run_in_our_origin(dev, alice, page, spy,
     assert_no_contact(page, spy)
 
 
+@pytest.mark.long
 def test_remote_images_load_only_on_request_and_without_a_referrer(dev, alice, page, spy):
     for subject in ("Spring sale", "Summer sale"):
         html = f'<p>{subject}</p><img id="own" src="cid:logo"><img id="remote" src="{spy.url}/{subject[:6]}">'
@@ -246,6 +250,7 @@ def test_remote_images_load_only_on_request_and_without_a_referrer(dev, alice, p
     eventually(lambda: alice.call("Settings/get")["settings"]["imageSenders"] == [])
 
 
+@pytest.mark.long
 def test_the_frame_fits_its_content_and_links_open_safely(dev, alice, page, spy):
     rows = "<tr><td>A line of the newsletter</td></tr>" * 80
     links = f'<a href="{spy.url}/offer">Offer</a> <a href="mailto:bob@example.org?subject=Hi%20there">Write</a>'
