@@ -51,61 +51,69 @@ demo: packages build cluster image-archive ## A tour on a real Kubernetes: insta
 down: ## Stops the local Kubernetes and everything it started
 	@if [ -x $(OUT)/cluster ]; then $(OUT)/cluster down; fi
 
-# Both suites use fixed seeds, so that a failure points at a change; `make chaos` and `make check` draw new ones.
-test test-all: export PROPTEST_RNG_SEED ?= $(or $(SEED),101)
-test test-all: export BUILD = $(WHOLE)
-suite = @mkdir -p $(OUT); rm -rf $(OUT)/stages $(OUT)/reports; \
-	trap 'tests/ages.py keep || true; tests/stage.sh --summary $$SECONDS' EXIT; \
-	key=$$(tests/stage.sh --key $(foreach option,$(SUITE_OPTIONS),"$${$(option):-}")); \
-	$(MAKE) --no-print-directory $(addprefix stage-,packages tools build image-archive) $(2); \
-	STAGE_KEY=$$key $(MAKE) --no-print-directory --jobs --output-sync=target $(1) $(2) SEED=$(or $(SEED),101) PREPARED=1
-# A stage that passed with other values of these is not skipped.
-SUITE_OPTIONS := PROFILE PYTEST UNIT SEED SEEDS MINUTES CHAOS MODEL DISASTER PROPTEST_RNG_SEED QUORUMAIL_E2E_CONTEXT
+# The suites. Steps run in order. Within a step, lanes joined by + run side by side, and each lane runs its
+# comma-separated stages in order. A stage is a make target. More than two lanes would not be faster on two cores, and
+# would starve the tests that measure time. The idle stages only compute, in the time that the steps spend waiting.
+test.prepare         := image-archive
+test.steps           := e2e-dev-short e2e-kubernetes-core,disaster-short+chaos-short,model-short unit-short
+test.idle            := lint sim-short
+
+kubernetes-1.prepare := image-archive semver-checks
+kubernetes-1.steps   := e2e-kubernetes-1+chaos,model-long
+kubernetes-1.idle    := check-programs api-check
+
+kubernetes-2.prepare := image-archive
+kubernetes-2.steps   := e2e-kubernetes-2+disaster-long
+kubernetes-2.idle    := sim
+
+long.prepare         := released-programs
+long.steps           := e2e-dev-long+e2e-upgrade
+
+local.steps          := e2e-dev-short e2e-dev-webmail unit-short unit-long
+local.idle           := lint
+
+# The parts of `make test-all`; .github/workflows/test-all.yml lists them too.
+PARTS := kubernetes-1 kubernetes-2 long local
 
 .PHONY: test
 test: ## What CI runs: lint, crate and end-to-end tests, short simulation, chaos, model and disaster test, the core promises on Kubernetes
-	$(call suite,lane-tests lane-compute,EXTRAS=versitygw)
+	$(call suite,test)
 
 .PHONY: test-all
-test-all: export RESUME ?= 1
-test-all: released-programs ## Every test: adds long variants, all Kubernetes tests and upgrades. Skips stages that passed on this tree (RESUME=0: none)
-	$(call suite,lane-all lane-all-compute,)
+test-all: ## Every test, in four parts that also run alone: PART=kubernetes-1, kubernetes-2, long or local
+	$(if $(filter-out $(PARTS),$(PART)),$(error PART=$(PART) is unknown; choose from: $(PARTS)))
+	$(call suite,$(or $(PART),$(PARTS)))
 
-# A suite runs its lanes in parallel; a lane runs its stages in order. `stage-NAME` is `make NAME`, timed. Stages that
-# only compute use the time that the others spend waiting. Backups run at nice 19, and would starve beside tests at 0.
-priority = $(if $(filter lint sim% check-programs,$(1)),chrt --idle 0,$(if $(filter unit% e2e-dev%,$(1)),nice -n 15))
+# Both suites use fixed seeds, so that a failure points at a change; `make chaos` and `make check` draw new ones.
+test test-all: export PROPTEST_RNG_SEED ?= $(or $(SEED),101)
+test test-all: export BUILD = $(WHOLE)
+column = $(foreach name,$(2),$($(name).$(1)))
+suite_make = $(MAKE) --no-print-directory EXTRAS=$(if $(filter kubernetes-%,$(1)),all,versitygw)
+suite = @mkdir -p $(OUT); rm -rf $(OUT)/stages $(OUT)/reports; \
+	trap 'tests/ages.py keep || true; tests/stage.sh --summary $$SECONDS' EXIT; \
+	$(suite_make) $(addprefix stage-,packages tools build $(call column,prepare,$(1))); \
+	$(suite_make) --jobs --output-sync=target suite-steps suite-idle SEED=$(or $(SEED),101) PREPARED=1 \
+	  STEPS='$(call column,steps,$(1))' IDLE='$(call column,idle,$(1))'
+
+# Makes each word of the list in turn, also after a failure. Targets that are joined by + are made side by side.
+in_order = status=0; for step in $(2); do \
+	  $(MAKE) --no-print-directory --keep-going $$(printf '$(1)-%s ' $${step//+/ }) || status=1; done; exit $$status
+comma := ,
+
+.PHONY: suite-steps suite-idle
+suite-steps:
+	+@$(call in_order,lane,$(STEPS))
+suite-idle:
+	+@$(call in_order,stage,$(IDLE))
+lane-%:
+	+@$(call in_order,stage,$(subst $(comma), ,$*))
+
+# `stage-NAME` is `make NAME`, timed and logged. Backups run at nice 19, and would starve beside tests at 0.
+priority = $(if $(filter $(IDLE),$(1)),chrt --idle 0,$(if $(filter unit% e2e-dev% e2e-upgrade,$(1)),nice -n 15))
 stage-%:
 	@$(call priority,$*) tests/stage.sh $* $(STAGE_MAKE) $* $(if $(filter sim%,$*),SEED=)
 # Not named $(MAKE) in the recipe, so that --output-sync prints the output of a stage in one piece.
 STAGE_MAKE = $(MAKE) --jobs=1 --output-sync=none --no-print-directory $(if $(PREPARED),-o packages -o cluster -o build)
-lane = status=0; for step in $(1); do \
-	  $(MAKE) --no-print-directory --keep-going $$(printf 'stage-%s ' $${step//+/ }) || status=1; done; exit $$status
-
-# Stages that are joined by + run side by side. More of that would not be faster on two cores, and would starve the
-# tests that measure time.
-.PHONY: lane-tests lane-crates lane-e2e lane-compute lane-all lane-kubernetes lane-all-local lane-all-compute
-.PHONY: lane-faults
-lane-tests:
-	+@status=0; for lanes in stage-e2e-dev-short 'stage-e2e-kubernetes-core lane-faults' stage-unit-short; do \
-	  $(MAKE) --no-print-directory --keep-going $$lanes || status=1; done; exit $$status
-lane-faults:
-	+@$(call lane,chaos-short model-short disaster-short)
-lane-compute:
-	+@$(call lane,lint sim-short)
-# What `make test` leaves out comes first, because it is the most likely to fail.
-lane-all:
-	+@status=0; for lanes in 'lane-kubernetes lane-all-local' lane-e2e lane-crates; do \
-	  $(MAKE) --no-print-directory --keep-going $$lanes || status=1; done; exit $$status
-lane-crates:
-	+@$(call lane,unit-short unit-long)
-lane-e2e:
-	+@$(call lane,e2e-dev-long e2e-dev-short)
-lane-kubernetes:
-	+@$(call lane,e2e-kubernetes-1$(if $(QUORUMAIL_E2E_CONTEXT), ,+)e2e-kubernetes-2)
-lane-all-local:
-	+@$(call lane,e2e-upgrade chaos model-long disaster-long)
-lane-all-compute:
-	+@$(call lane,lint sim check-programs)
 
 .PHONY: sim-beside
 sim-beside:
@@ -277,15 +285,20 @@ e2e: packages build cluster image-archive ## End-to-end tests: real processes, r
 .PHONY: e2e-dev
 e2e-dev: packages build e2e-dev-built ## End-to-end tests without Kubernetes
 
-.PHONY: e2e-dev-built e2e-dev-short e2e-dev-long
-e2e-dev-short: MARKED = -m 'not long'
-e2e-dev-long: MARKED = -m long
-e2e-dev-long: E2E_WORKERS = 2
-e2e-dev-built e2e-dev-short e2e-dev-long: EXTRAS = versitygw
-e2e-dev-built e2e-dev-short e2e-dev-long: packages cluster axe-core node-tools python-tools
+# The long tests of webmail are a stage of their own, which evens out the parts of `make test-all`.
+WEBMAIL := $(wildcard tests/e2e/test_webmail*.py)
+E2E_DEV := e2e-dev-built e2e-dev-short e2e-dev-long e2e-dev-webmail
+.PHONY: $(E2E_DEV)
+e2e-dev-built: SELECTED = tests/e2e
+e2e-dev-short: SELECTED = tests/e2e -m 'not long'
+e2e-dev-long: SELECTED = tests/e2e -m long $(WEBMAIL:%=--ignore=%)
+e2e-dev-webmail: SELECTED = $(WEBMAIL) -m long
+e2e-dev-long e2e-dev-webmail: E2E_WORKERS = 2
+$(E2E_DEV): EXTRAS = versitygw
+$(E2E_DEV): packages cluster axe-core node-tools python-tools
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev $(WITH_S3); \
-	$(call pytest,tests/e2e $(addprefix --ignore=,$(UPGRADE)) -n $(E2E_WORKERS) --dist loadfile $(MARKED))
+	$(call pytest,$(SELECTED) $(UPGRADE:%=--ignore=%) -n $(E2E_WORKERS) --dist loadfile)
 
 # Built once and cached; before the suite, because the build would starve the tests beside it.
 .PHONY: released-programs

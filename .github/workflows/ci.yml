@@ -36,9 +36,13 @@ jobs:
         if: failure() && matrix.target == 'test'
         with: {name: logs, path: out/logs}
 
+  test-all:
+    if: github.ref_type == 'tag'
+    uses: ./.github/workflows/test-all.yml
+
   release:
     if: github.ref_type == 'tag'
-    needs: check
+    needs: [check, test-all]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

@@ -12,7 +12,6 @@ import pytest
 sys.path.insert(0, str(Path(__file__).parent))
 
 import kubernetes  # noqa: E402
-import resume  # noqa: E402
 import upgrade  # noqa: E402
 from prometheus import Prometheus, service_monitors, without_waits  # noqa: E402
 from sites import Sites  # noqa: E402
@@ -98,6 +97,5 @@ def pytest_configure(config):
     # they would lose it whenever another pytest starts, because that resets the mode of the shared parent.
     config.option.basetemp = config.option.basetemp or tempfile.mkdtemp(prefix=SCRATCH_PREFIX)
     config.keeps_files = SCRATCH_PREFIX not in config.option.basetemp
-    resume.register(config, Path(__file__).parent)
     config.addinivalue_line("markers", "core: a Kubernetes test that `make test` runs; the others run in `make test-all`")
     config.addinivalue_line("markers", "long: a long variant of a test without Kubernetes; only `make test-all` runs it")

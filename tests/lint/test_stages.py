@@ -1,70 +1,74 @@
-"""A resumed suite skips only the stages that passed on the same tree with the same options."""
+"""The suites run the stages of their table and report failures. A stub takes the place of each stage."""
 
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+ROOT = Path(__file__).resolve().parents[2]
+PARTS = re.search(r"(?m)^PARTS := (.*)", (ROOT / "Makefile").read_text())[1].split()
+PREPARATION = {"packages", "tools", "build", "image-archive", "semver-checks", "released-programs"}
+STUB = """#!/bin/sh
+echo "$1" >>ran
+[ "$1" != "$FAILING" ]
+"""
+
 
 @pytest.fixture
 def tree(tmp_path):
     (tmp_path / "tests").mkdir()
-    for name in ["stage.sh", "slowest.py"]:
-        shutil.copy(Path(__file__).parents[1] / name, tmp_path / "tests")
-    (tmp_path / ".gitignore").write_text("/out\n")
-    commit = "git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -qm first"
-    subprocess.run(commit, shell=True, cwd=tmp_path, check=True)
+    for name in ["Makefile", "release.mk", "tests/stage.sh", "tests/slowest.py"]:
+        shutil.copy(ROOT / name, tmp_path / name)
+    for name, text in {"stub": STUB, "tests/ages.py": "#!/bin/sh\n", "tests/claim-build.sh": "#!/bin/sh\n"}.items():
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
     return tmp_path
 
 
-def stage(tree, *arguments, **variables):
-    command = [tree / "tests/stage.sh", *arguments]
-    return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
+def make(tree, *arguments, failing=""):
+    """Returns the finished process and the stages that it started."""
+    (tree / "ran").write_text("")
+    # Without the MAKEFLAGS of the suite that runs this test.
+    environment = {"PATH": os.environ["PATH"], "HOME": str(tree), "FAILING": failing}
+    command = ["make", *arguments, "STAGE_MAKE=./stub"]
+    done = subprocess.run(command, cwd=tree, env=environment, capture_output=True, text=True, check=False)
+    return done, (tree / "ran").read_text().split()
 
 
-def runs(tree, status=0, options="", resume="1", name="unit"):
-    key = stage(tree, "--key", options).stdout.strip()
-    done = stage(tree, name, "sh", "-c", f"echo started; exit {status}", STAGE_KEY=key, RESUME=resume)
-    assert done.returncode == status
-    return "started" in done.stdout
+def test_the_parts_together_run_each_stage_of_the_whole_suite_once(tree):
+    done, whole = make(tree, "test-all", "RESUME=0")
+    parts = [make(tree, "test-all", f"PART={part}")[1] for part in PARTS]
+    tests = [stage for stages in parts for stage in stages if stage not in PREPARATION]
+    assert done.returncode == 0, done.stderr
+    assert sorted(tests) == sorted(set(whole) - PREPARATION)
+    assert {"lint", "unit-short", "e2e-dev-short", "api-check"} <= set(tests)
+    assert [part for part, stages in zip(PARTS, parts, strict=True) if "released-programs" in stages] == ["long"]
 
 
-def test_a_stage_is_skipped_until_a_file_or_an_option_changes(tree):
-    assert runs(tree) and not runs(tree)
-    (tree / "untracked.rs").write_text("new")
-    assert runs(tree) and not runs(tree)
-    assert runs(tree, options="SEED=7")
+def test_the_workflow_runs_every_part():
+    assert f"part: [{', '.join(PARTS)}]" in (ROOT / ".github/workflows/test-all.yml").read_text()
 
 
-def test_a_changed_test_repeats_only_the_stages_that_use_it(tree):
-    names = ["lint", "e2e-kubernetes-1", "e2e-dev-short", "chaos", "unit-short"]
-    assert all(runs(tree, name=name) for name in names)
-    (tree / "tests/e2e").mkdir()
-    for file, count in [("test_kubernetes_backup.py", 2), ("test_lists.py", 3), ("dev.py", 4)]:
-        (tree / "tests/e2e" / file).write_text("changed")
-        assert [name for name in names if runs(tree, name=name)] == names[:count]
+@pytest.mark.parametrize("failing", ["e2e-dev-short", "e2e-kubernetes-core", "model-short", "lint"])
+def test_a_failing_stage_fails_the_suite_and_the_other_stages_still_run(tree, failing):
+    passed, stages = make(tree, "test")
+    failed, despite_failure = make(tree, "test", failing=failing)
+    assert passed.returncode == 0 and failed.returncode != 0
+    assert sorted(despite_failure) == sorted(stages)
+    assert re.findall(r"(?m)^(\S+) .* FAILED$", (tree / "out/stages").read_text()) == [failing]
 
 
-def test_the_model_test_is_repeated_for_its_own_files_and_those_that_it_imports(tree):
-    names = ["model-short", "chaos"]
-    assert all(runs(tree, name=name) for name in names)
-    for file, count in [("model/team.py", 1), ("e2e/test_remote.py", 1), ("e2e/test_lists.py", 0)]:
-        (tree / "tests" / file).parent.mkdir(exist_ok=True)
-        (tree / "tests" / file).write_text("changed")
-        assert [name for name in names if runs(tree, name=name)] == names[:count]
+def test_no_test_runs_after_a_failed_build(tree):
+    done, stages = make(tree, "test-all", failing="build")
+    assert done.returncode != 0 and stages[-1] == "build"
 
 
-def test_a_failure_cancels_an_earlier_pass(tree):
-    assert runs(tree)
-    assert runs(tree, status=3, resume="")
-    assert runs(tree)
-
-
-def test_nothing_is_skipped_outside_git(tree):
-    shutil.rmtree(tree / ".git")
-    assert runs(tree) and runs(tree)
+def test_an_unknown_part_is_refused(tree):
+    done, stages = make(tree, "test-all", "PART=typo")
+    assert done.returncode != 0 and stages == [] and " ".join(PARTS) in done.stderr
 
 
 def test_the_summary_ends_with_the_ten_slowest_tests_of_all_reports(tree):
@@ -72,5 +76,5 @@ def test_the_summary_ends_with_the_ten_slowest_tests_of_all_reports(tree):
     for first in (0, 1):
         cases = "".join(f'<testcase classname="c" name="t{n}" time="{n}"/>' for n in range(first, 14, 2))
         (tree / f"out/reports/{first}.xml").write_text(f"<testsuite>{cases}</testsuite>")
-    lines = stage(tree, "--summary", "1").stdout.splitlines()
+    lines = subprocess.check_output([tree / "tests/stage.sh", "--summary", "1"], text=True).splitlines()
     assert [line.split()[-1] for line in lines[-10:]] == [f"t{n}" for n in range(13, 3, -1)]

@@ -2,7 +2,7 @@ name: make
 description: Runs a make target as root on Debian 12, whose packages the tests use and whose glibc the programs need.
 inputs:
   target:
-    description: The make target.
+    description: The make target, and any variables after it.
     required: true
 runs:
   using: composite
@@ -30,4 +30,4 @@ runs:
           --env TARGET --env RELEASE_TAG --env CARGO_INCREMENTAL=0 --workdir /src "rust:$rust-bookworm" bash -ec '
             git config --global safe.directory /src
             rustup component add clippy rustfmt
-            PATH=/usr/local/go/bin:$PATH make "$TARGET"'
+            PATH=/usr/local/go/bin:$PATH make $TARGET'
