@@ -51,11 +51,18 @@ def free_offset(nodes=5):
     raise RuntimeError("no free ports on loopback")
 
 
-class Dev:
-    """One `quorumail dev`. `node(i)` is the newest JSON line of node i. Without `nodes` the MailCluster says how many. `by`: a
-    command that takes its command line, and becomes it."""
+def libfaketime(name="libfaketime.so.1"):
+    """The path of the library that gives programs another date."""
+    path = next(Path("/usr/lib").glob(f"*/faketime/{name}"), None)
+    assert path, "libfaketime is not installed; run `make packages`"
+    return str(path)
 
-    def __init__(self, directory, resources, nodes=3, restart=True, data=None, extra=(), by=(), own_keys=False):
+
+class Dev:
+    """One `quorumail dev`. `node(i)` is the newest JSON line of node i. With `nodes=None` the MailCluster says how many.
+    `by`: a command that takes its command line, and becomes it."""
+
+    def __init__(self, directory, resources, nodes=1, restart=True, data=None, extra=(), by=(), own_keys=False):
         self.directory = Path(directory)
         self.directory.mkdir(parents=True, exist_ok=True)
         self.files = self.directory / "resources"

@@ -5,7 +5,6 @@ import http.server
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -80,7 +79,7 @@ def quorumail(*arguments, check=True):
 
 
 def test_a_probe_tells_whether_mail_goes_its_way(tmp_path):
-    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev:
+    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3) as dev:
         here = ["--dev", dev.directory / "data"]
 
         def addresses(*command):
@@ -151,10 +150,9 @@ def test_who_waits_for_a_report_sees_how_far_it_is_and_a_program_does_not():
         server.server_close()
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
     (tmp_path / "prometheus").mkdir()
-    with (Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev, Operator() as operator,
+    with (Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3) as dev, Operator() as operator,
           Prometheus(tmp_path / "prometheus", scraped(dev, [operator.address])) as prometheus):
         uptime = {"UptimeBudgetBurn", "ProbeFailing"}
 
@@ -214,12 +212,12 @@ def test_uptime_is_what_probes_say_and_a_report_tells_it(tmp_path):
     assert quorumail("report", "--prometheus", "http://127.0.0.1:1", "--since", "soon", check=False).returncode == 2
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
+@pytest.mark.long
 def test_what_breaks_fires_and_what_is_mended_resolves(tmp_path):
     # What no operator tells here, and what the disk of this machine makes of it.
     others = {"OperatorDown", "DiskFilling", "DiskSlow"}
     (tmp_path / "prometheus").mkdir()
-    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}) as dev, Prometheus(tmp_path / "prometheus", scraped(dev)) as prometheus:
+    with Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3) as dev, Prometheus(tmp_path / "prometheus", scraped(dev)) as prometheus:
         mail.wait_for(lambda: len(prometheus.query("quorumail_ready == 1")) == 3, what="three mailnodes")
         mail.wait_for(lambda: prometheus.firing() <= others, what="no alert")
 
@@ -271,7 +269,6 @@ ON_A_SMALL_DISK = 'mount -t tmpfs -o size=1g tmpfs "$1" && shift && exec "$@"'
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a file system is mounted")
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 @pytest.mark.long
 def test_a_disk_that_fills_up_and_accepted_mail_that_waits_fire_and_resolve(tmp_path):
     disk = tmp_path / "dev" / "data" / "node-0"
@@ -361,7 +358,6 @@ def rot(dev, words):
     return lambda: write(words[:1])
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed")
 @pytest.mark.long
 def test_an_update_that_stops_half_way_and_disks_that_are_slow_or_rot_fire_and_resolve(tmp_path):
     (tmp_path / "prometheus").mkdir()
@@ -370,7 +366,7 @@ def test_an_update_that_stops_half_way_and_disks_that_are_slow_or_rot_fire_and_r
     program.write_text(PROGRAM.format(faults=faults, image=image, mailnode=BIN / "mailnode"))
     program.chmod(0o755)
     with contextlib.ExitStack() as stack:
-        dev = Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, extra=["--mailnode", str(program)])
+        dev = Dev(tmp_path / "dev", {"people.yaml": people(["alice"])}, nodes=3, extra=["--mailnode", str(program)])
         stack.callback(dev.stop)
         mail.wait_for(lambda: len(dev.nodes) == 3, what="three mailnodes")
         prometheus = stack.enter_context(Prometheus(tmp_path / "prometheus", scraped(dev)))

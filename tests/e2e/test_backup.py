@@ -20,7 +20,7 @@ import pytest
 
 import mail
 from dev import BIN, Dev, people
-from repository import Bucket, Directory, versitygw
+from repository import Bucket, Directory
 from terminal import Terminal
 from test_import import imported
 from test_remote import sink, with_relay
@@ -108,7 +108,7 @@ def three(tmp_path_factory):
                "spec": {"nodes": 3, "smtp": {"relay": relay}}}
     everybody = people(NAMES).replace('"address": "carol@example.org"', '"address": "carol@example.org", "quota": {"messages": 500}')
     resources = {"people.yaml": everybody, "cluster.yaml": json.dumps(cluster)}
-    with Dev(tmp_path_factory.mktemp("three"), resources) as dev:
+    with Dev(tmp_path_factory.mktemp("three"), resources, nodes=3) as dev:
         fill(dev, seed)
         for name in NAMES:
             mail.wait_for(lambda: count(contents(dev, name)) >= 15, what=f"the mail of {name}")
@@ -117,8 +117,8 @@ def three(tmp_path_factory):
 
 @pytest.fixture
 def place(tmp_path):
-    """A repository: in an S3 server where there is one, else in a directory."""
-    made = Bucket(tmp_path / "s3") if versitygw() else Directory(tmp_path / "files")
+    """A repository in an S3 server."""
+    made = Bucket(tmp_path / "s3")
     yield made
     made.close()
 
@@ -582,7 +582,6 @@ def test_who_waits_for_a_restore_or_a_verification_sees_how_far_it_is(place, tmp
         assert re.search(wanted, text), text
 
 
-@pytest.mark.skipif(not versitygw(), reason="there is no S3 server here; `make e2e` builds one")
 @pytest.mark.long
 def test_a_backup_fails_with_a_reason_when_the_s3_server_is_killed(three, tmp_path):
     place = Bucket(tmp_path / "s3")
@@ -744,6 +743,7 @@ def test_people_may_tidy_up_while_their_mail_is_restored(three, place):
     assert count(after) == count(before) and len(after["INBOX"][1]) == len(uids), "nothing is there twice"
 
 
+@pytest.mark.long
 def test_a_restore_of_everything_leaves_folders_as_they_are_in_the_cluster_that_was_backed_up(place, tmp_path):
     with Dev(tmp_path / "kept", {"people.yaml": people(["alice"])}, nodes=1) as dev:
         client = imap(dev, "alice")
@@ -867,7 +867,7 @@ def test_everything_comes_back_after_a_disaster(three, place, tmp_path, outside)
     assert three.stop() == 0
     shutil.rmtree(three.directory / "data")
 
-    with Dev(tmp_path / "fresh", {"cluster.yaml": with_relay(outside[1])}) as fresh:
+    with Dev(tmp_path / "fresh", {"cluster.yaml": with_relay(outside[1])}, nodes=3) as fresh:
         # Mail comes in before anybody restores. Who is not known yet is not refused for good.
         early = mail.message("x@elsewhere.example", "alice@example.org", "early")
         with pytest.raises(smtplib.SMTPRecipientsRefused) as refused:

@@ -44,7 +44,7 @@ def site(tmp_path_factory):
         gate = stack.enter_context(contextlib.closing(Gate("127.0.0.1", clamd.address)))
         filters = {"rspamd": rspamd.spec(), "clamav": {"address": gate.address, "timeout": TIMEOUT},
                    "spamassassin": spamd.spec(learn=True), "milters": [opendkim.spec(name="dkim")]}
-        dev = stack.enter_context(Dev(directory, resources(filters)))
+        dev = stack.enter_context(Dev(directory, resources(filters), nodes=3))
         yield SimpleNamespace(dev=dev, rspamd=rspamd, clamd=clamd, spamd=spamd, opendkim=opendkim, gate=gate)
 
 
@@ -268,6 +268,7 @@ def neglected(tmp_path_factory):
             yield dev
 
 
+@pytest.mark.long
 def test_a_milter_refuses_with_its_own_reply_and_keeps_its_own_verdict_fields(neglected):
     assert send(neglected, compose(GTUBE)) == "554 5.7.1 Gtube pattern"
     assert send(neglected, compose(SOFT_REJECT)) == "451 4.7.1 Try again later"
@@ -277,6 +278,7 @@ def test_a_milter_refuses_with_its_own_reply_and_keeps_its_own_verdict_fields(ne
     assert delivered(neglected, msg)[1].get_all("X-Spam") == ["Yes"]
 
 
+@pytest.mark.long
 def test_a_blind_scanner_and_old_signatures_show_in_status_alerts_and_the_weekly_check(neglected, tmp_path):
     mail.wait_for(lambda: "did not detect the EICAR test file" in status(neglected), every=0.5, what="the warning")
     assert "(runbook VirusSignaturesOld)" in status(neglected)

@@ -31,8 +31,6 @@ PASSWORD = "correct horse battery staple"
 @pytest.fixture(scope="module")
 def s3(cluster, tmp_path_factory):
     program = shutil.which("versitygw", path=cluster.env["PATH"]) or versitygw()
-    if not program:
-        pytest.skip("versitygw is not built (make cluster)")
     if not isinstance(cluster, kubernetes.Local):
         pytest.skip("pods reach this machine only from the local cluster")
     # The host is the first address of the network whose second is the API server's.
@@ -818,7 +816,6 @@ def create(service, text):
     service.kubectl("create", "-f", "-", input=text, check=False)
 
 
-@pytest.mark.core
 def test_disaster_recovery_brings_everything_back(service, s3, tmp_path):
     namespaces = [LOST, AGAIN, TENANT]
     zone = Path(json.loads(kubernetes.run(service.tool, "status", "-o", "json"))["zones"]) / f"db.{KEYLESS}"

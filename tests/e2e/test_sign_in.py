@@ -42,7 +42,7 @@ SENDER = "sender@example.org"
 @pytest.fixture(scope="module")
 def console(tmp_path_factory):
     users = [mailbox(f"{name}@example.org") for name in NAMES] + [mailbox(SENDER, permissions={"login": False})]
-    with Console(tmp_path_factory.mktemp("sign-in"), resources=users, restart=False) as running:
+    with Console(tmp_path_factory.mktemp("sign-in"), nodes=3, resources=users, restart=False) as running:
         yield running
 
 
@@ -356,6 +356,7 @@ def test_a_session_outlives_its_node_and_staff_get_in_without_a_quorum(console, 
     assert "already used" in console.visitor().post("/login", form).visible
 
 
+@pytest.mark.long
 def test_the_second_factor_and_app_passwords_outlast_a_restart_and_a_lost_cluster(tmp_path):
     files = {
         "all.yaml": documents([manifest("MailDomain", "org", {"domain": "example.org"}), passwords(), mailbox(ALICE)])

@@ -54,7 +54,7 @@ def both(tmp_path_factory):
     texts = {"remote.example": "v=spf1 ip4:127.0.0.1 -all", "forged.example": "v=spf1 -all"}
     with (
         contextlib.closing(Dns(texts)) as dns,
-        Dev(directory / "dev", resources(port, 3), extra=["--dns-server", dns.address]) as dev,
+        Dev(directory / "dev", resources(port, 3), nodes=3, extra=["--dns-server", dns.address]) as dev,
     ):
         wait_for_extensions(dev)
         host, mx_port = mail.split(dev.node(0)["smtp"])
@@ -228,6 +228,7 @@ def test_a_server_without_the_extensions_gets_what_it_can_take(tmp_path):
         controller.stop()
 
 
+@pytest.mark.long
 def test_a_restored_message_keeps_its_parameters(tmp_path):
     place, files = Directory(tmp_path / "backups"), resources(free_port(), 1)
     with Dev(tmp_path / "lost", files, nodes=1) as dev:
