@@ -73,8 +73,8 @@ impl Drop for Admission {
 
 /// One IPv6 client has a /64 to itself.
 fn network(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
+    match address.to_canonical() {
+        v4 @ IpAddr::V4(_) => v4,
         IpAddr::V6(v6) => {
             let [a, b, c, d, ..] = v6.segments();
             IpAddr::V6([a, b, c, d, 0, 0, 0, 0].into())
@@ -96,5 +96,21 @@ mod tests {
         assert_eq!(enter("192.0.2.2").unwrap_err(), ConnectionLimit::Total);
         drop(first);
         assert!(enter("2001:db8::2").is_ok());
+    }
+
+    #[test]
+    fn connections_are_counted_in_total_and_by_address() {
+        let gate = Gate::new(3, 2);
+        let a: IpAddr = "2001:db8::1".parse().unwrap();
+        let same_net: IpAddr = "2001:db8::2".parse().unwrap();
+        let b: IpAddr = "192.0.2.1".parse().unwrap();
+        let first = gate.enter(a).unwrap();
+        let _second = gate.enter(same_net).unwrap();
+        assert_eq!(gate.enter(a).unwrap_err(), ConnectionLimit::PerAddress);
+        let _third = gate.enter(b).unwrap();
+        assert_eq!(gate.enter(b).unwrap_err(), ConnectionLimit::Total);
+        drop(first);
+        let _fourth = gate.enter("::ffff:192.0.2.1".parse().unwrap()).unwrap();
+        assert_eq!(gate.counts.lock().unwrap().by_address[&b], 2);
     }
 }

@@ -2,13 +2,15 @@
 //!
 //! [`bind`] opens a socket for IPv6 and IPv4. A [`Listener`] accepts connections and reads the PROXY protocol header
 //! of those that come from trusted networks, before the mail or HTTP protocol and before TLS.
-//! A [`Gate`] limits the connections, and [`session`] runs the sessions of POP3 and ManageSieve.
+//! A [`Gate`] limits the connections, [`serve`] is the accept loop of all mail protocols, and [`session`] runs the
+//! sessions of POP3 and ManageSieve.
 
 mod accept;
 pub mod bearer;
 mod gate;
 mod proxy;
 pub mod sasl;
+mod server;
 pub mod session;
 mod socket;
 #[cfg(test)]
@@ -16,4 +18,5 @@ mod tests;
 
 pub use accept::{Accepted, Listener};
 pub use gate::{Admission, ConnectionLimit, Gate};
+pub use server::{Handler, serve};
 pub use socket::{bind, canonical};

@@ -1,15 +1,14 @@
-//! The listener: takes connections within its limits, runs a session for each, and stops in an orderly way.
+//! Serves IMAP on a listener, with the accept loop of [`quorumail_listener::serve`].
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
-
-use quorumail_listener::{Accepted, ConnectionLimit, Gate, Listener};
-use tokio::{
-    io::AsyncWriteExt,
-    net::{TcpListener, TcpStream},
-    sync::Semaphore,
-    time::{sleep, timeout},
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use async_trait::async_trait;
+use quorumail_listener::{Accepted, Admission, ConnectionLimit, Gate, Handler, Listener};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     Backend, Closed, Config, Event, Limit, Observer,
@@ -17,12 +16,8 @@ use crate::{
     session::{Session, Shared},
 };
 
-/// After a failed accept (out of file descriptors, mostly): time to let some go.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Clients that are told at the same time why they are turned away.
-const REFUSALS: usize = 100;
-/// Time for a client that is turned away to read why.
-const REFUSAL: Duration = Duration::from_secs(1);
+/// For a client that exceeds a connection limit.
+const REFUSAL: &str = "* BYE [UNAVAILABLE] too many connections, try again later\r\n";
 
 /// Serves clients of `listener` until `shutdown`, and then until the sessions have ended or the limit for that is
 /// over.
@@ -44,7 +39,7 @@ pub async fn serve(
 /// # Panics
 /// When the configuration has implicit TLS but no certificate.
 pub async fn serve_listener(
-    mut listener: Listener,
+    listener: Listener,
     config: Arc<Config>,
     backend: Arc<dyn Backend>,
     shutdown: CancellationToken,
@@ -52,54 +47,45 @@ pub async fn serve_listener(
 ) {
     assert!(!config.implicit_tls || config.tls.is_some(), "implicit TLS needs a certificate");
     let gate = Gate::new(config.limits.connections, config.limits.connections_per_address);
-    let sessions = TaskTracker::new();
-    let refusals = Arc::new(Semaphore::new(REFUSALS));
-    let force = CancellationToken::new();
-    // A client behind a proxy is not on this machine, whatever its address.
+    let grace = config.limits.shutdown;
     let proxied_shared = Arc::new(Shared {
         config: Arc::new(Config { allow_plaintext_auth_from_loopback: false, ..Config::clone(&config) }),
         backend: backend.clone(),
         observer: observer.clone(),
     });
     let shared = Arc::new(Shared { config, backend, observer });
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = shutdown.cancelled() => break,
-            accepted = listener.accept() => accepted,
-        };
-        let Ok(Accepted { stream, client, proxied, .. }) = accepted else {
-            sleep(ACCEPT_PAUSE).await;
-            continue;
-        };
-        let remote = client.ip();
-        let shared = if proxied { &proxied_shared } else { &shared };
-        match gate.enter(remote) {
-            Ok(place) => {
-                let (shared, shutdown, force) = (shared.clone(), shutdown.clone(), force.clone());
-                sessions.spawn(async move {
-                    let _place = place;
-                    tokio::select! {
-                        biased;
-                        () = force.cancelled() => shared.observer.observe(Event::Closed(Closed::Shutdown)),
-                        () = session(stream, remote, &shared, shutdown) => {}
-                    }
-                });
-            }
-            Err(limit) => {
-                shared.observer.observe(Event::Refused(match limit {
-                    ConnectionLimit::Total => Limit::Connections,
-                    ConnectionLimit::PerAddress => Limit::ConnectionsPerAddress,
-                }));
-                refuse(stream, &shared.config, &refusals);
-            }
-        }
+    let server = Server { shared, proxied_shared, shutdown: shutdown.clone() };
+    quorumail_listener::serve(listener, gate, Arc::new(server), shutdown, grace).await;
+}
+
+struct Server {
+    shared: Arc<Shared>,
+    /// For a client behind a proxy, which is not on this machine, whatever its address.
+    proxied_shared: Arc<Shared>,
+    shutdown: CancellationToken,
+}
+
+#[async_trait]
+impl Handler for Server {
+    async fn session(&self, accepted: Accepted, admission: Admission) {
+        let Accepted { stream, client, proxied, .. } = accepted;
+        let shared = if proxied { &self.proxied_shared } else { &self.shared };
+        session(stream, client.ip(), shared, self.shutdown.clone()).await;
+        drop(admission);
     }
-    drop(listener);
-    sessions.close();
-    if timeout(shared.config.limits.shutdown, sessions.wait()).await.is_err() {
-        force.cancel();
-        sessions.wait().await;
+
+    fn refused(&self, _client: SocketAddr, limit: ConnectionLimit) -> &'static str {
+        self.shared.observer.observe(Event::Refused(match limit {
+            ConnectionLimit::Total => Limit::Connections,
+            ConnectionLimit::PerAddress => Limit::ConnectionsPerAddress,
+        }));
+        if self.shared.config.implicit_tls { "" } else { REFUSAL }
+    }
+
+    fn aborted(&self, sessions: usize) {
+        for _ in 0..sessions {
+            self.shared.observer.observe(Event::Closed(Closed::Shutdown));
+        }
     }
 }
 
@@ -124,18 +110,4 @@ async fn session(stream: TcpStream, remote: IpAddr, shared: &Arc<Shared>, shutdo
         Err(closed) => closed,
     };
     shared.observer.observe(Event::Closed(closed));
-}
-
-/// Tells a client why it is not taken, without making anybody wait. Under implicit TLS, and when many are being told,
-/// it is just closed.
-fn refuse(mut stream: TcpStream, config: &Config, refusals: &Arc<Semaphore>) {
-    let Ok(permit) = refusals.clone().try_acquire_owned() else { return };
-    if config.implicit_tls {
-        return;
-    }
-    tokio::spawn(async move {
-        let _permit = permit;
-        let told = stream.write_all(b"* BYE [UNAVAILABLE] too many connections, try again later\r\n");
-        let _ = timeout(REFUSAL, told).await;
-    });
 }

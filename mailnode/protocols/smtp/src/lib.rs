@@ -11,7 +11,6 @@ mod command;
 mod config;
 mod connection;
 mod data;
-mod gate;
 mod machine;
 mod observer;
 mod parameters;

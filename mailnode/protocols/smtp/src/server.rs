@@ -1,22 +1,16 @@
-//! A listener: takes connections, bounds them and ends them when the server stops.
+//! Serves SMTP on a listener, with the accept loop of [`quorumail_listener::serve`].
 
-use std::{io::Write as _, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use quorumail_listener::{Accepted, Listener};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    task::JoinSet,
-};
+use async_trait::async_trait;
+use quorumail_listener::{Accepted, Admission, ConnectionLimit, Gate, Handler, Listener};
+use tokio::{net::TcpListener, task::JoinError};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Backend, Closed, Config, Event, Observer,
+    Backend, Closed, Config, Event, Limit, Observer,
     connection::{self, Context},
-    gate::Gate,
 };
-
-/// Pause after an error of accept(2): out of file descriptors is not mended by asking again at once.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves a listener until `shutdown`; then ends sessions at their next command (421), lets running messages end
 /// within `limits.shutdown`, and returns once all sessions are gone.
@@ -35,79 +29,73 @@ pub async fn serve(
 /// # Panics
 /// When the configuration has implicit TLS but no certificate.
 pub async fn serve_listener(
-    mut listener: Listener,
+    listener: Listener,
     config: Arc<Config>,
     backend: Arc<dyn Backend>,
     shutdown: CancellationToken,
     observer: Arc<dyn Observer>,
 ) {
     assert!(!config.implicit_tls || config.tls.is_some(), "implicit TLS needs a certificate");
-    let gate = Gate::new(&config.limits);
-    // A client behind a proxy is not on this machine, whatever its address.
+    let gate = Gate::new(config.limits.connections, config.limits.connections_per_address);
+    // Sessions end by themselves; the bound only covers one that hangs in a write or a call.
+    let grace = config.limits.shutdown + Duration::from_secs(2);
     let proxied_config =
         Arc::new(Config { allow_plaintext_auth_from_loopback: false, ..Config::clone(&config) });
-    let mut sessions = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => break,
-            Some(ended) = sessions.join_next(), if !sessions.is_empty() => {
-                if let Err(error) = ended {
-                    // One session less; the others go on.
-                    tracing::error!(%error, "a session was aborted");
-                    observer.observe(config.service, Event::Closed(Closed::Ended));
-                }
-                continue;
-            }
-            accepted = listener.accept() => accepted,
-        };
-        let Accepted { stream, client: address, proxied, .. } = match accepted {
-            Ok(connection) => connection,
-            Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        match gate.enter(address.ip()) {
-            Ok(pass) => {
-                let context = Context {
-                    config: Arc::clone(if proxied { &proxied_config } else { &config }),
-                    backend: Arc::clone(&backend),
-                    observer: Arc::clone(&observer),
-                    shutdown: shutdown.clone(),
-                    remote: address.ip(),
-                };
-                observer.observe(config.service, Event::Opened);
-                sessions.spawn(async move {
-                    let closed = connection::run(&context, stream).await;
-                    context.observer.observe(context.config.service, Event::Closed(closed));
-                    drop(pass);
-                });
-            }
-            Err(limit) => {
-                observer.observe(config.service, Event::Refused(limit));
-                turn_away(stream, address, &config);
-            }
-        }
-    }
-    drop(listener);
-    // Sessions end by themselves; the bound only covers one that hangs in a write or a call.
-    let bound = config.limits.shutdown + Duration::from_secs(2);
-    let all_ended = async { while sessions.join_next().await.is_some() {} };
-    if tokio::time::timeout(bound, all_ended).await.is_err() {
-        tracing::warn!("sessions did not finish in time; closing them");
-        sessions.shutdown().await;
+    let server = Server { config, proxied_config, backend, observer, shutdown: shutdown.clone() };
+    quorumail_listener::serve(listener, gate, Arc::new(server), shutdown, grace).await;
+}
+
+struct Server {
+    config: Arc<Config>,
+    /// For a client behind a proxy, which is not on this machine, whatever its address.
+    proxied_config: Arc<Config>,
+    backend: Arc<dyn Backend>,
+    observer: Arc<dyn Observer>,
+    shutdown: CancellationToken,
+}
+
+impl Server {
+    fn observe(&self, event: Event) {
+        self.observer.observe(self.config.service, event);
     }
 }
 
-/// Says 421 without waiting: a connection too many must not cost a task.
-fn turn_away(stream: TcpStream, address: SocketAddr, config: &Config) {
-    tracing::debug!(%address, "connection rejected");
-    if config.implicit_tls {
-        return;
+#[async_trait]
+impl Handler for Server {
+    async fn session(&self, accepted: Accepted, admission: Admission) {
+        let Accepted { stream, client, proxied, .. } = accepted;
+        let context = Context {
+            config: Arc::clone(if proxied { &self.proxied_config } else { &self.config }),
+            backend: Arc::clone(&self.backend),
+            observer: Arc::clone(&self.observer),
+            shutdown: self.shutdown.clone(),
+            remote: client.ip(),
+        };
+        self.observe(Event::Opened);
+        let closed = connection::run(&context, stream).await;
+        self.observe(Event::Closed(closed));
+        drop(admission);
     }
-    if let Ok(mut stream) = stream.into_std() {
-        // Non-blocking, and best effort: the socket's buffer is empty, so it fits.
-        let _ = stream.write(b"421 4.7.0 Too many connections; try again later\r\n");
+
+    fn refused(&self, address: SocketAddr, limit: ConnectionLimit) -> &'static str {
+        self.observe(Event::Refused(match limit {
+            ConnectionLimit::Total => Limit::Connections,
+            ConnectionLimit::PerAddress => Limit::ConnectionsPerAddress,
+        }));
+        tracing::debug!(%address, "connection rejected");
+        if self.config.implicit_tls { "" } else { "421 4.7.0 Too many connections; try again later\r\n" }
+    }
+
+    fn aborted(&self, _sessions: usize) {
+        tracing::warn!("sessions did not finish in time; closing them");
+    }
+
+    fn panicked(&self, error: &JoinError) {
+        tracing::error!(%error, "a session was aborted");
+        self.observe(Event::Closed(Closed::Ended));
+    }
+
+    fn accept_failed(&self, error: &io::Error) {
+        tracing::warn!(%error, "a connection could not be accepted");
     }
 }

@@ -1,21 +1,17 @@
-//! What the servers of simple line-based protocols (POP3, ManageSieve) share: the accept loop with its limits and
-//! graceful shutdown, TLS, timeouts, the rules for failed logins, and the events for metrics.
+//! What the servers of simple line-based protocols (POP3, ManageSieve) share: limits, TLS, timeouts, the rules for
+//! failed logins, and the events for metrics.
 //!
 //! A protocol crate implements [`Protocol`] on a [`Connection`].
 
 mod connection;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use tokio::time::{sleep, timeout};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 pub use self::connection::{Connection, MAX_LINE};
-use crate::{Accepted, ConnectionLimit, Gate, Listener};
-
-/// Pause after a failed accept, which mostly means that file descriptors have run out.
-const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+use crate::{Accepted, Admission, ConnectionLimit, Gate, Handler, Listener};
 
 /// A protocol's server.
 #[async_trait]
@@ -160,46 +156,44 @@ pub trait Observer: Send + Sync + 'static {
 
 /// Serves the clients of `listener` until `shutdown`, and then until their running commands have finished.
 pub async fn serve(
-    mut listener: Listener,
+    listener: Listener,
     config: Config,
     protocol: Arc<dyn Protocol>,
     shutdown: CancellationToken,
 ) {
-    let config = Arc::new(config);
     let gate = Gate::new(config.limits.connections, config.limits.connections_per_address);
-    let (sessions, force) = (TaskTracker::new(), CancellationToken::new());
-    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
-        let Ok(Accepted { stream, client, .. }) = accepted else {
-            sleep(ACCEPT_RETRY_INTERVAL).await;
-            continue;
-        };
-        let admission = match gate.enter(client.ip()) {
-            Ok(admission) => admission,
-            Err(limit) => {
-                config.observer.observe(Event::Refused(limit));
-                // The socket is non-blocking, and one line fits into its empty buffer.
-                let _ = socket2::SockRef::from(&stream).send(protocol.refusal().as_bytes());
-                continue;
-            }
-        };
-        let mut connection = Connection::new(stream, client.ip(), Arc::clone(&config), shutdown.clone());
-        let (config, protocol, force) = (Arc::clone(&config), Arc::clone(&protocol), force.clone());
-        sessions.spawn(async move {
-            config.observer.observe(Event::Opened);
-            let session = async {
-                let reason = protocol.session(&mut connection).await;
-                connection.close(protocol.farewell(reason)).await;
-                reason
-            };
-            let reason = force.run_until_cancelled(session).await.unwrap_or(Closed::Shutdown);
-            drop(admission);
-            config.observer.observe(Event::Closed(reason));
-        });
+    let grace = config.limits.shutdown;
+    let server = Server { config: Arc::new(config), protocol, shutdown: shutdown.clone() };
+    crate::serve(listener, gate, Arc::new(server), shutdown, grace).await;
+}
+
+struct Server {
+    config: Arc<Config>,
+    protocol: Arc<dyn Protocol>,
+    shutdown: CancellationToken,
+}
+
+#[async_trait]
+impl Handler for Server {
+    async fn session(&self, accepted: Accepted, admission: Admission) {
+        let Accepted { stream, client, .. } = accepted;
+        let mut connection =
+            Connection::new(stream, client.ip(), Arc::clone(&self.config), self.shutdown.clone());
+        self.config.observer.observe(Event::Opened);
+        let reason = self.protocol.session(&mut connection).await;
+        connection.close(self.protocol.farewell(reason)).await;
+        drop(admission);
+        self.config.observer.observe(Event::Closed(reason));
     }
-    drop(listener);
-    sessions.close();
-    if timeout(config.limits.shutdown, sessions.wait()).await.is_err() {
-        force.cancel();
-        sessions.wait().await;
+
+    fn refused(&self, _client: SocketAddr, limit: ConnectionLimit) -> &'static str {
+        self.config.observer.observe(Event::Refused(limit));
+        self.protocol.refusal()
+    }
+
+    fn aborted(&self, sessions: usize) {
+        for _ in 0..sessions {
+            self.config.observer.observe(Event::Closed(Closed::Shutdown));
+        }
     }
 }
