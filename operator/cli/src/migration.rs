@@ -111,7 +111,7 @@ pub(super) fn trusted(
     }
     let mut roots = RootCertStore::empty();
     if security != Security::None {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots = probe::system_roots();
         if roots.is_empty() {
             let text = "the system trust store is empty; install ca-certificates, or use --ca-file";
             return Err(Failure::Failed(text.to_owned()));

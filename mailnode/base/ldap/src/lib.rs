@@ -4,8 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings};
+use quorumail_listener::tls::client_config;
 use rustls::{
-    ClientConfig, RootCertStore,
+    RootCertStore,
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 use serde::{Deserialize, Serialize};
@@ -91,8 +92,6 @@ impl Server {
         if roots.is_empty() {
             return Err("caSecretRef has no PEM certificate".to_owned());
         }
-        Ok(settings.set_config(Arc::new(
-            ClientConfig::builder().with_root_certificates(roots).with_no_client_auth(),
-        )))
+        Ok(settings.set_config(Arc::new(client_config(roots))))
     }
 }

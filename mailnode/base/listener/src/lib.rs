@@ -3,7 +3,7 @@
 //! [`bind`] opens a socket for IPv6 and IPv4. A [`Listener`] accepts connections and reads the PROXY protocol header
 //! of those that come from trusted networks, before the mail or HTTP protocol and before TLS.
 //! A [`Gate`] limits the connections, [`serve`] is the accept loop of all mail protocols, and [`session`] runs the
-//! sessions of POP3 and ManageSieve.
+//! sessions of POP3 and ManageSieve. [`tls`] configures the other end of a connection, the TLS client.
 
 mod accept;
 pub mod bearer;
@@ -15,6 +15,7 @@ pub mod session;
 mod socket;
 #[cfg(test)]
 mod tests;
+pub mod tls;
 
 pub use accept::{Accepted, Listener};
 pub use gate::{Admission, ConnectionLimit, Gate};

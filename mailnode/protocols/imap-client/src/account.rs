@@ -2,8 +2,9 @@
 
 use std::{fmt, io, sync::Arc, time::Duration};
 
+use quorumail_listener::tls::{client_builder, provider};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -142,9 +143,7 @@ impl Account {
     pub(crate) async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ImapError> {
         let name = ServerName::try_from(self.host.clone())
             .map_err(|_| ImapError::Unable("the host name is not a valid TLS server name"))?;
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring has cipher suites for TLS 1.2 and 1.3")
+        let config = client_builder()
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(self.verifier()?))
             .with_no_client_auth();
@@ -153,10 +152,10 @@ impl Account {
     }
 
     fn verifier(&self) -> Result<Verifier, ImapError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots.clone()), provider)
-            .build()
-            .map_err(|_| ImapError::Unable("no CA is available to verify its certificate"))?;
+        let authorities =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots.clone()), provider())
+                .build()
+                .map_err(|_| ImapError::Unable("no CA is available to verify its certificate"))?;
         Ok(Verifier { authorities, pinned: self.pinned.clone() })
     }
 }

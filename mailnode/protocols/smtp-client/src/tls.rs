@@ -2,6 +2,7 @@
 
 use std::{io, net::IpAddr, path::Path, sync::Arc};
 
+use quorumail_listener::tls::{client_builder, client_config, provider};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -38,20 +39,14 @@ pub struct Tls {
 impl Tls {
     /// Trusts these for [`TlsMode::Required`].
     pub fn with_roots(roots: RootCertStore) -> Self {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = || {
-            ClientConfig::builder_with_provider(Arc::clone(&provider))
-                .with_safe_default_protocol_versions()
-                .expect("ring has cipher suites for TLS 1.2 and 1.3")
-        };
-        let any = builder()
+        let any = client_builder()
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate(Arc::clone(&provider))))
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider())))
             .with_no_client_auth();
         let mut unresumed = any.clone();
         unresumed.resumption = Resumption::disabled();
         let roots = Arc::new(roots);
-        let verified = builder().with_root_certificates(roots.clone()).with_no_client_auth();
+        let verified = client_config(Arc::clone(&roots));
         Self { any: Arc::new(any), verified: Arc::new(verified), unresumed: Arc::new(unresumed), roots }
     }
 

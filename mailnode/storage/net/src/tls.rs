@@ -13,10 +13,10 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 use quorumail_config as config;
 use quorumail_consensus::PEER_STREAM_PROTOCOL;
+use quorumail_listener::tls::{client_builder, provider};
 use quorumail_message::Domain;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    crypto::CryptoProvider,
     server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier},
     sign::CertifiedKey,
 };
@@ -224,10 +224,6 @@ fn changed(seen: &Mutex<blake3::Hash>, read: &Read) -> bool {
     std::mem::replace(&mut *seen.lock(), read.hash) != read.hash
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
 /// Contents of files, and a hash over all.
 struct Read {
     contents: Vec<Vec<u8>>,
@@ -302,9 +298,7 @@ fn internal(files: &config::InternalTls, read: &Read) -> Result<Internal, TlsErr
         .with_single_cert(chain.clone(), read.key(&files.key, 2)?)
         .map_err(|error| unusable(&files.cert, &error))?;
     server.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
-    let mut client = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(&files.cert, &error))?
+    let mut client = client_builder()
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, read.key(&files.key, 2)?)
         .map_err(|error| unusable(&files.cert, &error))?;

@@ -10,12 +10,13 @@ use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use quorumail_compose::{Message, Part};
 use quorumail_imap_client::Imap;
+use quorumail_listener::tls::client_config;
 use quorumail_message::Address;
 use quorumail_smtp_client::{
     Credentials, Delivery, Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver,
 };
 use rustls::{
-    ClientConfig, RootCertStore,
+    RootCertStore,
     pki_types::{CertificateDer, ServerName, pem::PemObject as _},
 };
 use tokio::{
@@ -281,11 +282,7 @@ async fn read(probe: &Probe, token: &str, until: Instant) -> Result<Vec<u8>, Pro
     let failed = |source: ImapError| ProbeError::Imap { host: service.host.clone(), source };
     let name = ServerName::try_from(service.name.clone())
         .map_err(|_| ProbeError::Setup(format!("{} is not a valid host name", service.name)))?;
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring has cipher suites for TLS 1.2 and 1.3")
-        .with_root_certificates(probe.roots.clone())
-        .with_no_client_auth();
+    let config = client_config(probe.roots.clone());
     let address = resolve(service).await?;
     let connect = async {
         let tcp = TcpStream::connect(address).await?;
@@ -330,11 +327,15 @@ pub fn trusted(certificate: &str, authority: Option<&str>) -> Result<RootCertSto
         let more = self::roots(authority.as_bytes()).map_err(|error| error.to_string())?;
         roots.roots.extend(more.roots);
     }
-    for certificate in rustls_native_certs::load_native_certs().certs {
-        // One that cannot be read is passed over: it is not ours.
-        let _ = roots.add(certificate);
-    }
+    roots.roots.extend(system_roots().roots);
     Ok(roots)
+}
+
+/// The authorities that this system trusts, which may be none. A certificate that cannot be read is skipped.
+pub fn system_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
 }
 
 #[cfg(test)]

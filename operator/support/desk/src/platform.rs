@@ -288,11 +288,7 @@ pub struct Endpoints {
 impl Endpoints {
     /// The settings of a TLS client that trusts these services.
     pub(crate) fn tls(&self) -> rustls::ClientConfig {
-        rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .expect("ring has cipher suites for TLS 1.2 and 1.3")
-            .with_root_certificates(self.roots.clone())
-            .with_no_client_auth()
+        quorumail_listener::tls::client_config(self.roots.clone())
     }
 }
 

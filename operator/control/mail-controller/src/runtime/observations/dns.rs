@@ -15,7 +15,7 @@ use quorumail_crds::{
     is_paused,
     maildomain::{DnsRecord, DnsState},
 };
-use rustls::{ClientConfig, RootCertStore};
+use rustls::RootCertStore;
 use tokio_rustls::TlsConnector;
 
 /// What was found of one domain, and when to look again.
@@ -150,17 +150,10 @@ pub(crate) fn records_of(domain: &MailDomain) -> &[DnsRecord] {
 
 /// Trusts the authorities that this system trusts; none when it trusts nobody.
 pub fn connector() -> Option<TlsConnector> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let roots = quorumail_probe::system_roots();
     (!roots.is_empty()).then(|| trusting(roots))
 }
 
 pub(crate) fn trusting(roots: RootCertStore) -> TlsConnector {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("ring offers the cipher suites of TLS 1.2 and 1.3")
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    TlsConnector::from(Arc::new(config))
+    TlsConnector::from(Arc::new(quorumail_listener::tls::client_config(roots)))
 }
