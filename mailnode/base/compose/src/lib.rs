@@ -36,8 +36,8 @@ impl Message {
 
     /// The author. `name` may be empty.
     pub fn from(self, name: &str, address: impl Display) -> Self {
-        let name = Some(one_line(name)).filter(|name| !name.is_empty());
-        self.write("From", &Address::new_address(name, one_line(address)))
+        let name = Some(field_text(name)).filter(|name| !name.is_empty());
+        self.write("From", &Address::new_address(name, field_text(address)))
     }
 
     /// The recipients.
@@ -47,7 +47,7 @@ impl Message {
 
     /// A field with a list of addresses. It is left out if there are none.
     pub fn addresses(self, name: &str, addresses: impl IntoIterator<Item = impl Display>) -> Self {
-        let list: Vec<_> = addresses.into_iter().map(one_line).map(Address::from).collect();
+        let list: Vec<_> = addresses.into_iter().map(field_text).map(Address::from).collect();
         if list.is_empty() { self } else { self.write(name, &Address::new_list(list)) }
     }
 
@@ -68,13 +68,13 @@ impl Message {
 
     /// A structured field, which is folded but never encoded.
     pub fn field(self, name: &str, value: impl Display) -> Self {
-        self.write(name, &Raw::new(one_line(value)))
+        self.write(name, &Raw::new(field_text(value)))
     }
 
     /// An unstructured field. ASCII is encoded only if it cannot be folded, because programs read some subjects (RFC
     /// 7489 7.2.1.1).
     pub fn text_field(self, name: &str, text: impl Display) -> Self {
-        let text = one_line(text);
+        let text = field_text(text);
         if text.is_ascii() && text.split(' ').all(|word| word.len() <= MAX_WORD) {
             self.write(name, &Raw::new(text))
         } else {
@@ -155,7 +155,7 @@ impl<'a> Part<'a> {
 
     /// Marks the part as an attached file.
     pub fn attached_as(self, file_name: impl Display) -> Self {
-        Self(self.0.attachment(one_line(file_name)))
+        Self(self.0.attachment(field_text(file_name)))
     }
 }
 
@@ -165,8 +165,14 @@ pub fn with_crlf(text: &str) -> String {
     text.lines().flat_map(|line| [line, "\r\n"]).collect()
 }
 
-fn one_line(text: impl Display) -> String {
-    text.to_string().replace(char::is_control, " ").trim().to_owned()
+/// Replaces each control character with a space, so that the text can neither start another line or header field nor
+/// hold a terminal escape. Unicode's line separators and bidirectional controls are not control characters, and stay.
+pub fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+fn field_text(text: impl Display) -> String {
+    one_line(&text.to_string()).trim().to_owned()
 }
 
 fn hash(content: &BodyPart<'_>) -> blake3::Hash {
@@ -185,6 +191,11 @@ mod tests {
     use mail_parser::MessageParser;
 
     use super::*;
+
+    #[test]
+    fn each_control_character_becomes_a_space() {
+        assert_eq!(one_line(" a\r\nb\t\0\x1b[2J\x7f\u{85}\u{fc} "), " a  b   [2J  \u{fc} ");
+    }
 
     #[test]
     fn no_value_adds_a_field() {

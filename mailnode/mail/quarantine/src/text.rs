@@ -55,9 +55,8 @@ fn defanged(text: &str) -> String {
 /// text (Unicode UAX 9).
 pub fn one_line(text: &str, max_chars: usize) -> String {
     let is_invisible = |c: &char| matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
-    let visible = text.trim().chars().filter(|c| !is_invisible(c));
-    visible.map(|c| if is_break(c) { ' ' } else { c }).take(max_chars).collect()
+    let visible: String = text.trim().chars().filter(|c| !is_invisible(c)).take(max_chars).collect();
+    quorumail_compose::one_line(&visible).replace(['\u{2028}', '\u{2029}'], " ")
 }
 
 #[cfg(test)]

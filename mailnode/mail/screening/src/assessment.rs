@@ -124,19 +124,19 @@ impl Assessment {
 
     /// Records malware. The first name is kept.
     pub fn add_malware(&mut self, name: &str) {
-        self.malware.get_or_insert_with(|| one_line(name));
+        self.malware.get_or_insert_with(|| bounded_line(name));
     }
 
     /// Records the rule that recognised phishing. The first is kept.
     pub fn add_phishing(&mut self, rule: &str) {
-        self.phishing.get_or_insert_with(|| one_line(rule));
+        self.phishing.get_or_insert_with(|| bounded_line(rule));
     }
 
     /// Records that `source` asks for at least `verdict`. Neither thresholds nor allow lists override it.
     pub fn add_demand(&mut self, source: &str, verdict: Verdict, reason: &str) {
         if verdict > self.demand.as_ref().map_or(Verdict::Deliver, |demand| demand.verdict) {
             let reason = if reason.is_empty() { source.to_owned() } else { format!("{source}: {reason}") };
-            self.demand = Some(Demand { verdict, reason: one_line(&reason) });
+            self.demand = Some(Demand { verdict, reason: bounded_line(&reason) });
         }
     }
 
@@ -216,30 +216,24 @@ pub fn without_assessment(message: &Bytes) -> Bytes {
 
 fn push_score(scores: &mut Vec<Contribution>, source: &str, points: f64) {
     if scores.len() < MAX_SCORES {
-        scores.push(Contribution { source: one_line(source), score: Score::from_points(points) });
+        scores.push(Contribution { source: bounded_line(source), score: Score::from_points(points) });
     }
 }
 
 /// The text without control characters, cut to [`MAX_TEXT`].
-pub(crate) fn one_line(text: &str) -> String {
-    let mut line = String::new();
-    for c in text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }) {
-        if line.len() + c.len_utf8() > MAX_TEXT {
-            break;
-        }
-        line.push(c);
-    }
-    line.trim().to_owned()
+pub(crate) fn bounded_line(text: &str) -> String {
+    let line = quorumail_compose::one_line(text.trim());
+    line[..line.floor_char_boundary(MAX_TEXT)].trim().to_owned()
 }
 
 /// Percent-encodes what is not printable ASCII or would end an item.
 fn escape(text: &str) -> String {
     const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b';');
-    utf8_percent_encode(&one_line(text), ESCAPED).to_string()
+    utf8_percent_encode(&bounded_line(text), ESCAPED).to_string()
 }
 
 fn unescape(text: &str) -> String {
-    one_line(&percent_decode_str(text).decode_utf8_lossy())
+    bounded_line(&percent_decode_str(text).decode_utf8_lossy())
 }
 
 #[cfg(test)]
@@ -266,7 +260,7 @@ mod tests {
         assessment.add_filter_score("rspamd", 7.25);
         assessment.add_score(hostile, -0.5);
         assessment.add_malware(&"\u{fc}".repeat(5000));
-        assessment.blocked_attachment = Some(one_line(hostile));
+        assessment.blocked_attachment = Some(bounded_line(hostile));
         assessment.add_demand("milter", Verdict::Quarantine, hostile);
         assessment.add_demand("other", Verdict::Junk, "milder");
         let field = assessment.to_header();

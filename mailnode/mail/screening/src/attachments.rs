@@ -16,7 +16,7 @@ use mail_parser::{
 };
 use quorumail_message::mime::{self, Content, Part};
 
-use crate::assessment::one_line;
+use crate::assessment::bounded_line;
 
 /// Most archives and encoded messages inside each other.
 const MAX_NESTING: usize = 4;
@@ -57,7 +57,7 @@ impl BlockedTypes {
     /// proportion to the message's size: call it off the async threads.
     pub fn find(&self, message: &[u8]) -> Option<String> {
         let mut search = Search { blocked: self, parts: 0, entries: 0, unpacked: 0 };
-        search.message(message, 0).break_value().map(|found| one_line(&found))
+        search.message(message, 0).break_value().map(|found| bounded_line(&found))
     }
 }
 

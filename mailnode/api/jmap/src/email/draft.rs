@@ -253,7 +253,7 @@ impl PartSpec {
             Some(name) if name.len() > MAX_NAME_BYTES => {
                 Err(format!("a name has at most {MAX_NAME_BYTES} bytes"))
             }
-            name => Ok(name.as_deref().map(headers::one_line)),
+            name => Ok(name.as_deref().map(quorumail_compose::one_line)),
         }
     }
 }

@@ -5,6 +5,7 @@
 use icu_normalizer::ComposingNormalizerBorrowed;
 use mail_builder::headers::{Header as _, address, message_id::MessageId, text::Text, url::URL};
 use mail_parser::{HeaderValue, parsers::MessageStream};
+use quorumail_compose::one_line;
 use quorumail_message::mime;
 use quorumail_text::decode_header;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -226,11 +227,6 @@ pub(crate) fn subject(header: &[u8]) -> String {
 pub(crate) fn received_at(header: &[u8]) -> Option<i64> {
     let raw = raw_values(header, "Received").next()?;
     date(raw.rsplit(|byte| *byte == b';').next()?).map(|date| date.to_timestamp())
-}
-
-/// Replaces control characters, line breaks among them.
-pub(crate) fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 /// Checks text that is written between angle brackets.

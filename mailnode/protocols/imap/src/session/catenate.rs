@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorumail_memory::ALLOWANCE;
 
-use super::{Reply, Session, Stop, one_line, streaming::StoredBody, upload::Upload};
+use super::{Reply, Session, Stop, printable_ascii, streaming::StoredBody, upload::Upload};
 use crate::{
     Failure, Mailbox, Octets,
     fetch::{self, Section, Source},
@@ -18,7 +18,7 @@ const PARSE_COPIES: usize = 2;
 
 /// RFC 4469 4.1. The same for every cause, so that it does not reveal which folders exist.
 fn bad_url(url: &[u8]) -> Stop {
-    let shown = one_line(&String::from_utf8_lossy(url)).replace(']', "%5D");
+    let shown = printable_ascii(&String::from_utf8_lossy(url)).replace(']', "%5D");
     let code = format!("[BADURL {}]", if shown.is_empty() { "\"\"" } else { &shown });
     Reply::no(&code, "the URL does not name a message or part that you can read").into()
 }

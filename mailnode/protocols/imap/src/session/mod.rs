@@ -138,7 +138,7 @@ impl From<Failure> for Stop {
             Failure::Cannot(_) => "[CANNOT]",
             Failure::Unavailable | Failure::Unreadable => "[UNAVAILABLE]",
         };
-        Self::Refused(Reply::no(code, &one_line(&failure.to_string())))
+        Self::Refused(Reply::no(code, &printable_ascii(&failure.to_string())))
     }
 }
 
@@ -151,7 +151,7 @@ fn or_try_create(failure: Failure) -> Stop {
 }
 
 /// Text of a response is printable ASCII. RFC 9051 9 (text).
-fn one_line(text: &str) -> String {
+fn printable_ascii(text: &str) -> String {
     text.chars().map(|c| if matches!(c, ' '..='~') { c } else { '?' }).collect()
 }
 
@@ -349,7 +349,7 @@ impl Session {
                 Ok(Reply::ok("logged out"))
             }
             Command::Id => {
-                let version = one_line(&self.shared.config.version).replace(['"', '\\'], "");
+                let version = printable_ascii(&self.shared.config.version).replace(['"', '\\'], "");
                 put!(&mut self.connection.out, "* ID (\"name\" \"Quorumail\" \"version\" \"{version}\")\r\n");
                 Ok(Reply::ok("done"))
             }

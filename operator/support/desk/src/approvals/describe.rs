@@ -49,10 +49,9 @@ pub fn subscription_label(subscription: Subscription) -> &'static str {
 }
 
 /// Text that cannot start a line of its own, or reorder its neighbours (Unicode UAX 9).
-pub(super) fn one_line(text: &str) -> String {
-    let is_layout =
-        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.chars().map(|c| if is_layout(c) { ' ' } else { c }).collect()
+pub(super) fn plain_line(text: &str) -> String {
+    let is_layout = |c: char| matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    quorumail_compose::one_line(text).replace(is_layout, " ")
 }
 
 fn rights(rights: &Rights) -> [(&'static str, String); 8] {
@@ -116,8 +115,11 @@ impl Request {
 
     /// Everything that the approval covers. Of a change of rights, only what differs.
     pub fn details(&self) -> Vec<Detail> {
-        let new =
-            |(label, after): (&'static str, String)| Detail { label, before: None, after: one_line(&after) };
+        let new = |(label, after): (&'static str, String)| Detail {
+            label,
+            before: None,
+            after: plain_line(&after),
+        };
         let mut details: Vec<_> =
             self.proposal.tenant.iter().map(|tenant| new(("Namespace", tenant.clone()))).collect();
         match &self.proposal.change {

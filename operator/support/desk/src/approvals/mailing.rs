@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Action, Event, Mailed, Request, SYSTEM, Topic,
-    describe::one_line,
+    describe::plain_line,
     independence, links,
     request::new_id,
     store::{self, Stored},
@@ -178,18 +178,18 @@ fn invitation(desk: &Desk, requests: &[&Request], approver: &str, url: &str, exp
         [request] => {
             let mut text = format!(
                 "{} asks for your approval of this change:\n\n{}",
-                one_line(desk.name()),
+                plain_line(desk.name()),
                 described(request)
             );
             text += &format!("\nRequested by {}.\n", request.requester());
             if !request.reason().is_empty() {
-                text += &format!("Reason: {}\n", one_line(request.reason()));
+                text += &format!("Reason: {}\n", plain_line(request.reason()));
             }
             (format!("Approval needed: {}", request.title()), text)
         }
         many => {
             let mut text =
-                format!("{} asks for your approval of {} changes:\n\n", one_line(desk.name()), many.len());
+                format!("{} asks for your approval of {} changes:\n\n", plain_line(desk.name()), many.len());
             text.extend(many.iter().take(NAMED).map(|request| format!("  {}\n", request.title())));
             if many.len() > NAMED {
                 text += &format!("  and {} more\n", many.len() - NAMED);
@@ -226,7 +226,7 @@ pub(super) fn notify_requester(
     let comment = if event.comment.is_empty() {
         String::new()
     } else {
-        format!("\nComment: {}\n", one_line(&event.comment))
+        format!("\nComment: {}\n", plain_line(&event.comment))
     };
     let url = desk.url(&format!("/approvals/{}", request.id));
     let text = format!(

@@ -7,7 +7,7 @@ use quorumail_core::accounts::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::describe::one_line;
+use super::describe::plain_line;
 
 /// Events that a request keeps, besides its first.
 const MAX_HISTORY: usize = 40;
@@ -282,7 +282,7 @@ impl Request {
             _ => None,
         };
         let Some(Event { actor, comment, .. }) = refusal else { return Decision::Pending };
-        let comment: String = one_line(comment).chars().take(CONDITION_COMMENT).collect();
+        let comment: String = plain_line(comment).chars().take(CONDITION_COMMENT).collect();
         let comment = if comment.is_empty() { comment } else { format!(" ({comment})") };
         Decision::Refused(format!("{} by {actor}{comment}", self.state.label()))
     }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::{
     Incident, create_once, desk_name, digest,
-    incident::{one_line, shorten, time},
+    incident::{short_line, shorten, time},
     list,
     steps::invalid,
     update,
@@ -51,7 +51,7 @@ impl ReportedAlert {
         let labels: Vec<&str> = self.labels.iter().flat_map(|(name, value)| [&**name, &**value]).collect();
         let name = self.labels.get("alertname").map(String::as_str);
         let words = [name, self.annotation("summary")].into_iter().flatten().collect::<Vec<_>>().join(": ");
-        let summary = Some(one_line(&words, MAX_TITLE)).filter(|summary| !summary.is_empty());
+        let summary = Some(short_line(&words, MAX_TITLE)).filter(|summary| !summary.is_empty());
         Alert {
             fingerprint: digest(&labels),
             group: group.to_owned(),

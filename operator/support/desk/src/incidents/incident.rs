@@ -199,6 +199,6 @@ pub(super) fn shorten(text: &str, max: usize) -> String {
 }
 
 /// The same on one line.
-pub(super) fn one_line(text: &str, max: usize) -> String {
+pub(super) fn short_line(text: &str, max: usize) -> String {
     shorten(&text.split_whitespace().collect::<Vec<_>>().join(" "), max)
 }

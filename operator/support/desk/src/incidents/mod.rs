@@ -150,7 +150,7 @@ pub async fn act(desk: &Desk, actor: &str, name: &str, action: &Action) -> Resul
     let now = Timestamp::now();
     let context = steps::Context { desk: desk.spec(), actor, now, verification: verification.as_ref() };
     let incident = update(desk, name, |incident| steps::apply(incident, action, &context)).await?;
-    let detail = incident.status.log.last().map(|entry| incident::one_line(&entry.text, 200));
+    let detail = incident.status.log.last().map(|entry| incident::short_line(&entry.text, 200));
     let entry = audit::Entry::new(actor, action.name(), name).detail(detail.unwrap_or_default());
     audit::log_or_defer(desk, entry).await;
     Ok(incident)

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     Incident, current,
-    incident::{one_line, time},
+    incident::{short_line, time},
     stored, update,
     webhook::{self, Failure, Reach},
 };
@@ -104,7 +104,7 @@ pub(super) fn conclude(delivery: &mut Delivery, result: &Result<(), Failure>) {
         }
         Err(Failure::Temporary(error) | Failure::Permanent(error)) => (DeliveryState::Failed, Some(error)),
     };
-    (delivery.state, delivery.error) = (state, error.map(|error| one_line(error, MAX_TITLE)));
+    (delivery.state, delivery.error) = (state, error.map(|error| short_line(error, MAX_TITLE)));
 }
 
 async fn post(desk: &Desk, name: &str, incident: &Incident, index: usize) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ use quorumail_crds::{
 
 use super::{
     Incident, Verification,
-    incident::{one_line, phase_label, shorten, time},
+    incident::{phase_label, short_line, shorten, time},
     webhook,
 };
 use crate::DeskError;
@@ -346,7 +346,7 @@ fn announce(
         incident.status.notices.push(Notice {
             kind,
             time: time(now),
-            headline: one_line(headline, MAX_TITLE),
+            headline: short_line(headline, MAX_TITLE),
             text: shorten(text, MAX_TEXT),
             estimate: estimate.map(time),
             deliveries: mail.into_iter().chain(webhooks.into_iter().map(Some).map(pending)).collect(),
@@ -376,5 +376,5 @@ fn required(what: &str, text: &str) -> Result<String, DeskError> {
 }
 
 pub(super) fn title(what: &str, text: &str) -> Result<String, DeskError> {
-    within(what, one_line(&required(what, text)?, usize::MAX), MAX_TITLE)
+    within(what, short_line(&required(what, text)?, usize::MAX), MAX_TITLE)
 }

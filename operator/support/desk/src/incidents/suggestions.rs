@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::{
     Assessment, Incident, Troubleshooting,
     checks::{Round, protocol},
-    incident::{one_line, shorten},
+    incident::{short_line, shorten},
     list,
 };
 use crate::{
@@ -121,8 +121,8 @@ fn network(round: &Round) -> Vec<String> {
         Err(why) => format!("{} does not answer: {why}.", protocol(*component)),
     });
     let failed = round.probes.iter().filter(|probe| !probe.passed()).take(3);
-    let failed =
-        failed.map(|probe| format!("The probe of {} fails: {}", probe.domain, one_line(&probe.message, 300)));
+    let failed = failed
+        .map(|probe| format!("The probe of {} fails: {}", probe.domain, short_line(&probe.message, 300)));
     ports.chain(failed).collect()
 }
 
@@ -135,7 +135,7 @@ fn dns(desk: &Desk, resources: &Resources) -> Vec<String> {
         found
             .into_iter()
             .flatten()
-            .map(|one| format!("{name}: {}", one_line(&one.message, 200)))
+            .map(|one| format!("{name}: {}", short_line(&one.message, 200)))
             .collect::<Vec<_>>()
     };
     let cluster = resources.cluster.status.as_ref().filter(|_| desk.scope == Scope::Cluster);
@@ -179,7 +179,7 @@ fn recent(desk: &Desk, mut changes: Vec<(Timestamp, String)>, since: Timestamp) 
     changes.retain(|(at, _)| period.contains(at));
     changes.sort_by(|a, b| b.cmp(a));
     let line = |(at, what): &(Timestamp, String)| {
-        format!("{}: {}", at.to_zoned(zone.clone()).strftime("%-d %b %H:%M"), one_line(what, 200))
+        format!("{}: {}", at.to_zoned(zone.clone()).strftime("%-d %b %H:%M"), short_line(what, 200))
     };
     let mut lines: Vec<_> = changes.iter().take(MAX_LINES).map(line).collect();
     match changes.len().saturating_sub(MAX_LINES) {

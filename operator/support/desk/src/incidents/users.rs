@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     Incident, NoticeKind, Phase, digest,
-    incident::one_line,
+    incident::short_line,
     notices,
     public::{Event, Stage},
     stored,
@@ -107,7 +107,7 @@ fn banner(desk: &Desk, incident: &Incident, now: Timestamp) -> Option<Value> {
         None => format!("Since {}.", local(event.start)),
     };
     let latest = event.updates.first().map_or("", |(_, text)| text);
-    let text = one_line(&format!("{when} {latest}"), MAX_BANNER_CHARS);
+    let text = short_line(&format!("{when} {latest}"), MAX_BANNER_CHARS);
     Some(
         json!({"id": digest(&[&event.id, &event.updated.to_string(), &text]), "title": event.title, "text": text}),
     )

@@ -67,7 +67,7 @@ pub fn is_address(text: &str) -> bool {
 
 fn parse_address(text: &str) -> Result<Address, DeskError> {
     let parsed = Address::parse_foreign(text).ok().filter(|_| !text.contains(char::is_control));
-    parsed.ok_or_else(|| DeskError::Invalid(format!("{:?} is not a valid mail address", one_line(text))))
+    parsed.ok_or_else(|| DeskError::Invalid(format!("{:?} is not a valid mail address", line_words(text))))
 }
 
 /// The recipients in their canonical form, each once.
@@ -88,9 +88,9 @@ pub fn compose(desk: &Desk, mail: &Mail) -> Result<(String, Vec<u8>), DeskError>
 
 fn build((name, from): (&str, &str), mail: &Mail, now: Timestamp) -> Result<(String, Vec<u8>), DeskError> {
     let mut builder = Message::default()
-        .from(&one_line(name), from)
+        .from(&line_words(name), from)
         .to(recipients(&mail.to)?)
-        .subject(one_line(&mail.subject));
+        .subject(line_words(&mail.subject));
     let domain = from.rsplit('@').next().unwrap_or_default();
     let mut id = format!("{:032x}@{domain}", rand::random::<u128>());
     for (name, value) in &mail.headers {
@@ -121,7 +121,7 @@ fn build((name, from): (&str, &str), mail: &Mail, now: Timestamp) -> Result<(Str
     let mut body = Part::encoded_text("text/plain", &mail.text);
     if !mail.attachments.is_empty() {
         let files = mail.attachments.iter().map(|Attachment { name, content_type, content }| {
-            Part::binary(&media_type(content_type), content).attached_as(one_line(name))
+            Part::binary(&media_type(content_type), content).attached_as(line_words(name))
         });
         body = Part::multipart("mixed", std::iter::once(body).chain(files));
     }
@@ -134,7 +134,7 @@ fn words(text: &str) -> String {
     words.filter(|word| (1..=MAX_WORD_BYTES).contains(&word.len())).collect::<Vec<_>>().join(" ")
 }
 
-pub(super) fn one_line(text: &str) -> String {
+pub(super) fn line_words(text: &str) -> String {
     words(&text.chars().take(MAX_LINE_CHARS).collect::<String>())
 }
 

@@ -125,7 +125,7 @@ pub(crate) fn enqueue_to(
         }
     };
     let parts = bytes.chunks(PART_BYTES);
-    let pending = Pending::new(to, compose::one_line(&mail.subject), Content::Parts(parts.len()), ticket);
+    let pending = Pending::new(to, compose::line_words(&mail.subject), Content::Parts(parts.len()), ticket);
     for (key, part) in pending.part_keys().into_iter().zip(parts) {
         batch.put(key, &STANDARD.encode(part));
     }
