@@ -9,6 +9,7 @@ mod ids;
 mod list_part;
 mod revision;
 mod rights;
+pub mod size;
 pub mod support;
 
 pub use dkim::{DkimAlgorithm, DkimKey};

@@ -10,6 +10,7 @@ pub mod prometheus;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use quorumail_types::size;
 use serde::Serialize;
 
 pub use self::filters::{FilterFigures, MAX_SIGNATURE_AGE};
@@ -510,15 +511,6 @@ fn count(value: f64) -> String {
     format!("{:.0}", value.round())
 }
 
-fn bytes(value: f64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let (mut value, mut unit) = (value, 0);
-    while value >= 1024.0 && unit + 1 < units.len() {
-        (value, unit) = (value / 1024.0, unit + 1);
-    }
-    if unit == 0 { format!("{value:.0} B") } else { format!("{value:.1} {}", units[unit]) }
-}
-
 fn span(seconds: f64) -> String {
     match seconds {
         s if s < 120.0 => format!("{s:.0} s"),
@@ -687,7 +679,7 @@ fn backups(figures: &Figures) -> Section {
                 told(policy.succeeded, count),
                 told(policy.failed, count),
                 told(policy.last, instant),
-                told(policy.stored_bytes, bytes),
+                told(policy.stored_bytes, size::rounded),
                 rehearsal,
                 told(policy.rehearsed, instant),
                 told(policy.rehearsal_seconds, span),
@@ -706,12 +698,12 @@ fn growth(figures: &Figures) -> Section {
     };
     let rows = vec![
         row("mailboxes", figures.mailboxes, count),
-        row("bytes of mail, all replicas", figures.bytes, bytes),
+        row("bytes of mail, all replicas", figures.bytes, size::rounded),
     ];
     let blocks = vec![
         Block::Table(texts(&["", "before", "now"]), rows),
         Block::Text(format!("Messages accepted: {}.", told(figures.messages, count))),
-        chart("Bytes of mail, all replicas", &figures.bytes_chart, bytes),
+        chart("Bytes of mail, all replicas", &figures.bytes_chart, size::rounded),
     ];
     Section { title: "Growth".to_owned(), blocks }
 }

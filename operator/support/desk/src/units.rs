@@ -20,17 +20,7 @@ pub fn instant(millis: i64) -> Option<Timestamp> {
 
 /// Bytes for people.
 pub fn bytes(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    let mut unit = "B";
-    // Tenths, so that no floating point is needed.
-    let mut tenths = u128::from(bytes) * 10;
-    for next in UNITS {
-        if tenths < 10_240 {
-            break;
-        }
-        (unit, tenths) = (next, tenths / 1024);
-    }
-    if unit == "B" { format!("{bytes} B") } else { format!("{}.{} {unit}", tenths / 10, tenths % 10) }
+    quorumail_types::size::rounded_down(bytes)
 }
 
 #[cfg(test)]

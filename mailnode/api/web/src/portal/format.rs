@@ -5,13 +5,7 @@ use quorumail_store::Timestamp;
 
 /// A size such as `1.5 MiB`.
 pub(crate) fn bytes(bytes: u64) -> String {
-    let (mut value, mut unit) = (bytes as f64, None);
-    for next in ["KiB", "MiB", "GiB", "TiB", "PiB"] {
-        if value >= 1024.0 {
-            (value, unit) = (value / 1024.0, Some(next));
-        }
-    }
-    unit.map_or_else(|| format!("{bytes} B"), |unit| format!("{value:.1} {unit}"))
+    quorumail_types::size::rounded(bytes as f64)
 }
 
 /// A time such as `3 Feb 2027, 14:05 UTC`, in the user's time zone and language.
