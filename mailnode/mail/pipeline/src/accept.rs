@@ -30,7 +30,7 @@ use quorumail_store::{
 use crate::{
     Accepted, Envelope, Origin, Pipeline, Rejection,
     filtering::Disposition,
-    forgery, forwarding, gateways,
+    forgery, forwarding,
     local::{self, Delivered, LocalDelivery},
     mail_log::{self, Arrival},
     parameters::{proves_reverse_path, wants_success_report},
@@ -111,21 +111,9 @@ impl Pipeline {
             send_as::check_from(&self.groups.directory(), user, &body)?;
         }
         let mut assessment = Assessment::default();
-        let is_gateway = envelope.user.is_none() && self.limits.is_gateway(envelope.remote);
-        let original =
-            is_gateway.then(|| gateways::original_client(&body, |hop| self.limits.is_gateway(hop)));
-        let gateway = original.flatten().map(|client| envelope.replace_client(client));
-        // The gateway has accepted the message, and would bounce it to a sender who may be forged.
-        let is_mailbox =
-            |to: &Address| matches!(self.groups.directory().resolve_from(to, None), Resolution::Mailbox(_));
-        let must_keep = is_gateway && envelope.recipients.iter().all(is_mailbox);
-        // In a half-done cut-over, mail comes back from the legacy server, and the detour makes SPF fail.
-        let is_account = |to: &Address| {
-            let directory = self.groups.directory();
-            is_mailbox(to) || directory.owner(to).or_else(|| directory.subaddress_owner(to)).is_some()
-        };
-        let is_lenient = is_gateway && envelope.recipients.iter().all(is_account);
-        let check = self.check(&envelope, &body, arrival, &mut assessment, &mut parameters, is_lenient);
+        let hop = self.look_behind_gateway(&mut envelope, &body);
+        let check =
+            self.check(&envelope, &body, arrival, &mut assessment, &mut parameters, hop.softens_dmarc);
         let (checked, mut client_name) = tokio::join!(check, self.client_name(&envelope));
         let (results, dmarc_failed) = checked?;
         if self.filter(id, &mut envelope, client_name.as_deref(), &mut body, &mut assessment).await?
@@ -135,10 +123,10 @@ impl Pipeline {
         }
         let assessment = self.assess(id, &envelope, &mut body, assessment).await?;
         let assessed = Assessed::new(assessment, envelope.reverse_path.as_ref(), &body);
-        let results = results + &self.admit(&envelope, &assessed, must_keep)?;
+        let results = results + &self.admit(&envelope, &assessed, hop.must_keep)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);
         let report = self.report_candidate(id, &envelope, dmarc_failed, &body);
-        if let Some(gateway) = gateway {
+        if let Some(gateway) = hop.gateway {
             envelope.replace_client(gateway);
             client_name = self.client_name(&envelope).await;
         }
@@ -207,7 +195,7 @@ impl Pipeline {
     }
 
     /// Checks mail from another system. Returns the header fields with the results (empty without a check), and
-    /// whether DMARC speaks against its author. With `must_keep`, a policy of `reject` acts as `quarantine`.
+    /// whether DMARC speaks against its author. With `softens_dmarc`, a policy of `reject` acts as `quarantine`.
     async fn check(
         &self,
         envelope: &Envelope,
@@ -215,7 +203,7 @@ impl Pipeline {
         arrival: &mut Arrival,
         assessment: &mut Assessment,
         parameters: &mut MailParameters,
-        must_keep: bool,
+        softens_dmarc: bool,
     ) -> Result<(String, bool), Rejection> {
         if let Some(user) = &envelope.user {
             let fields = self.check_submitted(envelope, user, body)?;
@@ -239,7 +227,7 @@ impl Pipeline {
             collector.checked(envelope, body, &verdict, checks.enforce_dmarc);
         }
         let refusal = forgery::refusal(&verdict, body)
-            .filter(|_| checks.enforce_dmarc && (!must_keep || verdict.is_to_be_deferred()));
+            .filter(|_| checks.enforce_dmarc && (!softens_dmarc || verdict.is_to_be_deferred()));
         self.metrics.checked(&verdict, refusal.is_some() && verdict.is_to_be_refused(), begun.elapsed());
         if let Some(refusal) = refusal {
             return Err(refusal);

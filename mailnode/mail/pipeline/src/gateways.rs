@@ -5,17 +5,52 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use quorumail_message::headers;
+use quorumail_message::{Address, headers};
+use quorumail_store::Resolution;
+
+use crate::{Envelope, Pipeline};
 
 /// Characters of a HELO name (RFC 5321 4.5.3.1.2).
 const MAX_HELO: usize = 255;
 
+/// How the checks treat a message that came through a trusted gateway. The default is for all other mail.
+#[derive(Debug, Default)]
+pub(crate) struct GatewayHop {
+    /// The gateway's address and HELO name, if the envelope now names the original client. They go back into the
+    /// envelope after the checks, for the Received field.
+    pub(crate) gateway: Option<(IpAddr, String)>,
+    /// Quarantine instead of rejecting: the gateway has accepted the message, and would bounce it to a sender who may
+    /// be forged.
+    pub(crate) must_keep: bool,
+    /// A DMARC policy of `reject` acts as `quarantine`, also for accounts that have a legacy route. In a half-done
+    /// cut-over, their mail comes back from the legacy server, and the detour makes SPF fail.
+    pub(crate) softens_dmarc: bool,
+}
+
+impl Pipeline {
+    /// If the client is a trusted gateway, puts the original client into the envelope, so that the checks judge it.
+    pub(crate) fn look_behind_gateway(&self, envelope: &mut Envelope, message: &[u8]) -> GatewayHop {
+        if envelope.user.is_some() || !self.limits.is_gateway(envelope.remote) {
+            return GatewayHop::default();
+        }
+        let original = original_client(message, |hop| self.limits.is_gateway(hop));
+        let gateway = original.map(|client| envelope.replace_client(client));
+        let directory = self.groups.directory();
+        let is_mailbox = |to: &Address| matches!(directory.resolve_from(to, None), Resolution::Mailbox(_));
+        let is_account = |to: &Address| {
+            is_mailbox(to) || directory.owner(to).or_else(|| directory.subaddress_owner(to)).is_some()
+        };
+        GatewayHop {
+            gateway,
+            must_keep: envelope.recipients.iter().all(is_mailbox),
+            softens_dmarc: envelope.recipients.iter().all(is_account),
+        }
+    }
+}
+
 /// The address and HELO name of the first client outside the gateways. `None` if the message started at a gateway, or
 /// its sender logged in there. If a gateway names no address, it is `0.0.0.0`, so that no check passes by accident.
-pub(crate) fn original_client(
-    message: &[u8],
-    is_gateway: impl Fn(IpAddr) -> bool,
-) -> Option<(IpAddr, String)> {
+fn original_client(message: &[u8], is_gateway: impl Fn(IpAddr) -> bool) -> Option<(IpAddr, String)> {
     for field in headers::fields(message).filter(|field| field.is("Received")) {
         let text = String::from_utf8_lossy(field.raw).to_ascii_lowercase();
         let Some(hop) = Hop::parse(text.split_once(':')?.1) else { continue };
