@@ -19,7 +19,7 @@ use crate::{Accepted, Admission, ConnectionLimit, Gate, Listener};
 /// Pause after a failed accept, which mostly means that file descriptors have run out.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A protocol's part in [`serve`]. All methods but `session` run in the accept loop, and must not block.
+/// A protocol's part in [`serve`]. No method may block.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
     /// Serves one client, who counts against the limits until `admission` is dropped.
@@ -28,8 +28,11 @@ pub trait Handler: Send + Sync + 'static {
     /// A client exceeds a limit. Returns the line to send before closing, with its CRLF; empty under implicit TLS.
     fn refused(&self, client: SocketAddr, limit: ConnectionLimit) -> &'static str;
 
-    /// This many sessions were aborted, because they outlasted the grace period of a shutdown.
-    fn aborted(&self, sessions: usize);
+    /// A session was aborted: it outlasted the grace period of a shutdown, or the future of [`serve`] was dropped.
+    fn aborted(&self) {}
+
+    /// The grace period of a shutdown has ended, and sessions are still running.
+    fn grace_expired(&self) {}
 
     /// A session panicked. The others continue.
     fn panicked(&self, _error: &JoinError) {}
@@ -71,7 +74,11 @@ pub async fn serve(
         match gate.enter(accepted.client.ip()) {
             Ok(admission) => {
                 let handler = Arc::clone(&handler);
-                sessions.spawn(async move { handler.session(accepted, admission).await });
+                sessions.spawn(async move {
+                    let mut guard = AbortGuard { handler: &*handler, is_finished: false };
+                    handler.session(accepted, admission).await;
+                    guard.finish();
+                });
             }
             Err(limit) => {
                 let line = handler.refused(accepted.client, limit);
@@ -83,11 +90,27 @@ pub async fn serve(
     drop(listener);
     let all_ended = async { while sessions.join_next().await.is_some() {} };
     if timeout(grace, all_ended).await.is_err() {
-        sessions.abort_all();
-        let mut aborted = 0;
-        while let Some(ended) = sessions.join_next().await {
-            aborted += usize::from(ended.is_err_and(|error| error.is_cancelled()));
+        handler.grace_expired();
+        sessions.shutdown().await;
+    }
+}
+
+/// Calls [`Handler::aborted`] if a session's task is dropped before its end.
+struct AbortGuard<'a> {
+    handler: &'a dyn Handler,
+    is_finished: bool,
+}
+
+impl AbortGuard<'_> {
+    fn finish(&mut self) {
+        self.is_finished = true;
+    }
+}
+
+impl Drop for AbortGuard<'_> {
+    fn drop(&mut self) {
+        if !self.is_finished && !std::thread::panicking() {
+            self.handler.aborted();
         }
-        handler.aborted(aborted);
     }
 }

@@ -82,10 +82,8 @@ impl Handler for Server {
         if self.shared.config.implicit_tls { "" } else { REFUSAL }
     }
 
-    fn aborted(&self, sessions: usize) {
-        for _ in 0..sessions {
-            self.shared.observer.observe(Event::Closed(Closed::Shutdown));
-        }
+    fn aborted(&self) {
+        self.shared.observer.observe(Event::Closed(Closed::Shutdown));
     }
 }
 

@@ -86,7 +86,7 @@ impl Handler for Server {
         if self.config.implicit_tls { "" } else { "421 4.7.0 Too many connections; try again later\r\n" }
     }
 
-    fn aborted(&self, _sessions: usize) {
+    fn grace_expired(&self) {
         tracing::warn!("sessions did not finish in time; closing them");
     }
 

@@ -191,9 +191,7 @@ impl Handler for Server {
         self.protocol.refusal()
     }
 
-    fn aborted(&self, sessions: usize) {
-        for _ in 0..sessions {
-            self.config.observer.observe(Event::Closed(Closed::Shutdown));
-        }
+    fn aborted(&self) {
+        self.config.observer.observe(Event::Closed(Closed::Shutdown));
     }
 }
