@@ -23,7 +23,7 @@ OPERATOR = [
     ["transfer"],
     ["desk"],
     ["onboarding"],
-    ["console"],
+    ["console", "reconcile"],
     ["dev", "mail-controller"],
     ["backup-controller"],
     ["controller", "cli"],

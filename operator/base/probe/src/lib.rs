@@ -5,6 +5,8 @@
 //! Bounded in time and memory, whatever the server answers. It leaves nothing in the mailbox. RFC 5321 (SMTP), RFC 6409 (submission),
 //! RFC 3501 and RFC 9051 (IMAP).
 
+mod outcome;
+
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
@@ -12,7 +14,7 @@ use quorumail_compose::{Message, Part};
 use quorumail_imap_client::Imap;
 use quorumail_message::Address;
 use quorumail_smtp_client::{
-    Credentials, Delivery, Options, Outcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver,
+    Credentials, Delivery, Options, Outcome as SmtpOutcome, Outgoing, Target, Timeouts, Tls, TlsMode, deliver,
 };
 use rustls::{
     ClientConfig, RootCertStore,
@@ -25,6 +27,8 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 pub use quorumail_imap_client::ImapError;
+
+pub use self::outcome::Outcome;
 
 /// Header that names the message of a probe.
 const HEADER: &str = "X-Quorumail-Probe";
@@ -267,8 +271,8 @@ async fn send(probe: &Probe, way: Way, service: &Service, message: &[u8]) -> Res
     let target = Target { host: service.name.clone(), address: resolve(service).await? };
     let Delivery { outcomes, .. } = deliver(&target, outgoing, message, &options).await;
     match outcomes.into_iter().next() {
-        Some(Outcome::Delivered(_)) => Ok(()),
-        Some(Outcome::Deferred(answer) | Outcome::Failed(answer)) => {
+        Some(SmtpOutcome::Delivered(_)) => Ok(()),
+        Some(SmtpOutcome::Deferred(answer) | SmtpOutcome::Failed(answer)) => {
             Err(ProbeError::NotSent { host: service.host.clone(), reason: answer.text })
         }
         None => unreachable!("there is an outcome for every recipient"),

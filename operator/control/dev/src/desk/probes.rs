@@ -1,6 +1,6 @@
 //! The operator's mail probes, run against the nodes of `quorumail dev`, and its DNS checks.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use jiff::Timestamp;
@@ -15,9 +15,9 @@ use quorumail_core::{
 use quorumail_crds::maildomain::DnsRecord;
 use quorumail_desk::{
     DeskError,
-    platform::{Component, Endpoints, ProbeResult},
+    platform::{Endpoints, ProbeResult, Service},
 };
-use quorumail_probe::{self as probe, Probe};
+use quorumail_reconcile::probes::{ProbeMailbox, Route, desk_result};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
@@ -30,8 +30,6 @@ use crate::state;
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// A probe mailbox is replaced after this time, and what it held goes with it.
-const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 const CONCURRENT_PROBES: usize = 8;
 const DNS_INTERVAL: Duration = Duration::from_secs(30);
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +38,7 @@ const CONCURRENT_LOOKUPS: usize = 32;
 /// One domain that is probed.
 #[derive(Default)]
 struct Target {
-    account: Option<(Account, Instant)>,
+    mailbox: ProbeMailbox,
     result: Option<ProbeResult>,
 }
 
@@ -76,7 +74,7 @@ async fn remove_leftovers(admin: &AdminClient) {
 
 async fn probe_all(
     dir: &Path,
-    admin: &AdminClient,
+    admin: &Arc<AdminClient>,
     domains: Vec<String>,
     targets: &mut BTreeMap<String, Target>,
     round: usize,
@@ -88,18 +86,18 @@ async fn probe_all(
         let mut target = targets.remove(&domain).unwrap_or_default();
         let endpoints = &endpoints;
         probes.push(async move {
-            let result = timeout(PROBE_TIMEOUT, target.probe(admin, &domain, endpoints, node)).await;
-            let late = || format!("the probe timed out after {} s", PROBE_TIMEOUT.as_secs());
-            let result = result.unwrap_or_else(|_| Err(late())).unwrap_or_else(|why| {
-                let failed = vec![Component::Sending, Component::Receiving];
-                ProbeResult::new(&domain, failed, why, target.result.as_ref())
-            });
-            target.result = Some(result);
+            let (route, connect) = (future::ready(route(endpoints, node)), future::ready(Ok(admin.clone())));
+            let outcome = target.mailbox.probe(&domain, PROBE_TIMEOUT, route, connect).await;
+            match desk_result(&domain, &outcome, target.result.as_ref()) {
+                Some(result) => target.result = Some(result),
+                None => tracing::warn!(%domain, ?outcome, "a domain could not be probed"),
+            }
             (domain, target)
         });
     }
     *targets = futures::stream::iter(probes).buffer_unordered(CONCURRENT_PROBES).collect().await;
-    let results: BTreeMap<_, _> = targets.iter().map(|(domain, target)| (domain, &target.result)).collect();
+    let results: BTreeMap<_, _> =
+        targets.iter().filter_map(|(domain, target)| Some((domain, target.result.as_ref()?))).collect();
     let text = serde_json::to_string(&results).expect("probe results are serializable");
     let path = dir.join(DIR).join(PROBES);
     blocking(move || Ok(state::write(&path, text.as_bytes())?)).await
@@ -115,42 +113,17 @@ async fn choose_node(admin: &AdminClient, round: usize) -> usize {
     chosen.and_then(|(node, _)| usize::try_from(*node).ok()).unwrap_or_default()
 }
 
-impl Target {
-    async fn probe(
-        &mut self,
-        admin: &AdminClient,
-        domain: &str,
-        endpoints: &Endpoints,
-        node: usize,
-    ) -> Result<ProbeResult, String> {
-        if self.account.as_ref().is_none_or(|(_, renew_at)| *renew_at <= Instant::now()) {
-            let before = self.account.as_ref().map(|(account, _)| account);
-            let account =
-                probe_account::make(admin, domain, before).await.map_err(|error| error.to_string())?;
-            self.account = Some((account, Instant::now() + RENEW_INTERVAL));
-        }
-        let (Some((account, renew_at)), Some(submission), Some(imaps)) =
-            (&mut self.account, endpoints.submission.get(node), endpoints.imaps.get(node))
-        else {
-            return Err("the addresses of the mailnodes are unknown".to_owned());
-        };
-        let outcome = probe::probe(&Probe {
-            submission: submission.clone(),
-            smtp: endpoints.smtp.get(node).cloned(),
-            imaps: imaps.clone(),
-            roots: endpoints.roots.clone(),
-            address: account.address.clone(),
-            password: account.password.clone(),
-            within: DELIVERY_TIMEOUT,
-        })
-        .await;
-        let result = ProbeResult::of(domain, &outcome, self.result.as_ref());
-        // RFC 4954 6, RFC 3463 3.2: the mailbox is gone, as after a restore.
-        if ["5.7.8", "5.1.1"].iter().any(|code| result.message.contains(code)) {
-            *renew_at = Instant::now();
-        }
-        Ok(result)
-    }
+/// The route through the listeners of one node.
+fn route(endpoints: &Endpoints, node: usize) -> Result<Route, String> {
+    let of_node =
+        |all: &[Service]| all.get(node).cloned().ok_or("the addresses of the mailnodes are unknown");
+    Ok(Route {
+        submission: of_node(&endpoints.submission)?,
+        smtp: endpoints.smtp.get(node).cloned(),
+        imaps: of_node(&endpoints.imaps)?,
+        roots: endpoints.roots.clone(),
+        delivery_timeout: DELIVERY_TIMEOUT,
+    })
 }
 
 /// Looks up the records that the domains need, when they change and periodically, until the future is dropped.

@@ -2,8 +2,8 @@
 //! these probes say.
 //!
 //! A probe takes the ways that mail comes in at the Service of the MailCluster, submission and port 25 (unless the operator is told to leave
-//! that out), and passes when IMAP has the messages of both. Bounded: so many at a time, each with a time limit, spread over the minute. The
-//! mailbox is made for it ([`probe_account`]) and renewed once an hour.
+//! that out), and passes when IMAP has the messages of both. Bounded: so many at a time, each with a time limit, spread over the minute. This
+//! module schedules the probes; [`quorumail_reconcile::probes`] runs them.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -18,7 +18,6 @@ use parking_lot::Mutex;
 use quorumail_core::{
     maildomain::is_served,
     names::{Key, client_host, hostname, key, public_secret},
-    probe_account::{self, Account, AccountError},
     secret_keys::{CA_KEY, CERT_KEY, text},
 };
 use quorumail_crds::{
@@ -27,17 +26,15 @@ use quorumail_crds::{
     is_paused,
     mailcluster::PublicPort,
 };
-use quorumail_desk::{kubernetes::components, platform::ProbeResult};
-use quorumail_probe::{self as probe, ImapError, Probe, ProbeError, Service, trusted};
+use quorumail_probe::{Outcome, Service, trusted};
+use quorumail_reconcile::probes::{ProbeMailbox, Route, desk_result};
 use rustls::RootCertStore;
 use tokio::{
     task::JoinSet,
     time::{Instant, MissedTickBehavior},
 };
 
-use crate::runtime::{
-    context::Context, metrics::probes::Labels, observations::probes::Outcome, stores::Changed,
-};
+use crate::runtime::{context::Context, metrics::probes::Labels, stores::Changed};
 
 /// Between two probes of a domain.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -52,31 +49,6 @@ const DOMAINS_EACH: usize = 120;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(50);
 /// For the message to be found once it was taken.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// A mailbox is renewed after this time, and what it held goes with it.
-const RENEW: Duration = Duration::from_secs(3600);
-
-impl Outcome {
-    /// Of a probe of which nothing was heard in time.
-    fn late() -> Self {
-        Self::NotRead(Vec::new(), format!("the probe timed out after {} s", PROBE_TIMEOUT.as_secs()))
-    }
-
-    /// The outcome for the support desks; none if it says nothing about mail.
-    fn result(&self, domain: &str, previous: Option<&ProbeResult>) -> Option<ProbeResult> {
-        let why = match self {
-            Self::Unknown(_) => return None,
-            Self::Passed(passed) => return Some(ProbeResult::of(domain, &Ok(*passed), previous)),
-            Self::NotSetUp(why) | Self::NotSent(_, why) | Self::NotRead(_, why) => why,
-        };
-        Some(ProbeResult::new(domain, components(why), why.clone(), previous))
-    }
-}
-
-/// A mailbox, and since when there is one.
-struct Held {
-    account: Account,
-    made: Instant,
-}
 
 /// A domain that is probed.
 struct Target {
@@ -85,7 +57,7 @@ struct Target {
     /// When the probe began that is under way.
     begun: Option<Instant>,
     /// Away while a probe is under way.
-    held: Option<Held>,
+    mailbox: ProbeMailbox,
 }
 
 /// What is probed: uid of the MailDomain, that itself, and whose mailnodes serve it.
@@ -94,7 +66,7 @@ type Due = (String, Arc<MailDomain>, Arc<MailCluster>);
 /// A probe that ended.
 struct Ended {
     uid: String,
-    held: Option<Held>,
+    mailbox: ProbeMailbox,
     outcome: Outcome,
 }
 
@@ -194,13 +166,15 @@ impl Prober {
             let Some(target) = self.targets.get_mut(&uid) else { continue };
             target.begun = Some(now);
             target.next = (target.next + PROBE_INTERVAL).max(now + PROBE_INTERVAL / 2);
-            let (held, context, roots) = (target.held.take(), context.clone(), self.roots.clone());
+            let mut mailbox = std::mem::take(&mut target.mailbox);
+            let (context, roots) = (context.clone(), self.roots.clone());
             self.jobs.spawn(async move {
-                let mut held = held;
-                let probe = probe_once(&context, &roots, &domain, &cluster, &mut held);
-                let outcome =
-                    tokio::time::timeout(PROBE_TIMEOUT, probe).await.unwrap_or_else(|_| Outcome::late());
-                Ended { uid, held, outcome }
+                let name = domain.served_domain().to_lowercase();
+                let route = route(&context, &roots, &cluster);
+                let connect =
+                    async { context.clients.get(&cluster).await.map_err(|error| error.to_string()) };
+                let outcome = mailbox.probe(&name, PROBE_TIMEOUT, route, connect).await;
+                Ended { uid, mailbox, outcome }
             });
         }
     }
@@ -223,17 +197,17 @@ impl Prober {
             context.metrics.probes.expect(&labels);
             // Spread, so that those of many domains are not made at the same instant for ever.
             let next = now + PROBE_INTERVAL.mul_f64(rand::random_range(0.05..1.0));
-            Target { labels, next, begun: None, held: None }
+            Target { labels, next, begun: None, mailbox: ProbeMailbox::default() }
         });
         (target.next <= now).then(|| (key(&*cluster), target.next, (uid, domain.clone(), cluster)))
     }
 
     /// Takes in what came of a probe.
     fn end(&mut self, context: &Context, ended: Ended) {
-        let Ended { uid, held, outcome } = ended;
+        let Ended { uid, mailbox, outcome } = ended;
         // It may have been deleted meanwhile, and a probe that failed because of that says nothing.
         let Some(target) = self.targets.get_mut(&uid) else { return };
-        (target.held, target.begun) = (held, None);
+        (target.mailbox, target.begun) = (mailbox, None);
         let Labels { namespace, mailcluster, domain } = &target.labels;
         match &outcome {
             Outcome::Passed(passed) => tracing::debug!(domain, ?passed, "a probe passed"),
@@ -244,7 +218,7 @@ impl Prober {
         }
         context.metrics.probes.ended(&target.labels, &outcome, Timestamp::now().as_duration().as_secs_f64());
         let mut results = context.stores.registry.probes.lock();
-        if let Some(result) = outcome.result(domain, results.get(&uid)) {
+        if let Some(result) = desk_result(domain, &outcome, results.get(&uid)) {
             results.insert(uid.clone(), result);
         }
         drop(results);
@@ -254,73 +228,21 @@ impl Prober {
     }
 }
 
-/// Sends messages and reads them, in a mailbox that is made when there is none or it is old.
-async fn probe_once(
-    context: &Context,
-    roots: &Roots,
-    domain: &MailDomain,
-    cluster: &MailCluster,
-    held: &mut Option<Held>,
-) -> Outcome {
-    let roots = match roots.of(context, cluster).await {
-        Ok(roots) => roots,
-        Err(why) => return Outcome::Unknown(why),
-    };
-    if held.as_ref().is_none_or(|held| held.made.elapsed() > RENEW) {
-        let connection = match context.clients.get(cluster).await {
-            Ok(connection) => connection,
-            Err(error) => return Outcome::Unknown(error.to_string()),
-        };
-        let before = held.as_ref().map(|held| &held.account);
-        match probe_account::make(&connection.admin, &domain.served_domain().to_lowercase(), before).await {
-            Ok(account) => *held = Some(Held { account, made: Instant::now() }),
-            Err(error @ (AccountError::Hash(_) | AccountError::Address(_))) => {
-                return Outcome::Unknown(error.to_string());
-            }
-            Err(error) => return Outcome::NotSetUp(error.to_string()),
-        }
-    }
-    let Some(Held { account, .. }) = held else {
-        return Outcome::Unknown("the probe mailbox does not exist".to_owned());
-    };
+/// The route through the cluster's Service.
+async fn route(context: &Context, roots: &Roots, cluster: &MailCluster) -> Result<Route, String> {
+    let roots = roots.of(context, cluster).await?;
     let service = |port: PublicPort| Service {
         name: hostname(cluster),
         host: client_host(cluster, port),
         port: port.number(),
     };
-    let wanted = Probe {
+    Ok(Route {
         submission: service(PublicPort::Submission),
         smtp: (!context.settings.no_incoming_probes).then(|| service(PublicPort::Smtp)),
         imaps: service(PublicPort::Imaps),
         roots,
-        address: account.address.clone(),
-        password: account.password.clone(),
-        within: DELIVERY_TIMEOUT,
-    };
-    match probe::probe(&wanted).await {
-        Ok(passed) => Outcome::Passed(passed),
-        Err(failed) => {
-            if failed.0.iter().any(|(_, error)| is_refused(error)) {
-                // Somebody removed the mailbox, or a backup brought back another directory.
-                *held = None;
-            }
-            Outcome::of(&failed)
-        }
-    }
-}
-
-/// Whether the mailbox seems not to be there any more.
-fn is_refused(error: &ProbeError) -> bool {
-    match error {
-        // RFC 4954 6: the log-in is not valid; RFC 3463 3.2: there is no such mailbox.
-        ProbeError::NotSent { reason, .. } => {
-            ["535", "5.7.8", "5.1.1"].iter().any(|code| reason.contains(code))
-        }
-        ProbeError::Imap { source: ImapError::Refused { command, .. }, .. } => {
-            command.starts_with("AUTHENTICATE")
-        }
-        _ => false,
-    }
+        delivery_timeout: DELIVERY_TIMEOUT,
+    })
 }
 
 /// What certificates are trusted, by MailCluster, and the version of the Secret that tells them.

@@ -2,7 +2,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 use quorumail_core::maildomain;
 use quorumail_crds::condition::{Observed, merge};
-use quorumail_probe::{Failed, Passed, Way};
+use quorumail_probe::{Passed, Way};
 
 use super::*;
 use crate::runtime::{
@@ -140,32 +140,6 @@ fn what_is_not_known_is_not_counted_and_a_domain_that_is_gone_is_forgotten() {
     assert!(text.contains(r#"quorumail_probe_seconds_count{mailcluster="mc",namespace="mail"} 1"#), "{text}");
     metrics.forget(&labels);
     assert!(!rendered().contains("example.org"));
-}
-
-#[test]
-fn a_mailbox_that_is_gone_is_made_again_and_only_then() {
-    let imap = |command: &str| ProbeError::Imap {
-        host: "mc".into(),
-        source: ImapError::Refused { command: command.into(), words: "NO".into() },
-    };
-    assert!(is_refused(&imap("AUTHENTICATE PLAIN")) && !is_refused(&imap("SELECT INBOX")));
-    let sent = |reason: &str| ProbeError::NotSent { host: "mc".into(), reason: reason.into() };
-    assert!(is_refused(&sent("535 5.7.8 who are you")) && !is_refused(&sent("451 4.3.0 try later")));
-    assert!(is_refused(&sent("5.1.1 there is no such mailbox")) && !is_refused(&ProbeError::NotFound(30)));
-}
-
-#[test]
-fn an_outcome_tells_the_ways_that_failed() {
-    let not_sent = || ProbeError::NotSent { host: "mc".into(), reason: "451".into() };
-    let of = |errors| Outcome::of(&Failed(errors));
-    let outside = of(vec![(Way::Incoming, not_sent())]);
-    assert!(matches!(outside, Outcome::NotSent(..)) && outside.ways() == [Way::Incoming], "{outside:?}");
-    let both = of(vec![(Way::Submission, ProbeError::NotFound(30)), (Way::Incoming, not_sent())]);
-    assert!(matches!(both, Outcome::NotSent(..)) && both.ways() == Way::ALL, "{both:?}");
-    let unread = of(vec![(Way::Submission, ProbeError::NotFound(30))]);
-    assert!(matches!(unread, Outcome::NotRead(..)) && unread.ways() == [Way::Submission], "{unread:?}");
-    let unknown = of(vec![(Way::Submission, ProbeError::Setup("no name".into()))]);
-    assert!(matches!(unknown, Outcome::Unknown(_)), "{unknown:?}");
 }
 
 #[test]

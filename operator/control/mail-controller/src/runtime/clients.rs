@@ -40,6 +40,12 @@ pub struct Connection {
     pub fingerprints: FingerprintKey,
 }
 
+impl std::borrow::Borrow<AdminClient> for Connection {
+    fn borrow(&self) -> &AdminClient {
+        &self.admin
+    }
+}
+
 /// What a connection depends on: versions of the two Secrets and the number of nodes.
 pub(crate) type Basis = (Option<String>, Option<String>, u64);
 

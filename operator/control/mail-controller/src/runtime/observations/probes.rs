@@ -5,49 +5,11 @@ use std::collections::HashMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use parking_lot::Mutex;
 use quorumail_crds::condition::{Observed, find, kind, reason};
-use quorumail_probe::{Failed, Passed, ProbeError, Way};
+pub use quorumail_probe::Outcome;
+use quorumail_probe::Way;
 
 /// Failures in a row from which a domain's condition tells of them: one may be a node that was just lost.
 const TOLD_FROM: u32 = 3;
-
-/// What came of a probe.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// The messages came back.
-    Passed(Passed),
-    /// The mailnodes took no mailbox to send to.
-    NotSetUp(String),
-    /// A message was not taken: the ways that failed, and why.
-    NotSent(Vec<Way>, String),
-    /// All were taken, and one could not be read: its way, or both, or none where that is not known.
-    NotRead(Vec<Way>, String),
-    /// It was not tried, for a reason that says nothing about mail.
-    Unknown(String),
-}
-
-impl Outcome {
-    /// Of one that failed.
-    pub fn of(failed: &Failed) -> Self {
-        let (ways, words) = (failed.ways(), failed.to_string());
-        let mut errors = failed.0.iter().map(|(_, error)| error);
-        if errors.clone().all(|error| matches!(error, ProbeError::Setup(_))) {
-            Self::Unknown(words)
-        } else if errors.any(|error| matches!(error, ProbeError::Resolve { .. } | ProbeError::NotSent { .. }))
-        {
-            Self::NotSent(ways, words)
-        } else {
-            Self::NotRead(ways, words)
-        }
-    }
-
-    /// The ways that failed, as far as that is known.
-    pub fn ways(&self) -> &[Way] {
-        match self {
-            Self::NotSent(ways, _) | Self::NotRead(ways, _) => ways,
-            Self::Passed(_) | Self::NotSetUp(_) | Self::Unknown(_) => &[],
-        }
-    }
-}
 
 /// Failures in a row.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]

@@ -1,0 +1,6 @@
+//! The reconciliation steps that the Kubernetes controllers and `quorumail dev` share.
+//!
+//! The callers supply the resources, decide when a step runs, and store its result. This crate calls the mailnodes and
+//! DNS, but never the Kubernetes API server.
+
+pub mod probes;
