@@ -3,4 +3,5 @@
 //! The callers supply the resources, decide when a step runs, and store its result. This crate calls the mailnodes and
 //! DNS, but never the Kubernetes API server.
 
+pub mod dns;
 pub mod probes;

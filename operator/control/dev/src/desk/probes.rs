@@ -4,21 +4,21 @@ use std::{collections::BTreeMap, future, net::SocketAddr, path::Path, sync::Arc,
 
 use futures::StreamExt as _;
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use quorumail_authentication::dns::{look_up, resolver};
+use quorumail_authentication::dns::resolver;
 use quorumail_client::admin::AdminClient;
 use quorumail_core::{
-    dns,
     maildomain::is_served,
     probe_account::{self, Account},
 };
-use quorumail_crds::maildomain::DnsRecord;
 use quorumail_desk::{
     DeskError,
     platform::{Endpoints, ProbeResult, Service},
 };
-use quorumail_reconcile::probes::{ProbeMailbox, Route, desk_result};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use quorumail_reconcile::{
+    dns::look_up,
+    probes::{ProbeMailbox, Route, desk_result},
+};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     DIR, PROBES, Shared,
@@ -32,8 +32,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 const CONCURRENT_PROBES: usize = 8;
 const DNS_INTERVAL: Duration = Duration::from_secs(30);
-const DNS_TIMEOUT: Duration = Duration::from_secs(5);
-const CONCURRENT_LOOKUPS: usize = 32;
+const CONCURRENT_DNS_DOMAINS: usize = 8;
 
 /// One domain that is probed.
 #[derive(Default)]
@@ -135,25 +134,11 @@ pub(super) async fn check_dns(shared: Arc<Shared>, servers: Vec<SocketAddr>) {
         if wanted != checked || next <= Instant::now() {
             let mut lookups = Vec::new();
             for (domain, records) in wanted.clone() {
-                for mut record in records {
-                    let (domain, resolver) = (domain.clone(), &resolver);
-                    lookups.push(async move {
-                        let answer =
-                            timeout(DNS_TIMEOUT, look_up(resolver, &record.name, dns::kind_of(&record)));
-                        if let Ok(answer) = answer.await {
-                            (record.state, record.found) = dns::judge(&record, &answer);
-                        }
-                        record.checked_at = Some(Time(Timestamp::now()));
-                        (domain, record)
-                    });
-                }
+                let resolver = &resolver;
+                lookups.push(async move { (domain, look_up(resolver, records, Timestamp::now()).await) });
             }
-            let mut found: BTreeMap<String, Vec<DnsRecord>> = BTreeMap::new();
-            for (domain, record) in
-                futures::stream::iter(lookups).buffered(CONCURRENT_LOOKUPS).collect::<Vec<_>>().await
-            {
-                found.entry(domain).or_default().push(record);
-            }
+            let found: BTreeMap<_, _> =
+                futures::stream::iter(lookups).buffer_unordered(CONCURRENT_DNS_DOMAINS).collect().await;
             *shared.dns.lock() = found;
             shared.dns_checked.notify_one();
             (checked, next) = (wanted, Instant::now() + DNS_INTERVAL);

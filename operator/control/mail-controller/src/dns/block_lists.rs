@@ -14,9 +14,10 @@ use std::{
 use futures::StreamExt as _;
 use hickory_resolver::TokioResolver;
 use kube::ResourceExt as _;
-use quorumail_authentication::dns::{self as names, Answer, Kind};
+use quorumail_authentication::dns::{Answer, Kind};
 use quorumail_core::names::hostname;
 use quorumail_crds::{MailCluster, mailcluster::BlockLists};
+use quorumail_reconcile::dns::query;
 use quorumail_screening::dnsbl::{NEVER_LISTED, Response, query_name};
 
 use crate::runtime::{
@@ -34,8 +35,6 @@ const SOON: Duration = Duration::from_secs(600);
 const CLUSTERS: usize = 4;
 /// Questions of one cluster at a time.
 const QUESTIONS: usize = 4;
-/// For one of them.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Addresses of a host name that are looked at.
 const MAX_ADDRESSES: usize = 16;
 /// Characters of what a list says that are kept.
@@ -58,22 +57,17 @@ fn judge(answer: &Answer) -> Verdict {
     }
 }
 
-async fn ask(resolver: &TokioResolver, name: &str, kind: Kind) -> Answer {
-    let answer = tokio::time::timeout(LOOKUP_TIMEOUT, names::look_up(resolver, name, kind)).await;
-    answer.unwrap_or_else(|_| Answer::Failed("timed out".to_owned()))
-}
-
 async fn look_up(resolver: &TokioResolver, address: IpAddr, list: &str) -> Verdict {
     let name = query_name(address, list);
-    let verdict = judge(&ask(resolver, &name, Kind::Address).await);
+    let verdict = judge(&query(resolver, &name, Kind::Address).await);
     if verdict != Verdict::Listed(String::new()) {
         return verdict;
     }
-    match judge(&ask(resolver, &query_name(NEVER_LISTED, list), Kind::Address).await) {
+    match judge(&query(resolver, &query_name(NEVER_LISTED, list), Kind::Address).await) {
         Verdict::Clear => {}
         _ => return Verdict::Unknown("the list includes 127.0.0.1 and is therefore unreliable".to_owned()),
     }
-    let said = match ask(resolver, &name, Kind::Txt).await {
+    let said = match query(resolver, &name, Kind::Txt).await {
         Answer::Records(texts) => texts.join("; "),
         _ => String::new(),
     };
@@ -85,7 +79,7 @@ async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> 
     if !asked.addresses.is_empty() {
         return Ok(asked.addresses.iter().filter_map(|text| text.parse().ok()).collect());
     }
-    match ask(resolver, host, Kind::Address).await {
+    match query(resolver, host, Kind::Address).await {
         Answer::Records(found) => {
             Ok(found.iter().filter_map(|text| text.parse().ok()).take(MAX_ADDRESSES).collect())
         }
@@ -139,7 +133,7 @@ pub async fn run(context: Arc<Context>) {
 
 #[cfg(test)]
 mod tests {
-    use quorumail_authentication::testkit::Dns;
+    use quorumail_authentication::{dns as names, testkit::Dns};
 
     use super::*;
 

@@ -12,14 +12,12 @@ use std::{
 use futures::StreamExt as _;
 use hickory_resolver::TokioResolver;
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use quorumail_authentication::dns::{self as names, Answer, Kind};
 use quorumail_core::{dns, maildomain::is_served};
-use quorumail_crds::{
-    MailDomain,
-    maildomain::{DnsRecord, DnsState},
-};
+use quorumail_crds::{MailDomain, maildomain::DnsRecord};
+use quorumail_reconcile::dns::address_of;
+pub use quorumail_reconcile::dns::look_up;
 
 use super::{endpoint, mta_sts};
 use crate::runtime::{
@@ -36,12 +34,8 @@ const SOON: Duration = Duration::from_secs(60);
 const LATER: Duration = Duration::from_secs(15 * 60);
 /// Domains at a time.
 const DOMAINS: usize = 4;
-/// Names of one domain at a time.
-const NAMES: usize = 4;
 /// How often it is tried whether external-dns was installed meanwhile.
 const LOOK_FOR_ENDPOINTS: Duration = Duration::from_secs(10 * 60);
-/// For one name.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the MTA-STS policies of a domain and its aliases.
 const POLICIES_TIMEOUT: Duration = Duration::from_secs(30);
 /// RFC 8461 3.3: the policy is asked for over HTTPS.
@@ -129,91 +123,16 @@ async fn policy_of(
     None
 }
 
-/// Asks for one name, for at most [`LOOKUP_TIMEOUT`].
-async fn ask(resolver: &TokioResolver, name: &str, kind: Kind) -> Answer {
-    let answer = tokio::time::timeout(LOOKUP_TIMEOUT, names::look_up(resolver, name, kind)).await;
-    answer.unwrap_or_else(|_| Answer::Failed("timed out".to_owned()))
-}
-
-/// Whether the host that records lead to has an address. Where they lead to none, there is none.
-async fn address_of(resolver: &TokioResolver, records: &[DnsRecord]) -> DnsState {
-    let Some(host) = dns::host_of(records) else { return DnsState::Missing };
-    match ask(resolver, &host, Kind::Address).await {
-        Answer::Records(_) => DnsState::Present,
-        Answer::Nothing => DnsState::Missing,
-        Answer::Failed(_) => DnsState::Unknown,
-    }
-}
-
-/// The records with what is found of them.
-pub async fn look_up(resolver: &TokioResolver, records: Vec<DnsRecord>, now: Timestamp) -> Vec<DnsRecord> {
-    // The API keeps whole seconds.
-    let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
-    let one = async |mut record: DnsRecord| {
-        let mut answer = ask(resolver, &record.name, dns::kind_of(&record)).await;
-        if let Answer::Records(found) = &mut answer {
-            // DNS gives them in any order, and what is told must not change with it.
-            found.sort();
-        }
-        let mut judged = dns::judge(&record, &answer);
-        if judged.0 == DnsState::Present && dns::is_settings_host(&record) {
-            judged = dns::judge_alias(&record, &ask(resolver, &record.name, Kind::Cname).await);
-        }
-        (record.state, record.found) = judged;
-        record.checked_at = Some(Time(now));
-        record
-    };
-    futures::stream::iter(records).map(one).buffered(NAMES).collect().await
-}
-
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
-    use quorumail_authentication::testkit::Dns;
-    use quorumail_crds::condition::merge;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use quorumail_crds::{condition::merge, maildomain::DnsState};
 
     use super::*;
 
     fn wanted() -> Vec<DnsRecord> {
         let spec = serde_yaml::from_str("{domain: example.org, tlsRpt: {rua: t@example.org}}").unwrap();
         dns::records(&spec, Some("mail.example.org"), &[])
-    }
-
-    fn states(records: &[DnsRecord]) -> Vec<DnsState> {
-        records.iter().map(|record| record.state).collect()
-    }
-
-    #[tokio::test]
-    async fn records_are_seen_as_they_are_made() {
-        let server = Dns::start().await;
-        let resolver = names::resolver(&[server.address], false).unwrap();
-        let at = |second| Timestamp::from_second(second).unwrap();
-        let first = look_up(&resolver, wanted(), at(1000)).await;
-        assert!(first.iter().all(|record| record.state == DnsState::Missing), "{first:?}");
-        server.mx("example.org", 10, "mail.example.org").txt("example.org", "v=spf1 mx -all");
-        server
-            .txt("_dmarc.example.org", "v=DMARC1; p=none")
-            .txt("_smtp._tls.example.org", "v=TLSRPTv1; rua=x");
-        server.srv("_imaps._tcp.example.org", 0, 1, 993, "Mail.example.org");
-        use DnsState::{Mismatch, Missing, Present};
-        let second = look_up(&resolver, first, at(2000)).await;
-        let expected = [Present, Present, Present, Mismatch, Missing, Missing, Present, Missing, Missing];
-        assert_eq!(states(&second), expected, "{second:?}");
-        assert_eq!(second[3].found.as_deref(), Some("v=TLSRPTv1; rua=x"));
-    }
-
-    #[tokio::test]
-    async fn records_lead_somewhere_once_their_host_has_an_address() {
-        let server = Dns::start().await;
-        let resolver = names::resolver(&[server.address], false).unwrap();
-        assert_eq!(address_of(&resolver, &wanted()).await, DnsState::Missing);
-        server.a("mail.example.org", Ipv4Addr::new(192, 0, 2, 25));
-        assert_eq!(address_of(&resolver, &wanted()).await, DnsState::Present);
-        assert_eq!(address_of(&resolver, &[]).await, DnsState::Missing, "without a hostname");
-        let spec = serde_yaml::from_str("{domain: example.org}").unwrap();
-        let broken = dns::records(&spec, Some("mail.broken.test"), &[]);
-        assert_eq!(address_of(&resolver, &broken).await, DnsState::Unknown);
     }
 
     #[tokio::test]
