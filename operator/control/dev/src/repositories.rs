@@ -2,16 +2,17 @@
 //!
 //! A repository may hold the only copy of mail, so it stays configured when its resources vanish or become invalid.
 
-use std::path::{Path, PathBuf};
+use std::{collections::BTreeMap, path::Path};
 
 use kube::ResourceExt as _;
 use quorumail_config::repository::{self, MAX_EARLIER, Repositories, Repository};
-use quorumail_core::secret_keys::{ACCESS_KEY, CA_KEY, SECRET_KEY, SESSION_TOKEN};
+use quorumail_core::secret_keys::SESSION_TOKEN;
 use quorumail_crds::{
     MailCluster,
     backup::{EncryptionKeyRef, PolicyRef, S3},
     mailcluster::recovery::Source,
 };
+use quorumail_reconcile::repositories::{entry, secrets};
 
 use crate::{
     DevError, archive,
@@ -154,28 +155,18 @@ impl Mounting<'_> {
         let hash = blake3::hash(location(s3).as_bytes()).to_hex();
         let dir = self.dir.join("repositories").join(format!("{role}-{}", &hash.as_str()[..16]));
         state::make_dir(&dir)?;
-        let file = |name: &str, content: &[u8]| -> Result<PathBuf, StateError> {
-            state::write(&dir.join(name), content).map(|()| dir.join(name))
-        };
-        let mut bucket = repository::S3::default();
-        (bucket.endpoint, bucket.bucket) = (s3.endpoint.clone(), s3.bucket.clone());
-        (bucket.prefix, bucket.region) = (s3.prefix.trim_matches('/').to_owned(), s3.region.clone());
-        (bucket.path_style, bucket.web_identity) = (s3.force_path_style, s3.web_identity);
-        if !s3.web_identity {
-            let credential = |key: &str| self.secret(&s3.credentials_secret_ref.name, key);
-            let (access_key, secret_key) = (credential(ACCESS_KEY)?, credential(SECRET_KEY)?);
-            bucket.access_key_file = Some(file(ACCESS_KEY, access_key)?);
-            bucket.secret_key_file = Some(file(SECRET_KEY, secret_key)?);
-            bucket.session_token_file =
-                Some(file(SESSION_TOKEN, credential(SESSION_TOKEN).unwrap_or_default())?);
+        let mut files = BTreeMap::new();
+        for (secret, copies) in secrets(s3, key) {
+            for (key, file) in copies {
+                let value = self.secret(secret, key);
+                // An empty file replaces the token of previous credentials.
+                files.insert(file, if file == SESSION_TOKEN { value.unwrap_or_default() } else { value? });
+            }
         }
-        if let Some(ca) = &s3.ca_secret_ref {
-            bucket.ca_file = Some(file(CA_KEY, self.secret(&ca.name, CA_KEY)?)?);
+        for (file, content) in &files {
+            state::write(&dir.join(file), content)?;
         }
-        let mut repository = Repository::default();
-        (repository.key_file, repository.s3) =
-            (file("key", self.secret(&key.name, &key.key)?)?, Some(bucket));
-        Ok(repository)
+        Ok(entry(s3, |file| files.contains_key(file).then(|| dir.join(file))))
     }
 
     fn secret(&self, name: &str, key: &str) -> Result<&[u8], DevError> {

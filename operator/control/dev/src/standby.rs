@@ -8,8 +8,9 @@ use quorumail_config::{
     repository::Repository,
     standby::{self, Standby},
 };
-use quorumail_core::standby::{StandbySummary, accounts_paused};
+use quorumail_core::standby::accounts_paused;
 use quorumail_crds::MailClusterSpec;
+use quorumail_reconcile::standby::poll;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, watch},
@@ -119,11 +120,8 @@ impl Service {
             }
             let wanted =
                 the_cluster(&resources).ok().flatten().and_then(|cluster| cluster.spec.standby.as_ref());
-            let statuses = match wanted.filter(|standby| standby.promote) {
-                Some(standby) => self.applier.client().promote_standby(standby.new_uid_validity).await,
-                None => self.applier.client().standby_statuses().await,
-            };
-            let Some(summary) = StandbySummary::of(&statuses) else { continue };
+            let admin = self.applier.client();
+            let Some(summary) = poll(admin, wanted, admin.nodes()).await else { continue };
             if summary.missing.is_empty() {
                 has_started.send_replace(true);
             }

@@ -5,3 +5,5 @@
 
 pub mod dns;
 pub mod probes;
+pub mod repositories;
+pub mod standby;

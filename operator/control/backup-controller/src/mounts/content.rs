@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use quorumail_config::{repository as file, standby};
-use quorumail_core::secret_keys::{ACCESS_KEY, CA, SECRET_KEY, SESSION_TOKEN};
 use quorumail_crds::{
     DeletionPolicy, MailCluster,
     backup::{EncryptionKeyRef, S3},
@@ -17,6 +16,7 @@ use quorumail_mail_controller::{
     },
     runtime::run_state::Failure,
 };
+use quorumail_reconcile::repositories;
 use quorumail_restore::restore::ResolvedSource;
 use serde::{Deserialize, Serialize};
 
@@ -24,8 +24,6 @@ use crate::backuppolicy::target::place;
 
 /// The key of the [`Mounts`] in the Secret.
 const MOUNTS_KEY: &str = "mounts.json";
-/// The name of the encryption key in [`Mount::files`].
-pub(super) const ENCRYPTION_KEY: &str = "key";
 
 /// A repository, as a spec names it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -74,15 +72,7 @@ impl Mount {
     fn entry(&self, directory: &str) -> file::Repository {
         let path =
             |name: &str| self.files.contains_key(name).then(|| Path::new(directory).join(self.key_of(name)));
-        let (given, mut entry) = (self.target.s3.clone(), file::Repository::default());
-        entry.key_file = path(ENCRYPTION_KEY).unwrap_or_default();
-        let s3 = entry.s3.get_or_insert_default();
-        (s3.endpoint, s3.bucket, s3.region) = (given.endpoint, given.bucket, given.region);
-        s3.prefix = given.prefix.trim_end_matches('/').to_owned();
-        (s3.path_style, s3.web_identity) = (given.force_path_style, given.web_identity);
-        (s3.access_key_file, s3.secret_key_file) = (path(ACCESS_KEY), path(SECRET_KEY));
-        (s3.session_token_file, s3.ca_file) = (path(SESSION_TOKEN), path(CA));
-        entry
+        repositories::entry(&self.target.s3, path)
     }
 }
 
@@ -185,7 +175,7 @@ mod tests {
     fn mount(id: &str) -> Mount {
         let target =
             format!("{{s3: {{endpoint: 'https://s3.example.org', bucket: {id}}}, key: {{name: k}}}}");
-        let files = [(ENCRYPTION_KEY.to_owned(), ByteString(id.into()))].into();
+        let files = [(repositories::ENCRYPTION_KEY.to_owned(), ByteString(id.into()))].into();
         Mount { id: id.to_owned(), target: serde_yaml::from_str(&target).unwrap(), files }
     }
 

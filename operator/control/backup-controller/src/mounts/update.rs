@@ -9,11 +9,7 @@ use kube::{
 };
 use quorumail_backup::{Limits, Repository};
 use quorumail_config::standby::Mode;
-use quorumail_core::{
-    names::key,
-    remote_bodies::RemoteSummary,
-    secret_keys::{ACCESS_KEY, CA, SECRET_KEY, SESSION_TOKEN},
-};
+use quorumail_core::{names::key, remote_bodies::RemoteSummary};
 use quorumail_crds::{
     BackupPolicy, MailCluster, backup::is_rehearsal, condition::reason, mailcluster::recovery::Source,
 };
@@ -21,10 +17,11 @@ use quorumail_mail_controller::{
     mailcluster::has_finished,
     runtime::{context::Context, run_state::Failure},
 };
+use quorumail_reconcile::repositories::secrets;
 use quorumail_restore::restore::resolve_source;
 
 use super::{
-    content::{ENCRYPTION_KEY, Load, Mount, Mounts, Target},
+    content::{Load, Mount, Mounts, Target},
     redacted,
 };
 use crate::{
@@ -179,14 +176,8 @@ impl Updater<'_> {
     /// Reads the Secrets, and opens the repository unless they have opened it before.
     async fn mount(&self, target: Target, mounts: &Mounts) -> Result<Mount, Failure> {
         let mut files = BTreeMap::new();
-        let mut originals = vec![(&target.key.name, vec![(target.key.key.as_str(), ENCRYPTION_KEY)])];
-        if !target.s3.web_identity {
-            let keys = [ACCESS_KEY, SECRET_KEY, SESSION_TOKEN].map(|key| (key, key));
-            originals.push((&target.s3.credentials_secret_ref.name, keys.to_vec()));
-        }
-        originals.extend(target.s3.ca_secret_ref.iter().map(|ca| (&ca.name, vec![(CA, CA)])));
         let api: Api<Secret> = Api::namespaced(self.context.client.clone(), &self.namespace);
-        for (name, keys) in originals {
+        for (name, keys) in secrets(&target.s3, &target.key) {
             let secret = api.get_opt(name).await.map_err(|error| {
                 Failure::new(reason::PENDING, format!("failed to read Secret {name}: {}", redacted(&error)))
             })?;

@@ -82,14 +82,8 @@ impl ObservedStandby {
     ) {
         let running = usize::try_from(running).unwrap_or(usize::MAX);
         if self.is_unfinished {
-            let mut responses = match &cluster.spec.standby {
-                Some(spec) if spec.promote && !is_active => {
-                    client.admin.promote_standby(spec.new_uid_validity).await
-                }
-                _ => client.admin.standby_statuses().await,
-            };
-            responses.truncate(running);
-            self.summary = StandbySummary::of(&responses);
+            let spec = cluster.spec.standby.as_ref().filter(|_| !is_active);
+            self.summary = quorumail_reconcile::standby::poll(&client.admin, spec, running).await;
             self.is_closed &= !is_active && self.phase() != Some(StandbyPhase::Active);
         }
         if self.is_mounted && is_active {
