@@ -26,7 +26,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use self::content::Mounts;
 
-/// Between two looks at the watched MailClusters.
+/// Between two scans of the watched MailClusters.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two comparisons of a Secret with its originals.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);

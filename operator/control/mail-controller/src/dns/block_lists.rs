@@ -1,8 +1,8 @@
-//! Looks whether the addresses that mail leaves from stand on DNS block lists (RFC 5782), for MailClusters that name some.
+//! Checks whether a MailCluster's outbound addresses are on the DNS block lists (RFC 5782) that it names.
 //!
-//! A list whose answers cannot be right (it lists 127.0.0.1, or answers with something that is no entry) is taken for one that
-//! does not answer: lists that were given up have listed everybody before. Bounded: an hour between two looks, so many
-//! questions at a time, each with a time limit.
+//! A list whose responses are invalid (it lists 127.0.0.1, or returns an address that is no entry) counts as
+//! unavailable, because abandoned lists have listed every address before. Checks run hourly, with a concurrency limit
+//! and timeouts.
 
 use std::{
     collections::BTreeMap,
@@ -25,22 +25,21 @@ use crate::runtime::{
     observations::block_lists::{BlockListLookup, Verdict, asked},
 };
 
-/// How often it is looked which clusters are due.
-const TICK: Duration = Duration::from_secs(5);
-/// Between two looks at a cluster.
+/// Between searches for clusters that are due.
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+/// Between two checks of a cluster.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(3600);
-/// Between two looks at one that is listed, or of which a list did not answer.
-const SOON: Duration = Duration::from_secs(600);
-/// Clusters at a time.
-const CLUSTERS: usize = 4;
-/// Questions of one cluster at a time.
-const QUESTIONS: usize = 4;
-/// Addresses of a host name that are looked at.
+/// Between two checks of a cluster that is listed, or for which a list did not respond.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+const CONCURRENT_CLUSTERS: usize = 4;
+/// For each cluster.
+const CONCURRENT_QUERIES: usize = 4;
+/// The most addresses of a host name that are checked.
 const MAX_ADDRESSES: usize = 16;
-/// Characters of what a list says that are kept.
-const MAX_SAID: usize = 200;
+/// The most characters of a list's explanation that are kept.
+const MAX_EXPLANATION: usize = 200;
 
-/// What the answer for an address means.
+/// Interprets a list's response for one address.
 fn judge(answer: &Answer) -> Verdict {
     let records = match answer {
         Answer::Nothing => return Verdict::Clear,
@@ -67,14 +66,14 @@ async fn look_up(resolver: &TokioResolver, address: IpAddr, list: &str) -> Verdi
         Verdict::Clear => {}
         _ => return Verdict::Unknown("the list includes 127.0.0.1 and is therefore unreliable".to_owned()),
     }
-    let said = match query(resolver, &name, Kind::Txt).await {
+    let explanation = match query(resolver, &name, Kind::Txt).await {
         Answer::Records(texts) => texts.join("; "),
         _ => String::new(),
     };
-    Verdict::Listed(said.chars().filter(|c| !c.is_control()).take(MAX_SAID).collect())
+    Verdict::Listed(explanation.chars().filter(|c| !c.is_control()).take(MAX_EXPLANATION).collect())
 }
 
-/// The addresses that mail leaves from; a reason when they cannot be told.
+/// The outbound addresses, or the reason why they are unknown.
 async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> Result<Vec<IpAddr>, String> {
     if !asked.addresses.is_empty() {
         return Ok(asked.addresses.iter().filter_map(|text| text.parse().ok()).collect());
@@ -91,7 +90,7 @@ async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> 
 }
 
 impl BlockListLookup {
-    async fn look(resolver: &TokioResolver, asked: BlockLists, host: String) -> Self {
+    async fn check(resolver: &TokioResolver, asked: BlockLists, host: String) -> Self {
         let (addresses, problem) = match addresses(resolver, &asked, &host).await {
             Ok(addresses) => (addresses, String::new()),
             Err(problem) => (Vec::new(), problem),
@@ -106,28 +105,29 @@ impl BlockListLookup {
                 let verdict = look_up(resolver, address, &list).await;
                 ((list, address), verdict)
             })
-            .buffer_unordered(QUESTIONS)
+            .buffer_unordered(CONCURRENT_QUERIES)
             .collect::<BTreeMap<_, _>>()
             .await;
-        let is_well = problem.is_empty() && verdicts.values().all(|verdict| *verdict == Verdict::Clear);
-        // Spread, so that many clusters do not ask at the same instant for ever.
-        let wait = if is_well { LOOKUP_INTERVAL } else { SOON }.mul_f64(rand::random_range(0.9..1.1));
+        let is_clear = problem.is_empty() && verdicts.values().all(|verdict| *verdict == Verdict::Clear);
+        // Jitter, so that the lookups of many clusters do not stay synchronized.
+        let wait =
+            if is_clear { LOOKUP_INTERVAL } else { RECHECK_INTERVAL }.mul_f64(rand::random_range(0.9..1.1));
         Self { asked, host, verdicts, problem, next: Instant::now() + wait }
     }
 }
 
-/// Runs until it is dropped. What is found is told by the next report of the cluster.
+/// Runs until it is dropped. The cluster's next status has the result.
 pub async fn run(context: Arc<Context>) {
     let Some(resolver) = context.dns.resolver() else { return std::future::pending().await };
     loop {
         let due = context.listings.due(&context.stores.clusters.state());
         let one = async |cluster: Arc<MailCluster>| {
             let (Some(asked), Some(uid)) = (asked(&cluster), cluster.uid()) else { return };
-            let seen = BlockListLookup::look(&resolver, asked.clone(), hostname(&cluster)).await;
-            context.listings.0.lock().insert(uid, seen);
+            let lookup = BlockListLookup::check(&resolver, asked.clone(), hostname(&cluster)).await;
+            context.listings.0.lock().insert(uid, lookup);
         };
-        futures::stream::iter(due).for_each_concurrent(CLUSTERS, one).await;
-        tokio::time::sleep(TICK).await;
+        futures::stream::iter(due).for_each_concurrent(CONCURRENT_CLUSTERS, one).await;
+        tokio::time::sleep(SCAN_INTERVAL).await;
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_entry_is_an_entry() {
+    fn only_a_valid_entry_counts_as_a_listing() {
         let records = |texts: &[&str]| Answer::Records(texts.iter().map(|text| (*text).to_owned()).collect());
         assert_eq!(judge(&Answer::Nothing), Verdict::Clear);
         assert_eq!(judge(&records(&["127.0.0.4"])), Verdict::Listed(String::new()));
@@ -150,34 +150,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_listed_address_is_told_with_what_the_list_says() {
+    async fn a_listed_address_is_reported_with_the_explanation_of_the_list() {
         let server = Dns::start().await;
         let resolver = names::resolver(&[server.address], false).unwrap();
         let asked = BlockLists {
             lists: vec!["bad.example".to_owned(), "good.example".to_owned(), "mad.example".to_owned()],
             addresses: Vec::new(),
         };
-        let look = || BlockListLookup::look(&resolver, asked.clone(), "mail.example.org".to_owned());
-        let nowhere = look().await.condition();
+        let check = || BlockListLookup::check(&resolver, asked.clone(), "mail.example.org".to_owned());
+        let nowhere = check().await.condition();
         assert_eq!(nowhere.status, None);
         assert!(nowhere.message.contains("spec.monitoring.blockLists.addresses"), "{}", nowhere.message);
 
         let entry = Ipv4Addr::new(127, 0, 0, 2);
         server.a("mail.example.org", Ipv4Addr::new(192, 0, 2, 99));
-        let clear = look().await;
+        let clear = check().await;
         assert_eq!(clear.condition().status, Some(false), "{clear:?}");
-        assert!(clear.next > Instant::now() + SOON * 2);
+        assert!(clear.next > Instant::now() + RECHECK_INTERVAL * 2);
 
         server.a("99.2.0.192.bad.example", entry).txt("99.2.0.192.bad.example", "see https://bad.example/?q");
-        // One that was given up and lists everybody.
+        // An abandoned list that lists every address.
         server.a("99.2.0.192.mad.example", entry).a("1.0.0.127.mad.example", entry);
-        let seen = look().await;
-        let told = seen.condition();
-        assert_eq!(told.status, Some(true));
-        assert_eq!(told.message, "192.0.2.99 is listed by bad.example (see https://bad.example/?q)");
-        assert!(seen.next < Instant::now() + LOOKUP_INTERVAL / 2);
+        let lookup = check().await;
+        let condition = lookup.condition();
+        assert_eq!(condition.status, Some(true));
+        assert_eq!(condition.message, "192.0.2.99 is listed by bad.example (see https://bad.example/?q)");
+        assert!(lookup.next < Instant::now() + LOOKUP_INTERVAL / 2);
         server.clear("99.2.0.192.bad.example");
-        let told = look().await.condition();
-        assert_eq!((told.status, told.message.contains("mad.example")), (None, true), "{}", told.message);
+        let condition = check().await.condition();
+        assert_eq!(
+            (condition.status, condition.message.contains("mad.example")),
+            (None, true),
+            "{}",
+            condition.message
+        );
     }
 }

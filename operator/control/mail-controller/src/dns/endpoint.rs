@@ -84,24 +84,25 @@ fn is_empty(object: &DynamicObject) -> bool {
     object.data["spec"]["endpoints"].as_array().is_none_or(Vec::is_empty)
 }
 
-/// Applies it. False: the CRD is not installed.
+/// Applies the object. Returns `false` if the CRD is not installed.
 async fn apply(client: &Client, object: &DynamicObject) -> Result<bool, kube::Error> {
     let namespace = object.namespace().unwrap_or_default();
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
-    answered(api.patch(&object.name_any(), &PatchParams::apply(FIELD_MANAGER), &Patch::Apply(object)).await)
+    exists(api.patch(&object.name_any(), &PatchParams::apply(FIELD_MANAGER), &Patch::Apply(object)).await)
 }
 
-/// Has the object of a MailDomain stay without it. False: there is none.
+/// Removes the owner of a MailDomain's DNSEndpoint, so that it outlives the MailDomain. Returns `false` if there is no
+/// DNSEndpoint.
 async fn disown(client: &Client, domain: &MailDomain) -> Result<bool, kube::Error> {
     let namespace = domain.namespace().unwrap_or_default();
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
     let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
     let patch = Patch::Merge(json!({"metadata": {"ownerReferences": null}}));
-    answered(api.patch(&domain.name_any(), &params, &patch).await)
+    exists(api.patch(&domain.name_any(), &params, &patch).await)
 }
 
-fn answered(answer: Result<DynamicObject, kube::Error>) -> Result<bool, kube::Error> {
-    match answer {
+fn exists(response: Result<DynamicObject, kube::Error>) -> Result<bool, kube::Error> {
+    match response {
         Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
         Err(error) => Err(error),
@@ -115,8 +116,8 @@ fn without_aliases(domain: &MailDomain, records: &[DnsRecord]) -> Vec<DnsRecord>
     records.iter().filter(|record| !is_of_alias(record)).cloned().collect()
 }
 
-/// Hands the records over, where they do not stand there yet. False: the CRD is not installed. A refusal is an error: a quota or a
-/// policy of one namespace says nothing about the others.
+/// Applies the records unless they are up to date. Returns `false` if the CRD is not installed. A refusal is an error,
+/// because a quota or a policy of one namespace says nothing about the others.
 pub async fn publish(
     client: &Client,
     domain: &MailDomain,
@@ -128,16 +129,16 @@ pub async fn publish(
     match api.get(&wanted.name_any()).await {
         Ok(found) if is_as_wanted(&found, &wanted) => Ok(true),
         Ok(_) => apply(client, &wanted).await,
-        // Only who knows the kind says which object is missing.
+        // The API server names the missing object only if it knows the kind.
         Err(kube::Error::Api(status)) if status.code == 404 && status.details.is_some() => {
             if is_empty(&wanted) { Ok(true) } else { apply(client, &wanted).await }
         }
-        Err(error) => answered(Err(error)),
+        Err(error) => exists(Err(error)),
     }
 }
 
-/// Has the records of a MailDomain stay that goes while its domain is served on: without them no mail would come in. Who deletes in the
-/// foreground, as GitOps tools do, has taken them already, and they are made anew.
+/// Keeps the records of a MailDomain that is deleted while its domain is still served; without them no mail would
+/// arrive. A foreground deletion, as GitOps tools use, has already removed them, so they are recreated.
 pub async fn leave_behind(client: &Client, domain: &MailDomain) -> Result<(), kube::Error> {
     leave_behind_as(client, domain, TxtFormat::default()).await
 }
@@ -155,20 +156,20 @@ pub(crate) async fn leave_behind_as(
         return Ok(());
     }
     object.metadata.owner_references = None;
-    let left = if is_served(domain) {
+    let result = if is_served(domain) {
         apply(client, &object).await
     } else {
-        // Perhaps since it goes: what was published stays as it is.
+        // The deletion itself may be why it is not served, so the published records stay unchanged.
         match disown(client, domain).await {
             Ok(false) => {
                 object.data = endpoint(domain, &without_aliases(domain, &records)).data;
                 apply(client, &object).await
             }
-            left => left,
+            result => result,
         }
     };
-    match left {
-        // The MailDomain must not wait for somebody to mend that.
+    match result {
+        // The deletion of the MailDomain must not wait for an administrator to fix the refusal.
         Err(kube::Error::Api(refused)) if refused.code < 500 => {
             let domain = &domain.spec.domain;
             tracing::warn!(
@@ -195,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_a_domain_speaks_for_it() {
+    fn only_the_owner_of_a_domain_publishes_its_records() {
         let mut domain: MailDomain = serde_yaml::from_str(
             "{apiVersion: quorumail.io/v1alpha1, kind: MailDomain, metadata: {name: x}, spec: {domain: x.org}}",
         )

@@ -1,7 +1,8 @@
-//! Whether others get the MTA-STS policy of a domain: over HTTPS at its host, under a certificate that is trusted (RFC 8461 3.3).
+//! Checks that other servers can fetch a domain's MTA-STS policy: over HTTPS from its host, with a trusted certificate
+//! (RFC 8461 3.3).
 //!
-//! Asked from where the operator is. Some networks do not lead from there to their own public addresses, so a host that is not
-//! reached says nothing; one that answers wrongly does.
+//! The request comes from the operator's pod. Some networks do not route from there to their own public addresses, so
+//! an unreachable host is not a problem; a wrong response is.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -15,16 +16,17 @@ use tokio_rustls::TlsConnector;
 
 /// For a connection to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// For the answer, with TLS.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Addresses of a host that are tried.
+/// For the TLS handshake and the response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most addresses of a host that are tried.
 const MAX_ADDRESSES: usize = 4;
-/// Characters of an error that are told.
-const MAX_WORDS: usize = 200;
-/// Bytes of an answer that are read. RFC 8461 3.3 suggests no more for the policy.
-const MAX_ANSWER: u64 = 64 * 1024;
+/// The most characters of an error that are reported.
+const MAX_ERROR_CHARS: usize = 200;
+/// The most bytes of a response that are read. RFC 8461 3.3 suggests this limit for the policy.
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 
-/// What is wrong with the policy that `host` gives out at one of its `addresses`; none: it is `policy`, or the host is not reached.
+/// The problem with the policy that `host` serves at one of its `addresses`; `None` if it serves `policy` or is
+/// unreachable.
 pub async fn problem(
     connector: &TlsConnector,
     host: &str,
@@ -33,10 +35,10 @@ pub async fn problem(
 ) -> Option<String> {
     for address in addresses.iter().take(MAX_ADDRESSES) {
         let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else { continue };
-        return match timeout(ANSWER_TIMEOUT, fetch(connector, host, stream)).await {
+        return match timeout(RESPONSE_TIMEOUT, fetch(connector, host, stream)).await {
             Err(_) => Some("the request timed out".to_owned()),
-            Ok(Err(error)) => Some(words(&error)),
-            Ok(Ok(answer)) => judge(&answer, policy),
+            Ok(Err(error)) => Some(describe(&error)),
+            Ok(Ok(response)) => judge(&response, policy),
         };
     }
     None
@@ -45,22 +47,23 @@ pub async fn problem(
 async fn fetch(connector: &TlsConnector, host: &str, stream: TcpStream) -> std::io::Result<String> {
     let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
     let mut stream = connector.connect(name, stream).await?;
-    // HTTP/1.0: the text comes in one piece, and its end is that of the connection.
+    // With HTTP/1.0 the body is not chunked, and ends with the connection.
     let request = format!("GET /.well-known/mta-sts.txt HTTP/1.0\r\nHost: {host}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    match stream.take(MAX_ANSWER).read_to_end(&mut answer).await {
-        // Not every server says good-bye (RFC 8446 6.1).
+    let mut response = Vec::new();
+    match stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await {
+        // Not every server sends close_notify (RFC 8446 6.1).
         Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => Err(error),
-        _ => Ok(String::from_utf8_lossy(&answer).into_owned()),
+        _ => Ok(String::from_utf8_lossy(&response).into_owned()),
     }
 }
 
-/// The same at every look: it stands in a status. What rustls says of a certificate names the time.
-fn words(error: &std::io::Error) -> String {
+/// The text goes into a status, so it must be the same at every check. The certificate errors of rustls include the
+/// current time.
+fn describe(error: &std::io::Error) -> String {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let Some(rustls::Error::InvalidCertificate(problem)) = tls else {
-        return error.to_string().chars().take(MAX_WORDS).collect();
+        return error.to_string().chars().take(MAX_ERROR_CHARS).collect();
     };
     let problem = match problem {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "has expired",
@@ -74,8 +77,8 @@ fn words(error: &std::io::Error) -> String {
     format!("its certificate {problem}")
 }
 
-fn judge(answer: &str, policy: &str) -> Option<String> {
-    let (head, text) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
+fn judge(response: &str, policy: &str) -> Option<String> {
+    let (head, text) = response.split_once("\r\n\r\n").unwrap_or((response, ""));
     let code = head.split(' ').nth(1).unwrap_or_default();
     if code != "200" {
         // RFC 8461 3.3: redirects are not followed.
@@ -102,13 +105,13 @@ mod tests {
     const HOST: &str = "mta-sts.example.org";
     const POLICY: &str = "version: STSv1\r\nmode: enforce\r\nmx: mail.example.org\r\nmax_age: 1209600\r\n";
 
-    /// Gives one answer to everybody who comes, for `name`; and who trusts its certificate.
-    async fn server(name: &str, answer: String) -> (SocketAddr, TlsConnector) {
-        server_until(2040, name, answer).await
+    /// Starts a server for `name` that always sends the same response, and returns a connector that trusts it.
+    async fn server(name: &str, response: String) -> (SocketAddr, TlsConnector) {
+        server_until(2040, name, response).await
     }
 
-    /// The same with a certificate that is valid up to the first day of a year.
-    async fn server_until(year: i32, name: &str, answer: String) -> (SocketAddr, TlsConnector) {
+    /// The same, with a certificate that expires on the first day of `year`.
+    async fn server_until(year: i32, name: &str, response: String) -> (SocketAddr, TlsConnector) {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut wanted = rcgen::CertificateParams::new(vec![name.to_owned()]).unwrap();
         wanted.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -129,7 +132,7 @@ mod tests {
             while let Ok((stream, _)) = listener.accept().await {
                 let Ok(mut stream) = acceptor.accept(stream).await else { continue };
                 let _ = stream.read(&mut [0; 1024]).await;
-                let _ = stream.write_all(answer.as_bytes()).await;
+                let _ = stream.write_all(response.as_bytes()).await;
                 let _ = stream.shutdown().await;
             }
         });
@@ -139,35 +142,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_policy_that_others_do_not_get_is_told() {
+    async fn a_wrong_or_missing_policy_is_reported() {
         let good = format!("HTTP/1.0 200 OK\r\ncontent-type: text/plain\r\n\r\n{POLICY}");
         let (address, trusting) = server(HOST, good.clone()).await;
         assert_eq!(problem(&trusting, HOST, &[address], POLICY).await, None);
         let other = POLICY.replace("enforce", "testing");
-        let told = problem(&trusting, HOST, &[address], &other).await.unwrap();
-        assert!(told.contains("a different policy"), "{told}");
-        let (gone, knows) = server(HOST, "HTTP/1.0 404 Not Found\r\n\r\n".to_owned()).await;
-        assert!(problem(&knows, HOST, &[gone], POLICY).await.unwrap().contains("404"));
+        let reported = problem(&trusting, HOST, &[address], &other).await.unwrap();
+        assert!(reported.contains("a different policy"), "{reported}");
+        let (gone, connector) = server(HOST, "HTTP/1.0 404 Not Found\r\n\r\n".to_owned()).await;
+        assert!(problem(&connector, HOST, &[gone], POLICY).await.unwrap().contains("404"));
     }
 
     #[tokio::test]
-    async fn what_is_wrong_with_a_certificate_is_told_in_the_same_words_at_every_look() {
+    async fn a_certificate_problem_has_the_same_text_at_every_check() {
         let good = format!("HTTP/1.0 200 OK\r\n\r\n{POLICY}");
         let (unknown, _) = server(HOST, good.clone()).await;
-        let (elsewhere, knows) = server("mail.example.org", good.clone()).await;
-        let (expired, knew) = server_until(2020, HOST, good).await;
-        let looks = [
-            (&knows, unknown, "its certificate is signed by an untrusted CA"),
-            (&knows, elsewhere, "its certificate is for another host"),
-            (&knew, expired, "its certificate has expired"),
+        let (elsewhere, trusts_other) = server("mail.example.org", good.clone()).await;
+        let (expired, trusts_expired) = server_until(2020, HOST, good).await;
+        let cases = [
+            (&trusts_other, unknown, "its certificate is signed by an untrusted CA"),
+            (&trusts_other, elsewhere, "its certificate is for another host"),
+            (&trusts_expired, expired, "its certificate has expired"),
         ];
-        for (connector, address, told) in looks {
-            assert_eq!(problem(connector, HOST, &[address], POLICY).await.as_deref(), Some(told));
+        for (connector, address, reported) in cases {
+            assert_eq!(problem(connector, HOST, &[address], POLICY).await.as_deref(), Some(reported));
         }
     }
 
     #[tokio::test]
-    async fn a_host_that_is_not_reached_says_nothing() {
+    async fn an_unreachable_host_is_not_reported() {
         let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
         let connector = trusting(RootCertStore::empty());
         assert_eq!(problem(&connector, HOST, &[closed], POLICY).await, None);

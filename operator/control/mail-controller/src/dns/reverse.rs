@@ -17,7 +17,7 @@ use quorumail_crds::{
 use crate::runtime::context::Context;
 
 /// Between searches for clusters that are due.
-const TICK: Duration = Duration::from_secs(5);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// Between two checks of the same addresses.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -45,7 +45,7 @@ pub async fn run(context: Arc<Context>) {
             context.dns.reverse.lock().insert(uid.clone(), observed);
             checked.insert(uid, (wanted, Instant::now()));
         }
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(SCAN_INTERVAL).await;
     }
 }
 

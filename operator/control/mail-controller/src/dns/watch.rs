@@ -1,7 +1,7 @@
-//! Looks the records of all MailDomains up, again and again, and wakes whoever reports on them when something changed.
+//! Looks up the records of all MailDomains periodically, and wakes the accounts worker when a result changes.
 //!
-//! What is to be looked up stands in `status.dnsRecords`, where the accounts' worker puts it; what was found comes back from
-//! here with the next report. Bounded: so many domains and so many names of each at a time, each with a time limit.
+//! The accounts worker writes the required records to `status.dnsRecords`, and adds the results with its next status.
+//! Lookups have concurrency limits and timeouts.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -26,19 +26,18 @@ use crate::runtime::{
     stores::account,
 };
 
-/// How often it is looked which domains are due.
-const TICK: Duration = Duration::from_secs(5);
-/// Between two looks at a domain of which not all records are there: somebody may be about to make them.
-const SOON: Duration = Duration::from_secs(60);
-/// Between two looks at one whose records are all there.
-const LATER: Duration = Duration::from_secs(15 * 60);
-/// Domains at a time.
-const DOMAINS: usize = 4;
-/// How often it is tried whether external-dns was installed meanwhile.
-const LOOK_FOR_ENDPOINTS: Duration = Duration::from_secs(10 * 60);
+/// Between searches for domains that are due.
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+/// Between checks of a domain with missing records, which an administrator may be about to publish.
+const UNVERIFIED_INTERVAL: Duration = Duration::from_secs(60);
+/// Between checks of a domain whose records are all published.
+const VERIFIED_INTERVAL: Duration = Duration::from_secs(15 * 60);
+const CONCURRENT_DOMAINS: usize = 4;
+/// Between checks of whether external-dns has been installed.
+const EXTERNAL_DNS_RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// For the MTA-STS policies of a domain and its aliases.
 const POLICIES_TIMEOUT: Duration = Duration::from_secs(30);
-/// RFC 8461 3.3: the policy is asked for over HTTPS.
+/// RFC 8461 3.3: the policy is fetched over HTTPS.
 const HTTPS: u16 = 443;
 
 /// Runs until it is dropped.
@@ -47,14 +46,15 @@ pub async fn run(context: Arc<Context>) {
     loop {
         let due = context.dns.due(&context.stores.domains.state());
         futures::stream::iter(due)
-            .for_each_concurrent(DOMAINS, |domain| look(&context, &resolver, domain))
+            .for_each_concurrent(CONCURRENT_DOMAINS, |domain| check(&context, &resolver, domain))
             .await;
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(SCAN_INTERVAL).await;
     }
 }
 
-/// Hands the records to external-dns, where it is installed. Who does not get a domain must not speak for it: the keys of a namespace that
-/// has lost a claim would sign in the name of the one that has it. What stands there stays.
+/// Passes the records to external-dns, if it is installed. Only a MailDomain that is served may publish: otherwise the
+/// keys of a namespace that has lost its claim could sign for the domain's owner. Records that are already published
+/// stay.
 async fn publish(context: &Context, domain: &MailDomain) {
     let absent = &context.dns.no_endpoints_until;
     if !is_served(domain) || absent.lock().is_some_and(|until| Instant::now() < until) {
@@ -63,14 +63,14 @@ async fn publish(context: &Context, domain: &MailDomain) {
     let records = endpoint::formatted(records_of(domain), endpoint::txt_format(context, domain));
     match endpoint::publish(&context.client, domain, &records).await {
         Ok(true) => {}
-        Ok(false) => *absent.lock() = Some(Instant::now() + LOOK_FOR_ENDPOINTS),
+        Ok(false) => *absent.lock() = Some(Instant::now() + EXTERNAL_DNS_RETRY_INTERVAL),
         Err(error) => {
             tracing::warn!(%error, domain = domain.spec.domain, "failed to apply the DNSEndpoint");
         }
     }
 }
 
-async fn look(context: &Context, resolver: &TokioResolver, domain: Arc<MailDomain>) {
+async fn check(context: &Context, resolver: &TokioResolver, domain: Arc<MailDomain>) {
     publish(context, &domain).await;
     let records = look_up(resolver, records_of(&domain).to_vec(), Timestamp::now()).await;
     let changed = records
@@ -78,28 +78,29 @@ async fn look(context: &Context, resolver: &TokioResolver, domain: Arc<MailDomai
         .zip(records_of(&domain))
         .any(|(new, old)| !says_the_same(new, old) || old.checked_at.is_none());
     let address = address_of(resolver, &records).await;
-    let mut all_there = dns::verified(&records, address).status == Some(true);
+    let mut all_present = dns::verified(&records, address).status == Some(true);
     let mut policy = None;
-    if all_there {
-        let asked = policy_of(&context.dns, resolver, &domain, &records);
-        policy = tokio::time::timeout(POLICIES_TIMEOUT, asked).await.unwrap_or_default();
-        all_there = policy.is_none();
+    if all_present {
+        let fetch = policy_problem(&context.dns, resolver, &domain, &records);
+        policy = tokio::time::timeout(POLICIES_TIMEOUT, fetch).await.unwrap_or_default();
+        all_present = policy.is_none();
     }
     let uid = domain.uid().unwrap_or_default();
     let conditions = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
-    let told = context.dns.policy_problem(&uid, conditions).map(|told| told.message);
-    let changed = changed || told != policy || context.dns.address(&uid, &records, conditions) != address;
-    // Spread, so that many domains do not ask at the same instant for ever.
-    let wait = if all_there { LATER } else { SOON }.mul_f64(rand::random_range(0.8..1.2));
-    let seen = DnsLookup { records, address, policy, next: Instant::now() + wait };
-    context.dns.seen.lock().insert(uid, seen);
+    let reported = context.dns.policy_problem(&uid, conditions).map(|reported| reported.message);
+    let changed = changed || reported != policy || context.dns.address(&uid, &records, conditions) != address;
+    // Jitter, so that the lookups of many domains do not stay synchronized.
+    let wait = if all_present { VERIFIED_INTERVAL } else { UNVERIFIED_INTERVAL }
+        .mul_f64(rand::random_range(0.8..1.2));
+    let lookup = DnsLookup { records, address, policy, next: Instant::now() + wait };
+    context.dns.seen.lock().insert(uid, lookup);
     if changed {
         context.stores.tell(account(&*domain, &domain.spec.cluster_ref));
     }
 }
 
-/// What is wrong with the MTA-STS policy of a domain or one of its aliases, as others get it.
-async fn policy_of(
+/// The problem that other servers have with the MTA-STS policy of the domain or of one of its aliases.
+async fn policy_problem(
     lookups: &Lookups,
     resolver: &TokioResolver,
     domain: &MailDomain,
@@ -111,7 +112,7 @@ async fn policy_of(
         let Answer::Records(found) = names::look_up(resolver, host, Kind::Address).await else { continue };
         let addresses = found.iter().filter_map(|text| text.parse::<IpAddr>().ok());
         let mut addresses: Vec<_> = addresses.map(|address| SocketAddr::new(address, HTTPS)).collect();
-        // DNS gives them in any order, and what is told must not change with it.
+        // DNS returns them in any order, which must not change the status.
         addresses.sort();
         if let Some(problem) = mta_sts::problem(https, host, &addresses, wanted).await {
             return Some(format!(
@@ -136,21 +137,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_operator_that_takes_over_tells_of_the_address_what_was_told() {
+    async fn a_new_operator_keeps_the_reported_state_of_the_address() {
         let lookups = Lookups::new(&["127.0.0.1:1".parse().unwrap()]);
-        let all_there = || {
+        let all_present = || {
             let mut records = wanted();
             records.iter_mut().for_each(|record| record.state = DnsState::Present);
             records
         };
         for address in [DnsState::Present, DnsState::Missing, DnsState::Unknown] {
-            let told = dns::verified(&all_there(), address);
-            let before = merge(&[], &[told], None, Timestamp::UNIX_EPOCH);
+            let reported = dns::verified(&all_present(), address);
+            let before = merge(&[], &[reported], None, Timestamp::UNIX_EPOCH);
             assert_eq!(lookups.address("u", &wanted(), &before), address);
         }
-        let seen =
+        let lookup =
             DnsLookup { records: wanted(), address: DnsState::Missing, policy: None, next: Instant::now() };
-        lookups.seen.lock().insert("u".to_owned(), seen);
+        lookups.seen.lock().insert("u".to_owned(), lookup);
         assert_eq!(lookups.address("u", &wanted(), &[]), DnsState::Missing);
         let spec = serde_yaml::from_str("{domain: example.org}").unwrap();
         let renamed = dns::records(&spec, Some("mx.example.org"), &[]);
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_told_changes_only_with_what_is_found() {
+    async fn the_status_changes_only_when_a_result_does() {
         let lookups = Lookups::new(&["127.0.0.1:1".parse().unwrap()]);
         let at = |second: i64, state| {
             let mut records = wanted();
@@ -169,19 +170,19 @@ mod tests {
             records
         };
         assert_eq!(lookups.with_states("u", wanted(), &[]), wanted());
-        let told = at(1000, DnsState::Present);
-        assert_eq!(lookups.with_states("u", wanted(), &told), told);
-        for (second, state, is_told_anew) in [
+        let reported = at(1000, DnsState::Present);
+        assert_eq!(lookups.with_states("u", wanted(), &reported), reported);
+        for (second, state, is_updated) in [
             (2000, DnsState::Present, false),
             (2000, DnsState::Missing, true),
             (2000, DnsState::Unknown, true),
         ] {
             let found = at(second, state);
             let (records, address) = (found.clone(), DnsState::Present);
-            let seen = DnsLookup { records, address, policy: None, next: Instant::now() };
-            lookups.seen.lock().insert("u".to_owned(), seen);
-            let is = lookups.with_states("u", wanted(), &told);
-            assert_eq!(is, if is_told_anew { found } else { told.clone() });
+            let lookup = DnsLookup { records, address, policy: None, next: Instant::now() };
+            lookups.seen.lock().insert("u".to_owned(), lookup);
+            let is = lookups.with_states("u", wanted(), &reported);
+            assert_eq!(is, if is_updated { found } else { reported.clone() });
         }
         let failed = |second, why: &str| {
             let mut records = at(second, DnsState::Unknown);
@@ -189,9 +190,9 @@ mod tests {
             records
         };
         let (records, address) = (failed(2000, "no answer in time"), DnsState::Present);
-        let seen = DnsLookup { records, address, policy: None, next: Instant::now() };
-        lookups.seen.lock().insert("u".to_owned(), seen);
-        let told = failed(1000, "request timed out");
-        assert_eq!(lookups.with_states("u", wanted(), &told), told);
+        let lookup = DnsLookup { records, address, policy: None, next: Instant::now() };
+        lookups.seen.lock().insert("u".to_owned(), lookup);
+        let reported = failed(1000, "request timed out");
+        assert_eq!(lookups.with_states("u", wanted(), &reported), reported);
     }
 }

@@ -72,7 +72,7 @@ impl ObservedStandby {
         })
     }
 
-    /// Requests the promotion if the spec does, and asks the `running` nodes. `is_active`: one serves the admin API.
+    /// Requests the promotion if the spec does, and polls the `running` nodes. `is_active`: one serves the admin API.
     pub(super) async fn ask(
         &mut self,
         cluster: &MailCluster,

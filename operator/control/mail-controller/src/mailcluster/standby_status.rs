@@ -21,17 +21,17 @@ const TRANSIENT: [&str; 2] = ["Busy", "WaitingForNodes"];
 pub(super) fn amend(
     status: &mut MailClusterStatus,
     cluster: &MailCluster,
-    seen: &Observation,
+    observation: &Observation,
     standby: &ObservedStandby,
     now: Timestamp,
 ) {
     let mut editor = StatusEditor { status, cluster, now };
     if standby.is_closed {
-        editor.closed(seen, standby);
+        editor.closed(observation, standby);
     } else {
         editor.taken_over(standby);
         editor.remote_bodies(standby);
-        editor.demoted(seen);
+        editor.demoted(observation);
     }
     if let Some(why) = accounts_paused(&cluster.spec) {
         editor.set(kind::ACCOUNTS_PAUSED, Some(true), reason::NOT_CONFIRMED, &why);
@@ -57,7 +57,7 @@ impl StatusEditor<'_> {
         }
     }
 
-    fn closed(&mut self, seen: &Observation, standby: &ObservedStandby) {
+    fn closed(&mut self, observation: &Observation, standby: &ObservedStandby) {
         let phase = match standby.phase() {
             None => reason::PENDING,
             Some(StandbyPhase::Loading) => reason::LOADING,
@@ -68,7 +68,7 @@ impl StatusEditor<'_> {
         let progress = summary.map_or_else(|| "no mailnode responds".to_owned(), |all| all.message(self.now));
         self.set(kind::STANDBY, Some(true), phase, &progress);
         if let Some(summary) = summary {
-            let running = seen.shape.map_or(0, |shape| shape.running);
+            let running = observation.shape.map_or(0, |shape| shape.running);
             let responding = running.saturating_sub(summary.missing.len() as u64);
             self.status.ready_nodes = u32::try_from(responding).unwrap_or(u32::MAX);
             for (number, node) in self.status.nodes.iter_mut().enumerate() {
@@ -87,9 +87,9 @@ impl StatusEditor<'_> {
                 if is_updated { phase } else { reason::ROLLING_OUT },
                 &text,
             );
-            if seen.held_up.is_none() {
+            if observation.held_up.is_none() {
                 let lacks = responding < running;
-                let text = format!("{responding} of {running} mailnodes respond{}", unready(seen));
+                let text = format!("{responding} of {running} mailnodes respond{}", unready(observation));
                 self.set(
                     kind::DEGRADED,
                     Some(lacks),
@@ -154,8 +154,8 @@ impl StatusEditor<'_> {
         }
     }
 
-    fn demoted(&mut self, seen: &Observation) {
-        let Some(cluster) = reported(seen) else { return };
+    fn demoted(&mut self, observation: &Observation) {
+        let Some(cluster) = reported(observation) else { return };
         for (prefix, reason) in [("demoted:", reason::DEMOTED), ("fenced:", reason::FENCED)] {
             let why = cluster.nodes.iter().find_map(|node| node.status.as_ref()?.reason.strip_prefix(prefix));
             if let Some(why) = why {

@@ -32,9 +32,10 @@ fn amended(
     standby: &ObservedStandby,
     told: Option<ClusterStatus>,
 ) -> MailClusterStatus {
-    let seen = Observation { shape: Some(Shape::founded(3)), told: told.map(Ok), ..Observation::default() };
-    let mut status = status(cluster, &seen, Timestamp::UNIX_EPOCH);
-    amend(&mut status, cluster, &seen, standby, Timestamp::UNIX_EPOCH);
+    let observation =
+        Observation { shape: Some(Shape::founded(3)), told: told.map(Ok), ..Observation::default() };
+    let mut status = status(cluster, &observation, Timestamp::UNIX_EPOCH);
+    amend(&mut status, cluster, &observation, standby, Timestamp::UNIX_EPOCH);
     status
 }
 

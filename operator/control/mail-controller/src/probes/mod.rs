@@ -1,9 +1,8 @@
-//! Every minute messages are sent and read back in each domain: what people would notice is noticed first, and uptime is what
-//! these probes say.
+//! Probes every domain once a minute, to notice an outage before users do. Uptime is computed from these probes.
 //!
-//! A probe takes the ways that mail comes in at the Service of the MailCluster, submission and port 25 (unless the operator is told to leave
-//! that out), and passes when IMAP has the messages of both. Bounded: so many at a time, each with a time limit, spread over the minute. This
-//! module schedules the probes; [`quorumail_reconcile::probes`] runs them.
+//! A probe sends one message by submission and one by port 25 (unless that is disabled) to the MailCluster's Service,
+//! and passes when IMAP returns both. Probes have a concurrency limit and a timeout, and are spread over the minute.
+//! This module schedules them; [`quorumail_reconcile::probes`] runs them.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -38,33 +37,33 @@ use crate::runtime::{context::Context, metrics::probes::Labels, stores::Changed}
 
 /// Between two probes of a domain.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(60);
-/// How often it is looked which domains are due.
-const TICK: Duration = Duration::from_millis(250);
-/// Probes at a time, whatever there is to probe, and the most. With more domains than end within [`PROBE_INTERVAL`] each is probed less often.
-const AT_ONCE: std::ops::RangeInclusive<usize> = 8..=64;
-/// A probe takes some two seconds: with one at a time for so many domains each has its turn well within the ten minutes after which an
-/// alert misses it.
-const DOMAINS_EACH: usize = 120;
-/// For all of a probe: less than [`PROBE_INTERVAL`], so that a domain has one at a time.
+/// Between searches for domains that are due.
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+/// The bounds of the limit on concurrent probes. If not all probes end within [`PROBE_INTERVAL`], each domain is probed
+/// less often.
+const CONCURRENCY: std::ops::RangeInclusive<usize> = 8..=64;
+/// A probe takes about two seconds, so one concurrent probe serves this many domains well within the ten minutes after
+/// which an alert reports a missing probe.
+const DOMAINS_PER_SLOT: usize = 120;
+/// For a whole probe. It is less than [`PROBE_INTERVAL`], so that the probes of a domain do not overlap.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(50);
-/// For the message to be found once it was taken.
+/// For a message to appear once it was accepted.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A domain that is probed.
 struct Target {
     labels: Labels,
     next: Instant,
-    /// When the probe began that is under way.
-    begun: Option<Instant>,
-    /// Away while a probe is under way.
+    /// When the running probe started.
+    started: Option<Instant>,
+    /// Empty while a probe runs, which holds the mailbox.
     mailbox: ProbeMailbox,
 }
 
-/// What is probed: uid of the MailDomain, that itself, and whose mailnodes serve it.
-type Due = (String, Arc<MailDomain>, Arc<MailCluster>);
+/// The uid of a MailDomain, the MailDomain, and the MailCluster that serves it.
+type DueDomain = (String, Arc<MailDomain>, Arc<MailCluster>);
 
-/// A probe that ended.
-struct Ended {
+struct FinishedProbe {
     uid: String,
     mailbox: ProbeMailbox,
     outcome: Outcome,
@@ -73,7 +72,7 @@ struct Ended {
 #[derive(Default)]
 struct Prober {
     targets: HashMap<String, Target>,
-    jobs: JoinSet<Ended>,
+    jobs: JoinSet<FinishedProbe>,
     roots: Arc<Roots>,
 }
 
@@ -83,26 +82,26 @@ pub async fn run(context: Arc<Context>) {
         return std::future::pending().await;
     }
     let mut prober = Prober::default();
-    // Not after each that ends: there may be thousands of domains to look through.
-    let mut looks = tokio::time::interval(TICK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Not after every probe: there may be thousands of domains to search.
+    let mut scans = tokio::time::interval(SCAN_INTERVAL);
+    scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            Some(ended) = prober.jobs.join_next() => match ended {
-                Ok(ended) => prober.end(&context, ended),
+            Some(finished) = prober.jobs.join_next() => match finished {
+                Ok(finished) => prober.record(&context, finished),
                 Err(error) => tracing::error!(%error, "a probe aborted"),
             },
-            _ = looks.tick() => prober.begin(&context),
+            _ = scans.tick() => prober.start_due(&context),
         }
     }
 }
 
-/// Whether mail of the domain is to go its way: the mailnodes said that they serve it, and nobody refused it since. A change that waits for
-/// mailnodes that do not answer takes nothing back, or an outage would end for uptime when somebody edits the MailDomain. `is_target`: it was
-/// probed until now.
+/// Whether the domain's mail should work: the mailnodes have confirmed the domain, and it has not been refused since. A
+/// change that waits for unreachable mailnodes does not revoke that, or editing the MailDomain would hide an outage
+/// from the uptime. `is_target`: the domain has been probed until now.
 fn is_expected(domain: &MailDomain, is_target: bool) -> bool {
     let conditions = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
-    // An operator that takes over in the middle of it knows by what was told of probes.
+    // An operator that takes over during the outage learns this from the condition Probed.
     let was_probed = || find(conditions, kind::PROBED).is_some_and(|probed| probed.status != "Unknown");
     domain.metadata.deletion_timestamp.is_none()
         && !is_paused(domain)
@@ -113,39 +112,44 @@ fn is_expected(domain: &MailDomain, is_target: bool) -> bool {
         }
 }
 
-/// Probes at a time of so many domains.
-fn at_once(domains: usize) -> usize {
-    (domains / DOMAINS_EACH).clamp(*AT_ONCE.start(), *AT_ONCE.end())
+/// The limit on concurrent probes for this number of domains.
+fn concurrency(domains: usize) -> usize {
+    (domains / DOMAINS_PER_SLOT).clamp(*CONCURRENCY.start(), *CONCURRENCY.end())
 }
 
-/// Which of those that are due there is room for: first of the MailCluster with the fewest probes under way, and of these what has been due
-/// for longest. The probes of one that is down take most of a minute each; those of the others would wait for them, and seem to fail.
-fn in_turn<T>(mut due: Vec<(Key, Instant, T)>, mut under_way: HashMap<Key, usize>, room: usize) -> Vec<T> {
+/// Chooses up to `slots` due domains: first those of the MailCluster with the fewest running probes, and of these the
+/// most overdue. Probes of a cluster that is down take most of a minute each; those of other clusters would otherwise
+/// wait for them, and seem to fail.
+fn choose_fairly<T>(
+    mut due: Vec<(Key, Instant, T)>,
+    mut running: HashMap<Key, usize>,
+    slots: usize,
+) -> Vec<T> {
     let mut chosen = Vec::new();
-    while chosen.len() < room {
-        let rank = |(cluster, next, _): &(Key, Instant, T)| (under_way.get(cluster).copied(), *next);
-        let Some(place) = (0..due.len()).min_by_key(|place| rank(&due[*place])) else { break };
-        let (cluster, _, found) = due.swap_remove(place);
-        *under_way.entry(cluster).or_default() += 1;
-        chosen.push(found);
+    while chosen.len() < slots {
+        let rank = |(cluster, next, _): &(Key, Instant, T)| (running.get(cluster).copied(), *next);
+        let Some(index) = (0..due.len()).min_by_key(|index| rank(&due[*index])) else { break };
+        let (cluster, _, domain) = due.swap_remove(index);
+        *running.entry(cluster).or_default() += 1;
+        chosen.push(domain);
     }
     chosen
 }
 
 impl Prober {
-    /// Begins what is due, and forgets what is not there any more.
-    fn begin(&mut self, context: &Arc<Context>) {
+    /// Starts the probes that are due, and forgets the domains that are no longer expected.
+    fn start_due(&mut self, context: &Arc<Context>) {
         let is_target = |domain: &MailDomain| {
             domain.metadata.uid.as_ref().is_some_and(|uid| self.targets.contains_key(uid))
         };
         let domains = context.stores.domains.state_filter(|domain| is_expected(domain, is_target(domain)));
         // A renamed domain starts again under its new name.
-        let there: HashSet<(String, String)> = domains
+        let expected: HashSet<(String, String)> = domains
             .iter()
             .filter_map(|domain| Some((domain.uid()?, domain.served_domain().to_lowercase())))
             .collect();
         self.targets.retain(|uid, target| {
-            let stays = there.contains(&(uid.clone(), target.labels.domain.clone()));
+            let stays = expected.contains(&(uid.clone(), target.labels.domain.clone()));
             if !stays {
                 context.metrics.probes.forget(&target.labels);
                 context.probing.0.lock().remove(uid);
@@ -155,16 +159,17 @@ impl Prober {
         });
         let now = Instant::now();
         let due = domains.iter().filter_map(|domain| self.due(context, domain, now)).collect();
-        let mut under_way: HashMap<Key, usize> = HashMap::new();
-        // One that broke off does not say so, and none takes longer.
-        let is_under_way = |target: &&Target| target.begun.is_some_and(|begun| now - begun < PROBE_TIMEOUT);
-        for Target { labels, .. } in self.targets.values().filter(is_under_way) {
-            *under_way.entry((labels.namespace.clone(), labels.mailcluster.clone())).or_default() += 1;
+        let mut running: HashMap<Key, usize> = HashMap::new();
+        // An aborted probe does not report its end, but no probe outlasts the timeout.
+        let is_running =
+            |target: &&Target| target.started.is_some_and(|started| now - started < PROBE_TIMEOUT);
+        for Target { labels, .. } in self.targets.values().filter(is_running) {
+            *running.entry((labels.namespace.clone(), labels.mailcluster.clone())).or_default() += 1;
         }
-        let room = at_once(domains.len()).saturating_sub(self.jobs.len());
-        for (uid, domain, cluster) in in_turn(due, under_way, room) {
+        let slots = concurrency(domains.len()).saturating_sub(self.jobs.len());
+        for (uid, domain, cluster) in choose_fairly(due, running, slots) {
             let Some(target) = self.targets.get_mut(&uid) else { continue };
-            target.begun = Some(now);
+            target.started = Some(now);
             target.next = (target.next + PROBE_INTERVAL).max(now + PROBE_INTERVAL / 2);
             let mut mailbox = std::mem::take(&mut target.mailbox);
             let (context, roots) = (context.clone(), self.roots.clone());
@@ -174,7 +179,7 @@ impl Prober {
                 let connect =
                     async { context.clients.get(&cluster).await.map_err(|error| error.to_string()) };
                 let outcome = mailbox.probe(&name, PROBE_TIMEOUT, route, connect).await;
-                Ended { uid, mailbox, outcome }
+                FinishedProbe { uid, mailbox, outcome }
             });
         }
     }
@@ -185,7 +190,7 @@ impl Prober {
         context: &Context,
         domain: &Arc<MailDomain>,
         now: Instant,
-    ) -> Option<(Key, Instant, Due)> {
+    ) -> Option<(Key, Instant, DueDomain)> {
         let (uid, namespace) = (domain.uid()?, domain.namespace()?);
         let cluster = context.stores.cluster_of(&namespace, domain.spec.cluster_ref.as_ref()).ok()?;
         let target = self.targets.entry(uid.clone()).or_insert_with(|| {
@@ -195,19 +200,19 @@ impl Prober {
                 domain: domain.served_domain().to_lowercase(),
             };
             context.metrics.probes.expect(&labels);
-            // Spread, so that those of many domains are not made at the same instant for ever.
+            // Jitter, so that the probes of many domains do not stay synchronized.
             let next = now + PROBE_INTERVAL.mul_f64(rand::random_range(0.05..1.0));
-            Target { labels, next, begun: None, mailbox: ProbeMailbox::default() }
+            Target { labels, next, started: None, mailbox: ProbeMailbox::default() }
         });
         (target.next <= now).then(|| (key(&*cluster), target.next, (uid, domain.clone(), cluster)))
     }
 
-    /// Takes in what came of a probe.
-    fn end(&mut self, context: &Context, ended: Ended) {
-        let Ended { uid, mailbox, outcome } = ended;
-        // It may have been deleted meanwhile, and a probe that failed because of that says nothing.
+    /// Records the outcome of a probe.
+    fn record(&mut self, context: &Context, finished: FinishedProbe) {
+        let FinishedProbe { uid, mailbox, outcome } = finished;
+        // The domain may have been deleted meanwhile, and a failure caused by that means nothing.
         let Some(target) = self.targets.get_mut(&uid) else { return };
-        (target.mailbox, target.begun) = (mailbox, None);
+        (target.mailbox, target.started) = (mailbox, None);
         let Labels { namespace, mailcluster, domain } = &target.labels;
         match &outcome {
             Outcome::Passed(passed) => tracing::debug!(domain, ?passed, "a probe passed"),
@@ -245,12 +250,12 @@ async fn route(context: &Context, roots: &Roots, cluster: &MailCluster) -> Resul
     })
 }
 
-/// What certificates are trusted, by MailCluster, and the version of the Secret that tells them.
+/// The trusted certificates of each MailCluster, and the version of the Secret that they were read from.
 #[derive(Default)]
 struct Roots(Mutex<HashMap<Key, (String, RootCertStore)>>);
 
 impl Roots {
-    /// The authorities of this system, and what the Secret of the public certificate has: it may be signed by itself.
+    /// The system's CAs, and the certificates in the Secret of the public certificate, which may be self-signed.
     async fn of(&self, context: &Context, cluster: &MailCluster) -> Result<RootCertStore, String> {
         let name = public_secret(cluster);
         let (namespace, _) = key(cluster);
@@ -267,7 +272,7 @@ impl Roots {
             text(&secret, CERT_KEY).ok_or_else(|| format!("Secret {name} has no key `{CERT_KEY}`"))?;
         let roots = trusted(&certificate, text(&secret, CA_KEY).as_deref())?;
         let mut known = self.0.lock();
-        // A MailCluster that is gone leaves its entry; a few of them cost nothing, and many are not kept.
+        // A deleted MailCluster leaves its entry behind, so the cache is cleared when it grows large.
         if known.len() > MAX_ROOTS {
             known.clear();
         }
@@ -276,7 +281,7 @@ impl Roots {
     }
 }
 
-/// MailClusters whose certificates are remembered.
+/// The most MailClusters whose certificates are cached.
 const MAX_ROOTS: usize = 256;
 
 #[cfg(test)]

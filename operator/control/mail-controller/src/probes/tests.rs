@@ -10,8 +10,8 @@ use crate::runtime::{
     observations::probes::{Probing, passed},
 };
 
-fn failed(words: &str) -> Outcome {
-    Outcome::NotSent(vec![Way::Incoming], words.to_owned())
+fn failed(message: &str) -> Outcome {
+    Outcome::NotSent(vec![Way::Incoming], message.to_owned())
 }
 
 fn ok() -> Outcome {
@@ -30,10 +30,10 @@ fn a_condition_changes_with_failures_in_a_row_and_not_with_each() {
     let old = merge(&[], &[first], None, Timestamp::UNIX_EPOCH);
     assert_eq!(probing.observed("u", &old, true).status, Some(true), "it may be a node that was just lost");
     assert!(probing.take("u", &failed("c")));
-    let told = probing.observed("u", &old, true);
-    assert!(told.status == Some(false) && told.message.starts_with("c;"), "{told:?}");
+    let reported = probing.observed("u", &old, true);
+    assert!(reported.status == Some(false) && reported.message.starts_with("c;"), "{reported:?}");
     assert!(!probing.take("u", &failed("d")) && !probing.take("u", &Outcome::Unknown("e".to_owned())));
-    assert_eq!(probing.observed("u", &old, true), told, "each word of it would be a write");
+    assert_eq!(probing.observed("u", &old, true), reported, "each new message would be a status write");
     assert!(probing.take("u", &ok()));
     assert_eq!(probing.observed("u", &old, true).status, Some(true));
 }
@@ -42,31 +42,31 @@ fn a_condition_changes_with_failures_in_a_row_and_not_with_each() {
 fn a_condition_names_other_ways_once_they_failed_as_often_as_the_first() {
     let probing = Probing::default();
     let fails =
-        |ways: &[Way], words: &str| probing.take("u", &Outcome::NotSent(ways.to_vec(), words.to_owned()));
-    let told = || probing.observed("u", &[], true).message;
+        |ways: &[Way], message: &str| probing.take("u", &Outcome::NotSent(ways.to_vec(), message.to_owned()));
+    let reported = || probing.observed("u", &[], true).message;
     assert!(!fails(&Way::ALL, "both") && !fails(&Way::ALL, "both") && fails(&Way::ALL, "both"));
     let one = [Way::Incoming];
-    assert!(!fails(&one, "one") && !fails(&one, "one") && !fails(&Way::ALL, "both"), "it goes to and fro");
+    assert!(!fails(&one, "one") && !fails(&one, "one") && !fails(&Way::ALL, "both"), "the ways alternate");
     assert!(!fails(&one, "one") && !fails(&one, "one"));
-    assert!(told().starts_with("both;"), "{}", told());
+    assert!(reported().starts_with("both;"), "{}", reported());
     assert!(fails(&one, "one"));
-    assert!(told().starts_with("one;"), "{}", told());
-    assert!(!fails(&one, "again"), "each word of it would be a write");
-    assert!(told().starts_with("one;"), "{}", told());
+    assert!(reported().starts_with("one;"), "{}", reported());
+    assert!(!fails(&one, "again"), "each new message would be a status write");
+    assert!(reported().starts_with("one;"), "{}", reported());
 }
 
 #[test]
 fn a_condition_says_when_port_25_is_not_probed() {
     let probing = Probing::default();
     probing.take("u", &ok());
-    let told = |incoming| probing.observed("u", &[], incoming);
-    assert_eq!((told(true).status, told(false).status), (Some(true), Some(true)));
-    assert!(told(false).message.contains("port 25 is not probed"), "{:?}", told(false));
-    assert!(!told(true).message.contains("not probed"), "{:?}", told(true));
+    let reported = |incoming| probing.observed("u", &[], incoming);
+    assert_eq!((reported(true).status, reported(false).status), (Some(true), Some(true)));
+    assert!(reported(false).message.contains("port 25 is not probed"), "{:?}", reported(false));
+    assert!(!reported(true).message.contains("not probed"), "{:?}", reported(true));
 }
 
 #[test]
-fn an_operator_that_takes_over_tells_what_was_told() {
+fn a_new_operator_keeps_the_reported_condition() {
     let probing = Probing::default();
     let no = Observed::no(kind::PROBED, reason::PROBE_FAILED, "it was not taken");
     let old = merge(&[], std::slice::from_ref(&no), None, Timestamp::UNIX_EPOCH);
@@ -75,8 +75,8 @@ fn an_operator_that_takes_over_tells_what_was_told() {
     assert_eq!(probing.observed("u", &old, true), no);
 }
 
-/// A domain whose status says this, besides what was said before.
-fn told(domain: &MailDomain, observed: Vec<Observed>) -> MailDomain {
+/// The domain with these conditions merged into its status.
+fn with_conditions(domain: &MailDomain, observed: Vec<Observed>) -> MailDomain {
     let status = maildomain::waiting(domain, &observed, Timestamp::UNIX_EPOCH);
     MailDomain { status: Some(status), ..domain.clone() }
 }
@@ -88,18 +88,18 @@ fn a_domain_that_was_served_is_probed_through_an_outage_in_which_it_is_edited() 
     )
     .unwrap();
     let ready = |reason| vec![Observed::no(kind::READY, reason, "so it is")];
-    assert!(!is_expected(&new, false) && !is_expected(&told(&new, ready(reason::PENDING)), false));
+    assert!(!is_expected(&new, false) && !is_expected(&with_conditions(&new, ready(reason::PENDING)), false));
     let mut synced = vec![Observed::yes(kind::READY, reason::SYNCED, "confirmed")];
-    let unprobed = told(&new, synced.clone());
+    let unprobed = with_conditions(&new, synced.clone());
     assert!(is_expected(&unprobed, false), "its first probe");
-    assert!(is_expected(&told(&unprobed, ready(reason::PENDING)), true));
+    assert!(is_expected(&with_conditions(&unprobed, ready(reason::PENDING)), true));
     synced.push(passed(true));
-    let served = told(&new, synced);
-    let edited = told(&served, ready(reason::PENDING));
+    let served = with_conditions(&new, synced);
+    let edited = with_conditions(&served, ready(reason::PENDING));
     assert!(is_expected(&edited, true));
-    assert!(is_expected(&edited, false), "an operator that takes over goes on");
+    assert!(is_expected(&edited, false), "an operator that takes over continues");
     for refused in [reason::REFUSED, reason::CONFLICT, reason::NOT_ALLOWED, reason::CLUSTER_NOT_FOUND] {
-        assert!(!is_expected(&told(&edited, ready(refused)), true), "{refused}");
+        assert!(!is_expected(&with_conditions(&edited, ready(refused)), true), "{refused}");
     }
     let mut paused = edited.clone();
     paused.annotations_mut().insert(quorumail_crds::PAUSED_ANNOTATION.to_owned(), "true".to_owned());
@@ -110,7 +110,7 @@ fn a_domain_that_was_served_is_probed_through_an_outage_in_which_it_is_edited() 
 }
 
 #[test]
-fn what_is_not_known_is_not_counted_and_a_domain_that_is_gone_is_forgotten() {
+fn unknown_outcomes_are_not_counted_and_a_deleted_domain_is_forgotten() {
     let registry = Registry::new();
     let metrics = ProbeMetrics::register(&registry).unwrap();
     let labels = Labels { namespace: "mail".into(), mailcluster: "mc".into(), domain: "example.org".into() };
@@ -147,16 +147,19 @@ fn domains_of_a_mail_service_that_is_down_do_not_keep_others_waiting() {
     let (now, of) = (Instant::now(), |cluster: &str| ("mail".to_owned(), cluster.to_owned()));
     let due = |cluster, seconds, domain| (of(cluster), now + Duration::from_secs(seconds), domain);
     let all = || vec![due("down", 0, "a"), due("down", 1, "b"), due("up", 9, "c"), due("up", 8, "d")];
-    assert_eq!(in_turn(all(), HashMap::from([(of("down"), 7)]), 1), ["d"]);
-    assert_eq!(in_turn(all(), HashMap::new(), 3), ["a", "d", "b"]);
-    assert_eq!((in_turn(all(), HashMap::new(), 0).len(), in_turn(all(), HashMap::new(), 9).len()), (0, 4));
+    assert_eq!(choose_fairly(all(), HashMap::from([(of("down"), 7)]), 1), ["d"]);
+    assert_eq!(choose_fairly(all(), HashMap::new(), 3), ["a", "d", "b"]);
+    assert_eq!(
+        (choose_fairly(all(), HashMap::new(), 0).len(), choose_fairly(all(), HashMap::new(), 9).len()),
+        (0, 4)
+    );
 }
 
 #[test]
-fn with_thousands_of_domains_each_has_its_turn_before_an_alert_misses_it() {
-    let seconds_between = |domains: usize| domains * 2 / at_once(domains);
+fn each_of_thousands_of_domains_is_probed_before_an_alert_fires() {
+    let seconds_between = |domains: usize| domains * 2 / concurrency(domains);
     for domains in [1, 480, 4_000, 9_600] {
         assert!(seconds_between(domains) <= 300, "{domains}");
     }
-    assert_eq!((at_once(0), at_once(1_000_000)), (8, 64));
+    assert_eq!((concurrency(0), concurrency(1_000_000)), (8, 64));
 }
