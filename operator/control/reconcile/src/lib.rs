@@ -1,3 +1,10 @@
-//! The reconciliation that the operator and `quorumail dev` share.
+//! The reconciliation steps that the Kubernetes controllers and `quorumail dev` share.
+//!
+//! The callers supply the resources, decide when a step runs, and store its result. This crate calls the mailnodes and
+//! DNS, but never the Kubernetes API server.
 
 pub mod accounts;
+pub mod dns;
+pub mod probes;
+pub mod repositories;
+pub mod standby;

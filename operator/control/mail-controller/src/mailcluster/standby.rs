@@ -72,7 +72,7 @@ impl ObservedStandby {
         })
     }
 
-    /// Requests the promotion if the spec does, and asks the `running` nodes. `is_active`: one serves the admin API.
+    /// Requests the promotion if the spec does, and polls the `running` nodes. `is_active`: one serves the admin API.
     pub(super) async fn ask(
         &mut self,
         cluster: &MailCluster,
@@ -82,14 +82,8 @@ impl ObservedStandby {
     ) {
         let running = usize::try_from(running).unwrap_or(usize::MAX);
         if self.is_unfinished {
-            let mut responses = match &cluster.spec.standby {
-                Some(spec) if spec.promote && !is_active => {
-                    client.admin.promote_standby(spec.new_uid_validity).await
-                }
-                _ => client.admin.standby_statuses().await,
-            };
-            responses.truncate(running);
-            self.summary = StandbySummary::of(&responses);
+            let spec = cluster.spec.standby.as_ref().filter(|_| !is_active);
+            self.summary = quorumail_reconcile::standby::poll(&client.admin, spec, running).await;
             self.is_closed &= !is_active && self.phase() != Some(StandbyPhase::Active);
         }
         if self.is_mounted && is_active {
