@@ -56,6 +56,7 @@ const SPLIT_CRATES: &[(&str, &[&str])] = &[
     ("quorumail_transfer", &["quorumail_imap_client"]),
     ("quorumail_web", &["quorumail_pages"]),
     ("quorumail_console", &["quorumail_pages"]),
+    ("quorumail_desk", &["quorumail_platform"]),
 ];
 
 /// Of this process, whoever asks.

@@ -1,8 +1,8 @@
-//! The error of every desk operation.
+//! The error of every operation of a platform, a desk or onboarding.
 
 use quorumail_client::admin::AdminError;
 
-/// Why a desk operation failed. The text is shown to the user.
+/// Why an operation failed. The text is shown to the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DeskError {
     /// The input is wrong.

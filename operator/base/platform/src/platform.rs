@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use quorumail_probe::Service;
 
-use crate::{DeskError, Scope};
+use crate::{DeskError, Scope, Storage};
 
 /// Largest document of [`Platform::save_state`], in bytes.
 pub const MAX_STATE: usize = 900 << 10;
@@ -74,7 +74,7 @@ pub trait Platform: Send + Sync {
     async fn endpoints(&self) -> Result<Endpoints, DeskError>;
 
     /// The MailIncidents of the desk's namespace.
-    fn incidents(&self) -> Arc<dyn crate::incidents::Storage>;
+    fn incidents(&self) -> Arc<dyn Storage>;
 }
 
 /// The resources within a desk's scope. A tenant has no policies, backups or restores.
@@ -287,7 +287,7 @@ pub struct Endpoints {
 
 impl Endpoints {
     /// The settings of a TLS client that trusts these services.
-    pub(crate) fn tls(&self) -> rustls::ClientConfig {
+    pub fn tls(&self) -> rustls::ClientConfig {
         rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
             .with_safe_default_protocol_versions()
             .expect("ring has cipher suites for TLS 1.2 and 1.3")

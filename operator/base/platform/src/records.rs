@@ -1,4 +1,5 @@
-//! The desk's records: an ordered, linearizable key-value space that the mail cluster replicates and backs up.
+//! Records: ordered, linearizable key-value spaces that the mail cluster replicates and backs up. Each desk has one space,
+//! and onboarding has one.
 //!
 //! Keys are strings of up to 512 bytes, and values are JSON of up to 256 KiB. Every call needs a quorum.
 
@@ -12,7 +13,7 @@ use quorumail_proto::admin::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Desk, DeskError};
+use crate::DeskError;
 
 /// Records in one request, and the default limit of a scan.
 const PAGE: usize = 1000;
@@ -23,7 +24,7 @@ const MAX_ATTEMPTS: u32 = 12;
 /// The longest pause before the second attempt; it grows linearly.
 const BACKOFF: Duration = Duration::from_millis(20);
 
-/// The record space of one desk.
+/// One record space.
 #[derive(Clone)]
 pub struct Records {
     admin: Arc<AdminClient>,
@@ -59,13 +60,6 @@ pub struct Batch {
     writes: Vec<Write>,
     /// The first mistake made while it was built; the commit returns it.
     error: Option<DeskError>,
-}
-
-impl Desk {
-    /// The desk's records.
-    pub fn records(&self) -> Records {
-        Records::new(Arc::clone(&self.admin), self.address())
-    }
 }
 
 impl Default for Scan {
@@ -138,20 +132,20 @@ impl Batch {
     }
 
     /// Adds the conditions and writes of another batch.
-    pub(crate) fn append(&mut self, other: Self) {
+    pub fn append(&mut self, other: Self) {
         self.conditions.extend(other.conditions);
         self.writes.extend(other.writes);
         self.error = self.error.take().or(other.error);
     }
 
     /// Makes the commit fail.
-    pub(crate) fn fail(&mut self, error: DeskError) {
+    pub fn fail(&mut self, error: DeskError) {
         self.error.get_or_insert(error);
     }
 }
 
 impl Records {
-    /// The records of the desk with this address.
+    /// The space with this name, which for a desk is its address.
     pub fn new(admin: Arc<AdminClient>, address: &str) -> Self {
         Self { admin, space: address.into() }
     }

@@ -64,7 +64,7 @@ impl Resources {
     }
 
     /// The old address of each staff member whom a desk lists only by that, by current address.
-    pub(crate) fn renamed_staff(&self, desk: &SupportDeskSpec) -> BTreeMap<String, String> {
+    pub fn renamed_staff(&self, desk: &SupportDeskSpec) -> BTreeMap<String, String> {
         let renamed = desk.staff.iter().filter_map(|member| {
             let mailbox = self.mailbox_named(&member.address)?;
             // Until the Mailbox is Ready, a previous address is only a claim.
@@ -78,7 +78,7 @@ impl Resources {
     }
 
     /// Like [`Self::mailbox`], but also by an address from before a rename. A miss scans all Mailboxes.
-    pub(crate) fn mailbox_named(&self, address: &str) -> Option<&Arc<Mailbox>> {
+    pub fn mailbox_named(&self, address: &str) -> Option<&Arc<Mailbox>> {
         self.mailbox(address).or_else(|| {
             let renamed = RenamedDomains::new(&self.domains);
             self.mailboxes.iter().find(|mailbox| {

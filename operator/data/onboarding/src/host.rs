@@ -16,7 +16,7 @@ use quorumail_crds::{
     is_paused,
     remote::RemoteServer,
 };
-use quorumail_desk::DeskError;
+use quorumail_platform::DeskError;
 use serde_json::Value;
 
 /// The values of a Secret.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorumail_client::admin::AdminClient;
-use quorumail_desk::{
+use quorumail_platform::{
     DeskError,
     records::{Batch, Records, Scan},
 };

@@ -7,26 +7,7 @@ use jiff::tz::TimeZone;
 use quorumail_client::admin::AdminClient;
 use quorumail_crds::{MailDomain, SupportDesk, SupportDeskSpec, supportdesk::Role};
 
-use crate::{Platform, assessment::covered_domains};
-
-/// What a desk sees and changes.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Scope {
-    /// The whole MailCluster.
-    Cluster,
-    /// The domains, mailboxes and lists of this namespace, and mail from or to its domains.
-    Tenant(String),
-}
-
-impl Scope {
-    /// Whether resources of this namespace are within the scope.
-    pub fn includes(&self, namespace: &str) -> bool {
-        match self {
-            Self::Cluster => true,
-            Self::Tenant(own) => own == namespace,
-        }
-    }
-}
+use crate::{Platform, Scope, assessment::covered_domains, records::Records};
 
 /// A support desk. Cheap to clone. It is a snapshot: get a new one from [`Desks`] for each request or tick.
 #[derive(Clone)]
@@ -106,6 +87,11 @@ impl Desk {
     /// The spec of the resource.
     pub fn spec(&self) -> &SupportDeskSpec {
         &self.resource.spec
+    }
+
+    /// The desk's records.
+    pub fn records(&self) -> Records {
+        Records::new(Arc::clone(&self.admin), self.address())
     }
 
     /// The desk's mail address.

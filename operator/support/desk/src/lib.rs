@@ -13,7 +13,6 @@ pub mod deleted_mailbox;
 mod desk;
 pub mod diagnose;
 pub mod edits;
-mod error;
 pub mod health;
 pub mod history;
 pub mod holders;
@@ -24,14 +23,10 @@ pub mod link;
 pub mod mailbox;
 pub mod manifest;
 pub mod outbox;
-pub mod platform;
 pub mod preview;
-pub mod records;
 mod registration;
-mod renames;
 pub mod reset;
 pub mod routine;
-pub mod syntax;
 pub mod tenant_view;
 pub mod tickets;
 pub mod units;
@@ -39,7 +34,13 @@ pub mod uptime;
 mod webmail;
 pub mod worker;
 
-pub use desk::{Desk, Desks, Scope};
-pub use error::DeskError;
-pub use platform::{Platform, Resources};
+pub use desk::{Desk, Desks};
 pub use quorumail_crds::supportdesk::Role;
+pub use quorumail_platform::{DeskError, Platform, Resources, Scope, records, syntax};
+
+/// What a desk needs from its environment; see [`quorumail_platform`].
+pub mod platform {
+    pub use quorumail_platform::{
+        Component, Endpoints, MAX_STATE, Platform, ProbeResult, Resources, Service, Version, check_state,
+    };
+}

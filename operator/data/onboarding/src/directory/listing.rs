@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumail_desk::syntax::is_address;
 use quorumail_message::Address;
+use quorumail_platform::syntax::is_address;
 
 /// Users, and groups, of one directory.
 pub(crate) const MAX_ENTRIES: usize = 100_000;

@@ -19,8 +19,8 @@ use quorumail_crds::{
     maildirectory::{CONFIRM_ANNOTATION, Ldap, MailDirectoryStatus},
     remote::Security,
 };
-use quorumail_desk::{DeskError, records::Records};
 use quorumail_ldap::{Login, Server, login_prefix};
+use quorumail_platform::{DeskError, records::Records};
 
 use self::listing::{Listing, comparable};
 use crate::{

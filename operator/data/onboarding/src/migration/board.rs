@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use jiff::{SignedDuration, Timestamp};
 use quorumail_client::admin::AdminClient;
 use quorumail_core::names::Key;
-use quorumail_desk::{
+use quorumail_platform::{
     DeskError,
     records::{Batch, Records},
 };

@@ -22,7 +22,7 @@ use quorumail_crds::{
     legacy::Delivery,
     mailmigration::{CUTOVER_ANNOTATION, MailMigrationStatus, USER_ANNOTATION},
 };
-use quorumail_desk::DeskError;
+use quorumail_platform::DeskError;
 use serde_json::json;
 use tokio::time::sleep;
 

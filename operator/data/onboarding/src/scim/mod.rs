@@ -19,7 +19,7 @@ use quorumail_crds::{
     MailDirectory,
     condition::{Observed, reason},
 };
-use quorumail_desk::DeskError;
+use quorumail_platform::DeskError;
 use serde_json::{Value, json};
 use tokio::{sync::Mutex, time::timeout};
 

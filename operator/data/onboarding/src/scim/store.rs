@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use quorumail_core::names::key;
 use quorumail_crds::MailDirectory;
-use quorumail_desk::{
+use quorumail_platform::{
     DeskError,
     records::{Batch, Records, retry},
 };

@@ -23,7 +23,6 @@ mod webhook;
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use jiff::{SignedDuration, Timestamp};
 pub use quorumail_crds::mailincident::{
     Assessment, Component, Delivery, DeliveryState, IncidentPhase as Phase, Notice, NoticeKind, Review,
@@ -34,6 +33,7 @@ use quorumail_crds::{
     condition::{self, Observed, kind, reason},
     mailincident::{DeskRef, Source, Window},
 };
+pub use quorumail_platform::Storage;
 
 pub use self::{
     files::FileStorage,
@@ -56,25 +56,6 @@ const MAX_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 const MAX_ATTEMPTS: u64 = 10;
 /// Time that a confirmation waits for the queues.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The MailIncidents of the desk's namespace.
-#[async_trait]
-pub trait Storage: Send + Sync {
-    /// All that can be read, in any order.
-    async fn list(&self) -> Result<Vec<MailIncident>, DeskError>;
-
-    /// One, by a valid object name.
-    async fn get(&self, name: &str) -> Result<Option<MailIncident>, DeskError>;
-
-    /// Creates one without status. `Conflict` if the name is taken.
-    async fn create(&self, name: &str, spec: &MailIncidentSpec) -> Result<(), DeskError>;
-
-    /// Replaces the status. `Conflict` if the incident has changed since it was read.
-    async fn save_status(&self, incident: &MailIncident) -> Result<(), DeskError>;
-
-    /// Deletes one, if it exists.
-    async fn delete(&self, name: &str) -> Result<(), DeskError>;
-}
 
 /// An incident or planned maintenance that staff enter.
 #[derive(Debug, Clone, Default)]
