@@ -52,6 +52,8 @@ const SPLIT_CRATES: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorumail_controller", &["quorumail_backup_controller", "quorumail_mail_controller"]),
+    ("quorumail_mail_controller::runtime", &["quorumail_runtime"]),
+    ("quorumail_mail_controller", &["quorumail_runtime"]),
     ("quorumail_transfer::imap", &["quorumail_imap_client"]),
     ("quorumail_transfer", &["quorumail_imap_client"]),
     ("quorumail_web", &["quorumail_pages"]),
@@ -137,6 +139,8 @@ mod tests {
             assert!(tracing::enabled!(target: "quorumail_backup_controller::runs", Level::TRACE));
             assert!(tracing::enabled!(target: "quorumail_mail_controller::accounts", Level::WARN));
             assert!(!tracing::enabled!(target: "quorumail_mail_controller::accounts", Level::INFO));
+            assert!(tracing::enabled!(target: "quorumail_runtime::lease", Level::WARN));
+            assert!(!tracing::enabled!(target: "quorumail_runtime::lease", Level::INFO));
             assert!(tracing::enabled!(target: "quorumail_imap_client::account", Level::DEBUG));
         });
     }

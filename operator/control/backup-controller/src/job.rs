@@ -6,11 +6,11 @@ use kube::ResourceExt as _;
 use parking_lot::Mutex;
 use quorumail_backup::RepositoryError;
 use quorumail_crds::{MailCluster, condition::reason};
-use quorumail_mail_controller::runtime::{
+use quorumail_restore::RestoreError;
+use quorumail_runtime::{
     clients::{Clients, Connection},
     run_state::Failure,
 };
-use quorumail_restore::RestoreError;
 
 /// What a run tells while it is under way.
 pub type Progress<P> = Arc<Mutex<P>>;

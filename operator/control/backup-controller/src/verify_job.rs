@@ -6,8 +6,8 @@ use kube::ResourceExt as _;
 use quorumail_backup::{Limits, RepositoryConfig};
 use quorumail_client::proofs::{CopyKind, Proofs};
 use quorumail_crds::{BackupPolicy, MailCluster, condition::reason};
-use quorumail_mail_controller::runtime::{clients::Clients, run_state::Failure};
 use quorumail_restore::verification::{Verified, VerifyOptions, verify};
+use quorumail_runtime::{clients::Clients, run_state::Failure};
 
 use crate::{
     backuppolicy::target::{self, Wanted},

@@ -1,6 +1,6 @@
 //! The Kubernetes controllers of mail service, with one module per resource kind.
 //!
-//! [`runtime`] holds what all controllers share and imports none of them. [`mailcluster`] reconciles the mailnodes, and
+//! [`runtime`] is the crate that all controllers share. [`mailcluster`] reconciles the mailnodes, and
 //! [`accounts`] MailDomains, Mailboxes and MailingLists. [`dns`], [`probes`] and [`resource_metrics`] are background
 //! loops. The `operator` program starts them all once it holds the Lease. [`desks`] reconciles SupportDesks and serves
 //! the console, the latter also in a standby, like [`lost_pods`].
@@ -14,4 +14,5 @@ pub mod mailcluster;
 pub mod onboarding;
 pub mod probes;
 pub mod resource_metrics;
-pub mod runtime;
+
+pub use quorumail_runtime as runtime;

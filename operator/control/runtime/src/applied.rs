@@ -15,7 +15,7 @@ use quorumail_core::names::FIELD_MANAGER;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{field_owners, status::Ours};
+use crate::{field_owners, status::Ours};
 
 /// Objects that are remembered; some ten belong to a MailCluster. With more all are forgotten, and written once more.
 const REMEMBERED: usize = 10_000;

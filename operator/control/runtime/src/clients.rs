@@ -16,7 +16,7 @@ use quorumail_core::{
 };
 use quorumail_crds::MailCluster;
 
-use super::stores::Stores;
+use crate::stores::Stores;
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +41,7 @@ pub struct Connection {
 }
 
 /// What a connection depends on: versions of the two Secrets and the number of nodes.
-pub(crate) type Basis = (Option<String>, Option<String>, u64);
+pub type Basis = (Option<String>, Option<String>, u64);
 
 type Connections = HashMap<Key, (Basis, Arc<Connection>)>;
 
@@ -75,7 +75,8 @@ impl Clients {
         Ok(connection)
     }
 
-    pub(crate) fn basis(&self, cluster: &MailCluster) -> Basis {
+    /// The current [`Basis`] of a connection to this cluster.
+    pub fn basis(&self, cluster: &MailCluster) -> Basis {
         let (names, (namespace, _)) = (Names::new(&cluster.name_any()), key(cluster));
         let version = |name: &String| self.stores.secret_version(&(namespace.clone(), name.clone()));
         // Those that leave as well: while the ones that stay are lost, they alone can be asked.
@@ -83,7 +84,7 @@ impl Clients {
     }
 
     /// A new client, and the private key of the cluster's CA.
-    pub(crate) async fn connect(&self, cluster: &MailCluster) -> Result<(AdminClient, String), ClientError> {
+    pub async fn connect(&self, cluster: &MailCluster) -> Result<(AdminClient, String), ClientError> {
         let (names, (namespace, _)) = (Names::new(&cluster.name_any()), key(cluster));
         let operator = self.read(&namespace, &names.operator_tls).await?;
         let authority = self.read(&namespace, &names.authority).await?;

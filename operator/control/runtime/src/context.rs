@@ -11,7 +11,7 @@ use quorumail_core::{
 };
 use quorumail_crds::{ClusterRef, MailCluster};
 
-use super::{
+use crate::{
     applied::Applied,
     clients::Clients,
     events::Events,
@@ -49,7 +49,7 @@ pub struct Context {
 
 impl Context {
     /// For Kubernetes nodes; none where they are not to be read.
-    pub(crate) fn kubernetes_nodes(&self) -> Option<Api<Node>> {
+    pub fn kubernetes_nodes(&self) -> Option<Api<Node>> {
         (!self.settings.no_zones).then(|| Api::all(self.client.clone()))
     }
 }
@@ -60,7 +60,7 @@ pub fn members(context: &Context, cluster: &MailCluster) -> Members {
 }
 
 /// The same for a replica that does not hold the Lease.
-pub(crate) fn members_in(stores: &Stores, cluster: &MailCluster) -> Members {
+pub fn members_in(stores: &Stores, cluster: &MailCluster) -> Members {
     let (home, name) = key(cluster);
     let alone = stores.cluster_here(&home, None).is_ok_and(|only| only.name_any() == name);
     let belongs = |namespace: Option<String>, named: Option<&ClusterRef>| {

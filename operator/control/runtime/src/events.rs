@@ -7,7 +7,7 @@ use kube::{
 };
 use quorumail_crds::condition::{find, kind};
 
-use super::settings::CONTROLLER;
+use crate::settings::CONTROLLER;
 
 /// Longest note that the API takes, in bytes.
 const MAX_NOTE: usize = 1024;

@@ -10,7 +10,7 @@ use serde_json::json;
 const APPLY: &str = "Apply";
 
 /// The managers that the object should have; `None` unless it has our label and we have never applied it.
-pub(super) fn taken_over(kind: &str, metadata: &ObjectMeta) -> Option<Vec<ManagedFieldsEntry>> {
+pub(crate) fn taken_over(kind: &str, metadata: &ObjectMeta) -> Option<Vec<ManagedFieldsEntry>> {
     let part = match kind {
         "StatefulSet" => "f:spec",
         "ConfigMap" => "f:data",

@@ -7,7 +7,7 @@ use std::sync::{
 
 use axum::{Router, extract::State, http::StatusCode, routing::get};
 
-use super::metrics::Metrics;
+use crate::metrics::Metrics;
 
 /// What the probes look at.
 #[derive(Clone)]

@@ -1,16 +1,22 @@
-//! What all controllers share: the [`context::Context`], watches, leader election, status updates, events and metrics.
+//! What the Kubernetes controllers share: the [`context::Context`], watches, leader election, status updates, events and
+//! metrics.
 //!
-//! Nothing in this module imports a controller.
+//! It reconciles nothing itself. [`accounts`], [`mailcluster`] and [`repositories`] describe the objects that both the
+//! mail controller and the backup controller read or write.
 
+pub mod accounts;
 pub mod applied;
 pub mod clients;
 pub mod context;
+pub mod dns_lookup;
 pub mod events;
 mod field_owners;
 pub mod http;
 pub mod lease;
+pub mod mailcluster;
 pub mod metrics;
 pub mod observations;
+pub mod repositories;
 pub mod run_state;
 pub mod settings;
 pub mod status;

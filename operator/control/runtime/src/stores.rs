@@ -117,10 +117,11 @@ pub struct Stores {
     pub restores: Store<MailRestore>,
     /// All SupportDesks; none while their CRD or the permission to list them is missing.
     pub desks: Store<SupportDesk>,
-    /// Likewise.
-    pub(crate) migrations: Store<MailMigration>,
-    pub(crate) directories: Store<MailDirectory>,
-    /// The desks in service, as built from these stores by [`desks::follow`](crate::desks::follow).
+    /// All MailMigrations; likewise optional.
+    pub migrations: Store<MailMigration>,
+    /// All MailDirectories; likewise optional.
+    pub directories: Store<MailDirectory>,
+    /// The desks in service, as built from these stores by the mail controller's `desks::follow`.
     pub registry: Arc<DeskRegistry>,
     /// Whether the SupportDesks were found to be unavailable.
     lacks_desks: watch::Sender<bool>,
@@ -244,7 +245,7 @@ impl Stores {
     }
 
     /// Is notified of every event from now on.
-    pub(crate) fn events(&self) -> watch::Receiver<()> {
+    pub fn events(&self) -> watch::Receiver<()> {
         self.events.subscribe()
     }
 

@@ -10,8 +10,8 @@ use quorumail_crds::{
     backuppolicy::Continuous,
     condition::{Observed, kind, reason},
 };
-use quorumail_mail_controller::runtime::run_state::{Failure, in_words, problems};
 use quorumail_restore::archive::Archiving;
+use quorumail_runtime::run_state::{Failure, in_words, problems};
 
 /// What may be late on top of twice the lag that is asked: the mailnodes are asked only so often.
 const GRACE: Duration = Duration::from_secs(90);

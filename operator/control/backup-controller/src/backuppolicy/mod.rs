@@ -27,7 +27,7 @@ use quorumail_crds::{
     condition::{Observed, find, kind, merge, reason},
     is_paused,
 };
-use quorumail_mail_controller::runtime::run_state::left_out;
+use quorumail_runtime::run_state::left_out;
 
 /// MailBackups that failed of which the newest are kept.
 const KEEP_FAILED: usize = 5;

@@ -21,7 +21,7 @@ use quorumail_crds::{
     is_paused,
     mailcluster::{ServiceSpec, Storage, Tls},
 };
-use quorumail_mail_controller::runtime::run_state::{Course, Failure, Step, in_words, left, step};
+use quorumail_runtime::run_state::{Course, Failure, Step, in_words, left, step};
 
 /// Until a rehearsal that failed is made again; it doubles with each failure in a row.
 const RETRY: Duration = Duration::from_secs(3_600);

@@ -24,16 +24,16 @@ use quorumail_crds::{
     backup::PolicyRef,
     condition::{find, kind, reason},
 };
-use quorumail_mail_controller::runtime::{
-    clients::{Clients, Connection},
-    run_state::{Failure, problems},
-    stores::Stores,
-};
 use quorumail_probe::{self as probe, Probe, Service};
 use quorumail_proto::admin::{
     DirectoryChange, Domain, Mailbox, directory_change::Change, directory_result::Code,
 };
 use quorumail_restore::{RestoreProgress, RestoreRequest, Which, restore};
+use quorumail_runtime::{
+    clients::{Clients, Connection},
+    run_state::{Failure, problems},
+    stores::Stores,
+};
 use tokio::time::Instant;
 
 use super::{

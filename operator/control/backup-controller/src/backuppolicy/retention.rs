@@ -10,7 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use quorumail_crds::{BackupPolicy, backuppolicy::RetentionStatus, condition::reason};
-use quorumail_mail_controller::runtime::run_state::{Failure, problems};
+use quorumail_runtime::run_state::{Failure, problems};
 
 use super::Stock;
 

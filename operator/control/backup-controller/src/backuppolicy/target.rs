@@ -11,7 +11,7 @@ use quorumail_crds::{
     backup::{self, EncryptionKeyRef},
     condition::reason,
 };
-use quorumail_mail_controller::runtime::run_state::Failure;
+use quorumail_runtime::run_state::Failure;
 
 use super::volume;
 

@@ -28,7 +28,7 @@ use quorumail_crds::{
     backup::{POLICY_LABEL, S3},
     condition::reason,
 };
-use quorumail_mail_controller::{mailcluster::pod::image_pull_secrets, runtime::run_state::Failure};
+use quorumail_runtime::{mailcluster::image_pull_secrets, run_state::Failure};
 use quorumail_volume::{ACCESS_KEY_FILE, BUCKET, CERT_FILE, HEALTH_PATH, KEY_FILE, REGION, SECRET_KEY_FILE};
 
 /// Name of the only port.

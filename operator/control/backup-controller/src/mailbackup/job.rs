@@ -9,8 +9,8 @@ use kube::ResourceExt as _;
 use quorumail_backup::{BackupId, Limits, Repository, RepositoryConfig, RepositoryError, Trigger};
 use quorumail_core::backup_resources::Members;
 use quorumail_crds::{BackupPolicy, MailCluster, mailbackup::KeptResources};
-use quorumail_mail_controller::runtime::{clients::Clients, run_state::Failure};
 use quorumail_restore::{TakeError, TakeOptions, TakeProgress, take};
+use quorumail_runtime::{clients::Clients, run_state::Failure};
 
 use super::{BackingUp, Figures, resources};
 use crate::{

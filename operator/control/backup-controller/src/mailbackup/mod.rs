@@ -10,7 +10,7 @@ use quorumail_crds::{
     condition::{Observed, kind, reason},
     mailbackup::KeptResources,
 };
-use quorumail_mail_controller::runtime::run_state::{self, RunStatus as _, left_out, under_way};
+use quorumail_runtime::run_state::{self, RunStatus as _, left_out, under_way};
 
 /// How far a backup is, or what it made.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -110,7 +110,7 @@ mod tests {
     };
 
     use super::*;
-    use quorumail_mail_controller::runtime::run_state::Failure;
+    use quorumail_runtime::run_state::Failure;
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_millisecond(second * 1_000 + 250).unwrap()

@@ -12,9 +12,9 @@ use quorumail_core::{
     names::Key,
 };
 use quorumail_crds::{MailDirectory, extension::merged, mailbackup::KeptResources};
-use quorumail_mail_controller::{
+use quorumail_runtime::{
     accounts::{CONCURRENCY, secrets::is_ours},
-    runtime::run_state::{MAX_PROBLEMS, problems},
+    run_state::{MAX_PROBLEMS, problems},
 };
 use tokio::time::{Instant, timeout_at};
 

@@ -18,17 +18,15 @@ use quorumail_core::{
     names::{FIELD_MANAGER, dkim_secret_name},
 };
 use quorumail_crds::{MailCluster, MailRestore, Mailbox, PointInTime, mailrestore::Restored};
-use quorumail_mail_controller::{
-    accounts::{self, secrets::Secrets},
-    runtime::{
-        context::{Context, members},
-        run_state::Failure,
-    },
-};
 use quorumail_message::Domain;
 use quorumail_model::{DkimKey, MailboxRecord};
 use quorumail_restore::{
     RestoreError, RestoreProgress, RestoreRequest, Scope, Until, Which, choose, restore,
+};
+use quorumail_runtime::{
+    accounts::{self, secrets::Secrets},
+    context::{Context, members},
+    run_state::Failure,
 };
 
 use super::{Outcome, Restoring};

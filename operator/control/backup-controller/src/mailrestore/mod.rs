@@ -11,9 +11,7 @@ use quorumail_crds::{
     condition::{Observed, kind, reason},
     mailrestore::Restored,
 };
-use quorumail_mail_controller::runtime::run_state::{
-    self, Failure, RunStatus as _, in_words, problems, under_way,
-};
+use quorumail_runtime::run_state::{self, Failure, RunStatus as _, in_words, problems, under_way};
 
 /// What a restore did.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -10,14 +10,12 @@ use quorumail_crds::{
     backup::{EncryptionKeyRef, S3},
     condition::reason,
 };
-use quorumail_mail_controller::{
-    mailcluster::{
-        objects::{CONFIG_DIR, INTERNAL_TLS_DIR, metadata},
-        repositories::{MountState, STATE_KEY, fence_secret_name, secret_name},
-    },
-    runtime::run_state::Failure,
-};
 use quorumail_restore::restore::ResolvedSource;
+use quorumail_runtime::{
+    mailcluster::{CONFIG_DIR, INTERNAL_TLS_DIR, metadata},
+    repositories::{MountState, STATE_KEY, fence_secret_name, secret_name},
+    run_state::Failure,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::backuppolicy::target::place;

@@ -12,7 +12,7 @@ use kube::{
 };
 use quorumail_core::names::{FIELD_MANAGER, key};
 use quorumail_crds::{BackupPolicy, MailCluster};
-use quorumail_mail_controller::{mailcluster::repositories::fence_secret_name, runtime::context::Context};
+use quorumail_runtime::{context::Context, repositories::fence_secret_name};
 
 use super::{content::Mounts, update};
 

@@ -18,9 +18,9 @@ use kube::{
 };
 use quorumail_core::names::FIELD_MANAGER;
 use quorumail_crds::{MailCluster, is_paused};
-use quorumail_mail_controller::{
-    mailcluster::repositories::{is_mounted, secret_name},
-    runtime::context::Context,
+use quorumail_runtime::{
+    context::Context,
+    repositories::{is_mounted, secret_name},
 };
 use tokio::task::{AbortHandle, JoinSet};
 

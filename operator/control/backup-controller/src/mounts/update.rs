@@ -17,11 +17,8 @@ use quorumail_core::{
 use quorumail_crds::{
     BackupPolicy, MailCluster, backup::is_rehearsal, condition::reason, mailcluster::recovery::Source,
 };
-use quorumail_mail_controller::{
-    mailcluster::has_finished,
-    runtime::{context::Context, run_state::Failure},
-};
 use quorumail_restore::restore::resolve_source;
+use quorumail_runtime::{context::Context, mailcluster::has_finished, run_state::Failure};
 
 use super::{
     content::{ENCRYPTION_KEY, Load, Mount, Mounts, Target},

@@ -20,10 +20,8 @@ use quorumail_crds::{
     condition::{find, kind, reason},
     is_paused,
 };
-use quorumail_mail_controller::runtime::{
-    clients::Clients, context::Context, run_state::Failure, stores::Stores,
-};
 use quorumail_restore::archive::{Archiving, Wish, archive};
+use quorumail_runtime::{clients::Clients, context::Context, run_state::Failure, stores::Stores};
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::Supervisor;

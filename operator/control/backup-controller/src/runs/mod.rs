@@ -26,10 +26,7 @@ use quorumail_core::names::Key;
 use quorumail_crds::{
     BackupPolicy, BackupPolicyStatus, MailBackup, MailBackupStatus, MailRestore, MailRestoreStatus,
 };
-use quorumail_mail_controller::{
-    accounts::DEBOUNCE,
-    runtime::{context::Context, run_state::Failure, stores::Changed},
-};
+use quorumail_runtime::{accounts::DEBOUNCE, context::Context, run_state::Failure, stores::Changed};
 use tokio::{
     sync::Notify,
     task::{AbortHandle, JoinError, JoinSet},

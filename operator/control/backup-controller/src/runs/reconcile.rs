@@ -25,7 +25,7 @@ use quorumail_crds::{
     condition::{find, kind, merge, reason},
     is_paused,
 };
-use quorumail_mail_controller::runtime::{
+use quorumail_runtime::{
     run_state::{Course, Failure, Step, left, left_out, step},
     status::{Ours, write_extended},
 };
@@ -373,7 +373,7 @@ impl Supervisor {
     /// What belongs to a MailCluster, wherever it is.
     fn members(&self, cluster: &Arc<MailCluster>) -> Members {
         let (stores, home) = (&self.context.stores, cluster.namespace().unwrap_or_default());
-        let found = quorumail_mail_controller::runtime::context::members(&self.context, cluster);
+        let found = quorumail_runtime::context::members(&self.context, cluster);
         let policies = stores
             .policies
             .state_filter(|policy| stores.cluster_for(policy).is_ok_and(|of| key(&*of) == key(&**cluster)));

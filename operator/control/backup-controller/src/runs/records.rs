@@ -17,7 +17,7 @@ use quorumail_crds::{
     backup::{Phase, SCHEDULED_ANNOTATION},
     condition::reason,
 };
-use quorumail_mail_controller::runtime::{
+use quorumail_runtime::{
     run_state::{Failure, RunStatus},
     status::Ours,
 };

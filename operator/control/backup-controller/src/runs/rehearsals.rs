@@ -10,7 +10,7 @@ use kube::{
 use parking_lot::Mutex;
 use quorumail_core::names::{Key, key};
 use quorumail_crds::{BackupPolicy, MailCluster, backup::is_rehearsal, condition::reason};
-use quorumail_mail_controller::runtime::run_state::Failure;
+use quorumail_runtime::run_state::Failure;
 use tokio::time::Instant;
 
 use super::{Ended, Kind, MAX_REHEARSALS, RunProgress, Running, Supervisor, TELL};

@@ -16,8 +16,8 @@ use quorumail_crds::{
     condition::reason,
     is_paused,
 };
-use quorumail_mail_controller::runtime::{clients::Clients, run_state::Failure};
 use quorumail_restore::retention::grace;
+use quorumail_runtime::{clients::Clients, run_state::Failure};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{Ended, Kind, MAX_RETENTIONS, RunProgress, Running, Supervisor, archives::SharedInventory};

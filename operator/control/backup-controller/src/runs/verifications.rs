@@ -20,8 +20,8 @@ use quorumail_crds::{
     is_paused,
     verification::VerificationStatus,
 };
-use quorumail_mail_controller::runtime::run_state::Failure;
 use quorumail_restore::verification::Verified;
+use quorumail_runtime::run_state::Failure;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{Ended, Kind, RunProgress, Running, Supervisor};

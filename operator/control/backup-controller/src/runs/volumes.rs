@@ -13,7 +13,7 @@ use kube::{
 };
 use quorumail_core::names::{CLUSTER_LABEL, FIELD_MANAGER};
 use quorumail_crds::{BackupPolicy, condition::reason, is_paused};
-use quorumail_mail_controller::runtime::{run_state::Failure, status::Ours};
+use quorumail_runtime::{run_state::Failure, status::Ours};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -122,7 +122,7 @@ impl Supervisor {
         if settings.assigned_user_ids
             && let Some(spec) = &mut deployment.spec
         {
-            quorumail_mail_controller::runtime::user_ids::leave_to_platform(&mut spec.template);
+            quorumail_runtime::user_ids::leave_to_platform(&mut spec.template);
         }
         // First what may be refused, then what would show it only by a pod that waits.
         if let Some(claim) = &claim {

@@ -4,11 +4,9 @@
 //! answers for resources that belong to no MailCluster: they get a condition that says so, and their finalizers go.
 
 mod approvals;
-pub mod dkim_secrets;
 mod finalizers;
 mod in_flight;
 mod inherited;
-pub mod secrets;
 mod statuses;
 mod tombstones;
 pub mod worker;
@@ -38,16 +36,13 @@ use quorumail_crds::{
 use tokio::{sync::Notify, task::JoinHandle};
 
 use self::{secrets::Secrets, tombstones::Departed, worker::Worker};
+pub use crate::runtime::accounts::{CONCURRENCY, DEBOUNCE, dkim_secrets, secrets};
 use crate::runtime::{
     context::Context,
     status::{Ours, has_finalizer, set_finalizer, write},
     stores::Changed,
 };
 
-/// Changes that come within this time are worked on together.
-pub const DEBOUNCE: Duration = Duration::from_millis(200);
-/// Requests to the API server at the same time, for one MailCluster.
-pub const CONCURRENCY: usize = 16;
 /// How often resources without a MailCluster are looked at when nothing changes.
 const IDLE: Duration = Duration::from_secs(60);
 

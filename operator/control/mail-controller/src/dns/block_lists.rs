@@ -96,30 +96,28 @@ async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> 
     }
 }
 
-impl BlockListLookup {
-    async fn look(resolver: &TokioResolver, asked: BlockLists, host: String) -> Self {
-        let (addresses, problem) = match addresses(resolver, &asked, &host).await {
-            Ok(addresses) => (addresses, String::new()),
-            Err(problem) => (Vec::new(), problem),
-        };
-        let pairs: Vec<(String, IpAddr)> = asked
-            .lists
-            .iter()
-            .flat_map(|list| addresses.iter().map(move |address| (list.clone(), *address)))
-            .collect();
-        let verdicts = futures::stream::iter(pairs)
-            .map(|(list, address)| async move {
-                let verdict = look_up(resolver, address, &list).await;
-                ((list, address), verdict)
-            })
-            .buffer_unordered(QUESTIONS)
-            .collect::<BTreeMap<_, _>>()
-            .await;
-        let is_well = problem.is_empty() && verdicts.values().all(|verdict| *verdict == Verdict::Clear);
-        // Spread, so that many clusters do not ask at the same instant for ever.
-        let wait = if is_well { LOOKUP_INTERVAL } else { SOON }.mul_f64(rand::random_range(0.9..1.1));
-        Self { asked, host, verdicts, problem, next: Instant::now() + wait }
-    }
+async fn look_up_all(resolver: &TokioResolver, asked: BlockLists, host: String) -> BlockListLookup {
+    let (addresses, problem) = match addresses(resolver, &asked, &host).await {
+        Ok(addresses) => (addresses, String::new()),
+        Err(problem) => (Vec::new(), problem),
+    };
+    let pairs: Vec<(String, IpAddr)> = asked
+        .lists
+        .iter()
+        .flat_map(|list| addresses.iter().map(move |address| (list.clone(), *address)))
+        .collect();
+    let verdicts = futures::stream::iter(pairs)
+        .map(|(list, address)| async move {
+            let verdict = look_up(resolver, address, &list).await;
+            ((list, address), verdict)
+        })
+        .buffer_unordered(QUESTIONS)
+        .collect::<BTreeMap<_, _>>()
+        .await;
+    let is_well = problem.is_empty() && verdicts.values().all(|verdict| *verdict == Verdict::Clear);
+    // Spread, so that many clusters do not ask at the same instant for ever.
+    let wait = if is_well { LOOKUP_INTERVAL } else { SOON }.mul_f64(rand::random_range(0.9..1.1));
+    BlockListLookup { asked, host, verdicts, problem, next: Instant::now() + wait }
 }
 
 /// Runs until it is dropped. What is found is told by the next report of the cluster.
@@ -129,7 +127,7 @@ pub async fn run(context: Arc<Context>) {
         let due = context.listings.due(&context.stores.clusters.state());
         let one = async |cluster: Arc<MailCluster>| {
             let (Some(asked), Some(uid)) = (asked(&cluster), cluster.uid()) else { return };
-            let seen = BlockListLookup::look(&resolver, asked.clone(), hostname(&cluster)).await;
+            let seen = look_up_all(&resolver, asked.clone(), hostname(&cluster)).await;
             context.listings.0.lock().insert(uid, seen);
         };
         futures::stream::iter(due).for_each_concurrent(CLUSTERS, one).await;
@@ -163,7 +161,7 @@ mod tests {
             lists: vec!["bad.example".to_owned(), "good.example".to_owned(), "mad.example".to_owned()],
             addresses: Vec::new(),
         };
-        let look = || BlockListLookup::look(&resolver, asked.clone(), "mail.example.org".to_owned());
+        let look = || look_up_all(&resolver, asked.clone(), "mail.example.org".to_owned());
         let nowhere = look().await.condition();
         assert_eq!(nowhere.status, None);
         assert!(nowhere.message.contains("spec.monitoring.blockLists.addresses"), "{}", nowhere.message);

@@ -12,7 +12,6 @@ use std::{
 use futures::StreamExt as _;
 use hickory_resolver::TokioResolver;
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use quorumail_authentication::dns::{self as names, Answer, Kind};
 use quorumail_core::{dns, maildomain::is_served};
@@ -22,8 +21,10 @@ use quorumail_crds::{
 };
 
 use super::{endpoint, mta_sts};
+pub use crate::runtime::dns_lookup::look_up;
 use crate::runtime::{
     context::Context,
+    dns_lookup::ask,
     observations::dns::{DnsLookup, Lookups, records_of, says_the_same},
     stores::account,
 };
@@ -36,12 +37,8 @@ const SOON: Duration = Duration::from_secs(60);
 const LATER: Duration = Duration::from_secs(15 * 60);
 /// Domains at a time.
 const DOMAINS: usize = 4;
-/// Names of one domain at a time.
-const NAMES: usize = 4;
 /// How often it is tried whether external-dns was installed meanwhile.
 const LOOK_FOR_ENDPOINTS: Duration = Duration::from_secs(10 * 60);
-/// For one name.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the MTA-STS policies of a domain and its aliases.
 const POLICIES_TIMEOUT: Duration = Duration::from_secs(30);
 /// RFC 8461 3.3: the policy is asked for over HTTPS.
@@ -129,12 +126,6 @@ async fn policy_of(
     None
 }
 
-/// Asks for one name, for at most [`LOOKUP_TIMEOUT`].
-async fn ask(resolver: &TokioResolver, name: &str, kind: Kind) -> Answer {
-    let answer = tokio::time::timeout(LOOKUP_TIMEOUT, names::look_up(resolver, name, kind)).await;
-    answer.unwrap_or_else(|_| Answer::Failed("timed out".to_owned()))
-}
-
 /// Whether the host that records lead to has an address. Where they lead to none, there is none.
 async fn address_of(resolver: &TokioResolver, records: &[DnsRecord]) -> DnsState {
     let Some(host) = dns::host_of(records) else { return DnsState::Missing };
@@ -145,31 +136,11 @@ async fn address_of(resolver: &TokioResolver, records: &[DnsRecord]) -> DnsState
     }
 }
 
-/// The records with what is found of them.
-pub async fn look_up(resolver: &TokioResolver, records: Vec<DnsRecord>, now: Timestamp) -> Vec<DnsRecord> {
-    // The API keeps whole seconds.
-    let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
-    let one = async |mut record: DnsRecord| {
-        let mut answer = ask(resolver, &record.name, dns::kind_of(&record)).await;
-        if let Answer::Records(found) = &mut answer {
-            // DNS gives them in any order, and what is told must not change with it.
-            found.sort();
-        }
-        let mut judged = dns::judge(&record, &answer);
-        if judged.0 == DnsState::Present && dns::is_settings_host(&record) {
-            judged = dns::judge_alias(&record, &ask(resolver, &record.name, Kind::Cname).await);
-        }
-        (record.state, record.found) = judged;
-        record.checked_at = Some(Time(now));
-        record
-    };
-    futures::stream::iter(records).map(one).buffered(NAMES).collect().await
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
 
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use quorumail_authentication::testkit::Dns;
     use quorumail_crds::condition::merge;
 

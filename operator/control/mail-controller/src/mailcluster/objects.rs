@@ -11,14 +11,14 @@ use k8s_openapi::{
         policy::v1::PodDisruptionBudget,
     },
 };
-use kube::{Resource as _, ResourceExt as _, api::ObjectMeta};
+use kube::ResourceExt as _;
 use quorumail_core::{
     filters_config::FiltersConfig,
     mailnode_config::{
         AuthenticationConfig, InternalTls, Listen, MailnodeConfig, Peer, PublicTls, RelayConfig, SmtpConfig,
         TlsFiles, port,
     },
-    names::{CLUSTER_LABEL, FIELD_MANAGER, Names, addresses, hostname, internal_host, service_host},
+    names::{Names, addresses, hostname, internal_host, service_host},
     relays_config::DomainRelayConfig,
     scaling::Shape,
     secret_keys::{CA_KEY, CERT_KEY, KEY_KEY},
@@ -35,6 +35,7 @@ use super::{
     disruption::{self, Drains},
     growth, network, pod, service,
 };
+pub use crate::runtime::mailcluster::{CONFIG_DIR, INTERNAL_TLS_DIR, metadata, selector};
 use crate::runtime::run_state::in_words;
 
 /// Replicas of each partition; the mailnodes make fewer where there are fewer nodes.
@@ -42,10 +43,6 @@ pub const REPLICAS: u32 = 3;
 
 /// Key of the configuration that is asked for, in its ConfigMap.
 pub const CONFIG_FILE: &str = "mailnode.yaml";
-/// Where the configuration is mounted.
-pub const CONFIG_DIR: &str = "/etc/quorumail/config";
-/// Where the internal certificates are mounted.
-pub const INTERNAL_TLS_DIR: &str = "/etc/quorumail/internal-tls";
 /// Where the certificate for mail clients is mounted.
 pub const PUBLIC_TLS_DIR: &str = "/etc/quorumail/public-tls";
 /// Where the relay's credentials are mounted.
@@ -118,28 +115,6 @@ pub fn build(cluster: &MailCluster, certificates: &Certificates, surroundings: &
             ),
         ],
         nodes,
-    }
-}
-
-/// What selects the pods of a cluster.
-pub fn selector(cluster: &MailCluster) -> BTreeMap<String, String> {
-    BTreeMap::from([
-        ("app.kubernetes.io/name".to_owned(), "mailnode".to_owned()),
-        (CLUSTER_LABEL.to_owned(), cluster.name_any()),
-    ])
-}
-
-/// The metadata of an object of the cluster.
-pub fn metadata(cluster: &MailCluster, name: &str) -> ObjectMeta {
-    let mut labels = selector(cluster);
-    labels.insert("app.kubernetes.io/managed-by".to_owned(), FIELD_MANAGER.to_owned());
-    labels.insert("app.kubernetes.io/part-of".to_owned(), "quorumail".to_owned());
-    ObjectMeta {
-        name: Some(name.to_owned()),
-        namespace: cluster.namespace(),
-        labels: Some(labels),
-        owner_references: cluster.controller_owner_ref(&()).map(|owner| vec![owner]),
-        ..ObjectMeta::default()
     }
 }
 

@@ -1,5 +1,7 @@
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::ServicePort, apimachinery::pkg::util::intstr::IntOrString};
+use kube::api::ObjectMeta;
+use quorumail_core::names::CLUSTER_LABEL;
 use serde_json::{Value, json};
 
 use super::*;

@@ -10,10 +10,10 @@ use k8s_openapi::{
         },
         core::v1::{
             Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
-            HTTPGetAction, Lifecycle, LifecycleHandler, LocalObjectReference, ObjectFieldSelector,
-            PersistentVolumeClaim, PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity,
-            PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile,
-            SecretVolumeSource, SecurityContext, SleepAction, TopologySpreadConstraint, Volume, VolumeMount,
+            HTTPGetAction, Lifecycle, LifecycleHandler, ObjectFieldSelector, PersistentVolumeClaim,
+            PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
+            PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecretVolumeSource,
+            SecurityContext, SleepAction, TopologySpreadConstraint, Volume, VolumeMount,
             VolumeResourceRequirements, WeightedPodAffinityTerm,
         },
     },
@@ -35,6 +35,7 @@ use super::{
     },
     zones::ZONE_LABEL,
 };
+pub use crate::runtime::mailcluster::image_pull_secrets;
 
 /// Annotation of pods with a hash of the configuration: a changed configuration replaces them. It also names the file that they
 /// read, so that a pod goes back to the configuration of its template.
@@ -144,13 +145,6 @@ fn pod(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -> PodS
         volumes: Some(volumes(cluster)),
         ..PodSpec::default()
     }
-}
-
-/// With what Kubernetes pulls the image.
-pub fn image_pull_secrets(cluster: &MailCluster) -> Option<Vec<LocalObjectReference>> {
-    let secrets = &cluster.spec.image_pull_secrets;
-    let named = secrets.iter().map(|secret| LocalObjectReference { name: secret.name.clone() });
-    (!secrets.is_empty()).then(|| named.collect())
 }
 
 fn pods(cluster: &MailCluster) -> Option<LabelSelector> {

@@ -8,46 +8,14 @@ use kube::{Api, ResourceExt as _};
 use quorumail_config::repository::FILE;
 use quorumail_core::names::Names;
 use quorumail_crds::MailCluster;
-use serde::{Deserialize, Serialize};
 
 use super::{Error, failed, objects::Objects, pod::SECRET_MODE};
 use crate::runtime::context::Context;
+pub use crate::runtime::repositories::{MountState, STATE_KEY, fence_secret_name, is_mounted, secret_name};
 
-/// The key of the [`MountState`] in the Secret.
-pub const STATE_KEY: &str = "state.json";
-
-/// The result of preparing the Secret.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct MountState {
-    /// The MailCluster's `metadata.uid`. The Secret may be left over from an earlier one of the same name.
-    pub owner: Option<String>,
-    /// The source's initial number of partitions, while the Secret has `standby.yaml`.
-    pub source_partitions: Option<u32>,
-    /// Why the Secret does not match the spec: a reason and a message.
-    pub problem: Option<(String, String)>,
-}
-
-impl MountState {
-    /// Returns `None` if the operator did not write this Secret.
-    pub fn of(secret: &Secret) -> Option<Self> {
-        serde_json::from_slice(&secret.data.as_ref()?.get(STATE_KEY)?.0).ok()
-    }
-}
-
-/// The name of the Secret.
-pub fn secret_name(cluster: &MailCluster) -> String {
-    format!("{}-mounted-repositories", cluster.name_any())
-}
-
-/// The name of the Secret with the repository in which a cluster without mounted repositories reads its fence.
-pub fn fence_secret_name(cluster: &MailCluster) -> String {
-    format!("{}-fence-repository", cluster.name_any())
-}
-
-/// Copies that Secret into volumes that every pod has, so that the pod template does not depend on a BackupPolicy:
-/// `repository.yaml` beside the configuration, and the secrets that it names beside the internal certificate.
+/// Copies the fence's Secret into volumes that every pod has, so that the pod template does not depend on a
+/// BackupPolicy: `repository.yaml` beside the configuration, and the secrets that it names beside the internal
+/// certificate.
 pub(super) async fn add_fence_repository(
     cluster: &MailCluster,
     context: &Context,
@@ -72,14 +40,6 @@ pub(super) async fn add_fence_repository(
     Ok(())
 }
 
-/// Whether the spec needs a repository, or an earlier spec did: mail may still be only there.
-pub fn is_mounted(cluster: &MailCluster, context: &Context) -> bool {
-    let secret = (cluster.namespace().unwrap_or_default(), secret_name(cluster));
-    cluster.spec.source().is_some()
-        || cluster.spec.cold_storage.is_some()
-        || context.stores.secret_version(&secret).is_some()
-}
-
 /// The state for this MailCluster; `None` until the backup controller has written it.
 pub(super) async fn read(cluster: &MailCluster, context: &Context) -> Result<Option<MountState>, Error> {
     let name = secret_name(cluster);
@@ -88,8 +48,8 @@ pub(super) async fn read(cluster: &MailCluster, context: &Context) -> Result<Opt
     Ok(secret.as_ref().and_then(MountState::of).filter(|state| state.owner == cluster.metadata.uid))
 }
 
-/// Projects the Secret beside the configuration file. It is not optional: without it, a standby would found an empty
-/// cluster.
+/// Projects the repositories' Secret beside the configuration file. It is not optional: without it, a standby would
+/// found an empty cluster.
 pub(super) fn mount(cluster: &MailCluster, template: &mut PodTemplateSpec) {
     for volume in template.spec.iter_mut().flat_map(|pod| pod.volumes.iter_mut().flatten()) {
         let Some(config) = volume.config_map.take() else { continue };

@@ -1,14 +1,11 @@
 //! Observes a MailCluster with mounted repositories, promotes a standby, and decides how its pods are updated.
 
-use k8s_openapi::{
-    api::{apps::v1::StatefulSet, core::v1::Pod},
-    apimachinery::pkg::apis::meta::v1::Condition,
-};
+use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::ResourceExt as _;
 use quorumail_core::{remote_bodies::RemoteSummary, standby::StandbySummary};
 use quorumail_crds::{
     MailCluster,
-    condition::{Observed, find, kind, reason},
+    condition::{Observed, kind, reason},
 };
 use quorumail_proto::admin::StandbyPhase;
 
@@ -17,6 +14,8 @@ use super::{
     repositories::{self, MountState},
     update::REVISION_LABEL,
 };
+pub use crate::runtime::mailcluster::has_finished;
+pub(super) use crate::runtime::mailcluster::opened;
 use crate::runtime::{clients::Connection, context::Context};
 
 /// The default describes a cluster without mounted repositories.
@@ -30,16 +29,6 @@ pub(super) struct ObservedStandby {
     pub(super) is_closed: bool,
     pub(super) summary: Option<StandbySummary>,
     pub(super) remote: Option<RemoteSummary>,
-}
-
-/// The condition Standby, if it says that the cluster has opened.
-pub(super) fn opened(cluster: &MailCluster) -> Option<&Condition> {
-    find(&cluster.status.as_ref()?.conditions, kind::STANDBY).filter(|standby| standby.status == "False")
-}
-
-/// Whether every node of a standby or a recovery has become an ordinary mailnode. This is permanent.
-pub fn has_finished(cluster: &MailCluster) -> bool {
-    opened(cluster).is_some_and(|standby| standby.reason != reason::NODES_NOT_READY)
 }
 
 impl ObservedStandby {

@@ -23,7 +23,7 @@ use quorumail_crds::{
 };
 
 use super::secrets::{Data, Secrets};
-use crate::dns::watch::look_up;
+use crate::dns_lookup::look_up;
 
 /// Times that keys are written while somebody else writes as well.
 const WRITES: usize = 5;
@@ -42,7 +42,8 @@ fn is_bound_wrongly(domain: &MailDomain, owner: Option<&str>) -> bool {
     }
 }
 
-pub(super) fn secret(domain: &MailDomain, text: String) -> Secret {
+/// The Secret of a domain, with `text` as its keys.
+pub fn secret(domain: &MailDomain, text: String) -> Secret {
     Secret {
         metadata: ObjectMeta {
             name: Some(dkim_secret_name(domain)),

@@ -27,7 +27,7 @@ use quorumail_crds::{
     condition::{Observed, find, kind, reason},
 };
 
-use crate::runtime::{status::refusal, stores::Stores};
+use crate::{status::refusal, stores::Stores};
 
 /// Values of a Secret that are kept in memory; a larger one is read each time.
 const MAX_CACHED: usize = 64 << 10;
@@ -218,7 +218,7 @@ impl Secrets {
 
 /// Deletes the Secret that was made for a mailbox, once the mailnodes have taken the password that it refers to now: until then people log
 /// in with the one that was made, and may have it again. Answers false where the API server refuses it.
-pub(super) async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, kube::Error> {
+pub async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, kube::Error> {
     let name = credentials_name(mailbox);
     if mailbox.spec.password_secret_ref.as_ref().is_some_and(|r| r.name == name) {
         return Ok(true);

@@ -3,7 +3,7 @@
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use quorumail_probe::Way;
 
-use crate::runtime::observations::probes::Outcome;
+use crate::observations::probes::Outcome;
 
 /// Upper bounds of the time of a probe that passed, in seconds.
 const SECONDS: [f64; 9] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];

@@ -4,14 +4,22 @@ use prometheus::{IntGaugeVec, Opts, Registry};
 
 /// All of them, and which are shown.
 #[derive(Clone)]
+#[non_exhaustive]
 pub struct ResourceMetrics {
-    pub(crate) records: IntGaugeVec,
-    pub(crate) near_quota: IntGaugeVec,
-    pub(crate) ready: IntGaugeVec,
-    pub(crate) apart: IntGaugeVec,
-    pub(crate) nodes: IntGaugeVec,
-    pub(crate) listings: IntGaugeVec,
-    pub(crate) waiting: IntGaugeVec,
+    /// Required DNS records, by purpose and lookup result.
+    pub records: IntGaugeVec,
+    /// Mailboxes that use more than 90 % of their quota.
+    pub near_quota: IntGaugeVec,
+    /// 1 while a MailCluster is Ready.
+    pub ready: IntGaugeVec,
+    /// 1 while no Kubernetes node holds a majority of a partition's replicas.
+    pub apart: IntGaugeVec,
+    /// Mailnodes, by state.
+    pub nodes: IntGaugeVec,
+    /// Outbound IP addresses, by block list and listing state.
+    pub listings: IntGaugeVec,
+    /// Age in seconds of the oldest change that is not reconciled yet, by kind.
+    pub waiting: IntGaugeVec,
 }
 
 impl ResourceMetrics {

@@ -33,17 +33,22 @@ pub enum Verdict {
 
 /// What is known of a cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct BlockListLookup {
-    pub(crate) asked: BlockLists,
-    pub(crate) host: String,
-    pub(crate) verdicts: BTreeMap<(String, IpAddr), Verdict>,
+pub struct BlockListLookup {
+    /// The lists and addresses that the spec named.
+    pub asked: BlockLists,
+    /// The cluster's host name.
+    pub host: String,
+    /// By list and address.
+    pub verdicts: BTreeMap<(String, IpAddr), Verdict>,
     /// Why there are no addresses; empty: there are.
-    pub(crate) problem: String,
-    pub(crate) next: Instant,
+    pub problem: String,
+    /// When the next lookup is due.
+    pub next: Instant,
 }
 
 impl BlockListLookup {
-    pub(crate) fn condition(&self) -> Observed {
+    /// The condition `BlockListed`.
+    pub fn condition(&self) -> Observed {
         if !self.problem.is_empty() {
             return Observed::unknown(kind::BLOCK_LISTED, reason::NOT_LOOKED_UP, self.problem.clone());
         }
@@ -87,7 +92,8 @@ pub type Figures = BTreeMap<(String, &'static str), i64>;
 
 /// What was found, by the uid of the MailCluster.
 #[derive(Default)]
-pub struct Listings(pub(crate) Mutex<HashMap<String, BlockListLookup>>);
+#[non_exhaustive]
+pub struct Listings(pub Mutex<HashMap<String, BlockListLookup>>);
 
 impl Listings {
     /// What is known of a cluster that names block lists; none while nothing is.
@@ -114,7 +120,7 @@ impl Listings {
     }
 
     /// Clusters to look at now. Forgets those that are gone, or name no lists any more.
-    pub(crate) fn due(&self, clusters: &[Arc<MailCluster>]) -> Vec<Arc<MailCluster>> {
+    pub fn due(&self, clusters: &[Arc<MailCluster>]) -> Vec<Arc<MailCluster>> {
         let mut seen = self.0.lock();
         let wanted: HashSet<String> =
             clusters.iter().filter(|c| asked(c).is_some()).filter_map(|c| c.uid()).collect();

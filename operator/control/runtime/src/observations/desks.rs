@@ -10,21 +10,24 @@ use tokio::sync::watch;
 
 /// What follows from the watches at one moment.
 #[derive(Default)]
-pub(crate) struct DeskSnapshot {
+#[non_exhaustive]
+pub struct DeskSnapshot {
     /// Those in service, the clusters' own first.
-    pub(crate) desks: Vec<Desk>,
+    pub desks: Vec<Desk>,
     /// The resources of each, by the uid of the SupportDesk.
-    pub(crate) resources: HashMap<String, Arc<Resources>>,
+    pub resources: HashMap<String, Arc<Resources>>,
     /// Every SupportDesk.
-    pub(crate) assessments: Vec<(Arc<SupportDesk>, Assessment)>,
+    pub assessments: Vec<(Arc<SupportDesk>, Assessment)>,
 }
 
 /// Kept up to date in every replica of the operator.
 #[derive(Default)]
+#[non_exhaustive]
 pub struct DeskRegistry {
-    pub(crate) snapshot: watch::Sender<Arc<DeskSnapshot>>,
+    /// The current snapshot.
+    pub snapshot: watch::Sender<Arc<DeskSnapshot>>,
     /// The latest probe result by the uid of the MailDomain. Empty in a standby.
-    pub(crate) probes: Mutex<HashMap<String, ProbeResult>>,
+    pub probes: Mutex<HashMap<String, ProbeResult>>,
 }
 
 #[async_trait]

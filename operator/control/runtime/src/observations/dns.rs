@@ -19,25 +19,30 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
 /// What was found of one domain, and when to look again.
-pub(crate) struct DnsLookup {
-    pub(crate) records: Vec<DnsRecord>,
+pub struct DnsLookup {
+    /// The required records, with their states.
+    pub records: Vec<DnsRecord>,
     /// Of the host that they lead to: whether it has any.
-    pub(crate) address: DnsState,
+    pub address: DnsState,
     /// What is wrong with the MTA-STS policy that others get.
-    pub(crate) policy: Option<String>,
-    pub(crate) next: Instant,
+    pub policy: Option<String>,
+    /// When the next lookup is due.
+    pub next: Instant,
 }
 
 /// What was found, by the uid of the MailDomain.
+#[non_exhaustive]
 pub struct Lookups {
-    pub(crate) resolver: Option<TokioResolver>,
+    /// `None` if DNS could not be set up.
+    pub resolver: Option<TokioResolver>,
     /// Trusts whom this system trusts.
-    pub(crate) https: Option<TlsConnector>,
-    pub(crate) seen: Mutex<HashMap<String, DnsLookup>>,
+    pub https: Option<TlsConnector>,
+    /// The latest lookup, by the uid of the MailDomain.
+    pub seen: Mutex<HashMap<String, DnsLookup>>,
     /// ReverseDnsVerified by the uid of the MailCluster; `None` if it has no address to check.
-    pub(crate) reverse: Mutex<HashMap<String, Option<Observed>>>,
+    pub reverse: Mutex<HashMap<String, Option<Observed>>>,
     /// Until then external-dns counts as not installed.
-    pub(crate) no_endpoints_until: Mutex<Option<Instant>>,
+    pub no_endpoints_until: Mutex<Option<Instant>>,
 }
 
 impl Lookups {
@@ -97,7 +102,7 @@ impl Lookups {
 
 impl Lookups {
     /// The cluster's ReverseDnsVerified, if it has one: from the last check, or else from its status.
-    pub(crate) fn reverse_condition(&self, cluster: &MailCluster, now: Timestamp) -> Option<Condition> {
+    pub fn reverse_condition(&self, cluster: &MailCluster, now: Timestamp) -> Option<Condition> {
         let old = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
         match self.reverse.lock().get(&cluster.uid()?) {
             Some(observed) => merge(old, observed.as_slice(), cluster.metadata.generation, now).pop(),
@@ -106,7 +111,7 @@ impl Lookups {
     }
 
     /// Domains to look at now. Forgets those that are gone.
-    pub(crate) fn due(&self, domains: &[Arc<MailDomain>]) -> Vec<Arc<MailDomain>> {
+    pub fn due(&self, domains: &[Arc<MailDomain>]) -> Vec<Arc<MailDomain>> {
         let mut seen = self.seen.lock();
         let alive: std::collections::HashSet<String> = domains.iter().filter_map(|d| d.uid()).collect();
         seen.retain(|uid, _| alive.contains(uid));
@@ -131,7 +136,7 @@ fn is_same(a: &DnsRecord, b: &DnsRecord) -> bool {
 }
 
 /// While DNS does not answer, why it does not may differ from time to time.
-pub(crate) fn says_the_same(a: &DnsRecord, b: &DnsRecord) -> bool {
+pub fn says_the_same(a: &DnsRecord, b: &DnsRecord) -> bool {
     a.state == b.state && (a.found == b.found || a.state == DnsState::Unknown)
 }
 
@@ -144,7 +149,8 @@ fn with_state(record: DnsRecord, fresh: &[DnsRecord], old: &[DnsRecord]) -> DnsR
     unchanged.unwrap_or(found).clone()
 }
 
-pub(crate) fn records_of(domain: &MailDomain) -> &[DnsRecord] {
+/// The records in a domain's status.
+pub fn records_of(domain: &MailDomain) -> &[DnsRecord] {
     domain.status.as_ref().map_or(&[], |status| &status.dns_records)
 }
 
@@ -155,7 +161,8 @@ pub fn connector() -> Option<TlsConnector> {
     (!roots.is_empty()).then(|| trusting(roots))
 }
 
-pub(crate) fn trusting(roots: RootCertStore) -> TlsConnector {
+/// A TLS client that trusts only `roots`.
+pub fn trusting(roots: RootCertStore) -> TlsConnector {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -51,7 +51,7 @@ impl Outcome {
 
 /// Failures in a row.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct Row {
+pub struct Row {
     failures: u32,
     /// The ways of the last one, and how many up to it had just these.
     ways: Vec<Way>,
@@ -63,7 +63,8 @@ pub(crate) struct Row {
 
 /// What is known, for conditions, by the uid of the MailDomain.
 #[derive(Debug, Default)]
-pub struct Probing(pub(crate) Mutex<HashMap<String, Row>>);
+#[non_exhaustive]
+pub struct Probing(pub Mutex<HashMap<String, Row>>);
 
 impl Probing {
     /// The condition `Probed` of a domain. Before its first probe here it stays as it was. `incoming`: port 25 is probed as well.
@@ -85,7 +86,7 @@ impl Probing {
     }
 
     /// Takes in an outcome; whether the condition may be another now.
-    pub(crate) fn take(&self, uid: &str, outcome: &Outcome) -> bool {
+    pub fn take(&self, uid: &str, outcome: &Outcome) -> bool {
         let mut rows = self.0.lock();
         let known = rows.contains_key(uid);
         let words = match outcome {
@@ -116,7 +117,8 @@ impl Probing {
     }
 }
 
-pub(crate) fn passed(incoming: bool) -> Observed {
+/// The condition `Probed` of a domain whose probes pass. `incoming`: port 25 is probed as well.
+pub fn passed(incoming: bool) -> Observed {
     let text = if incoming {
         "probe messages by submission and by port 25 are sent and read back every minute"
     } else {
