@@ -14,8 +14,9 @@ use quorumail_ical::{
     files::{self, Export, Format as FileFormat},
 };
 use quorumail_proto::admin::{
-    ExportItemsRequest, ImportItemsRequest, ItemChange, ItemCollection, ItemResult, ListCollectionsRequest,
+    ExportItemsRequest, ItemChange, ItemCollection, ItemResult, ListCollectionsRequest,
 };
+use quorumail_transfer::collection::{BATCH_ITEMS, send};
 use serde::Serialize;
 use serde_json::json;
 
@@ -25,10 +26,6 @@ use crate::{
     output::{self, Format},
     progress::Bar,
 };
-
-/// Bounds of one request, below those of `collections.proto`.
-const BATCH_ITEMS: usize = 200;
-const BATCH_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CollectionCommand {
@@ -121,44 +118,6 @@ async fn find(
     all.retain(|one| one.is_address_book == is_address_book);
     all.sort_by_key(|one| name.is_some_and(|name| one.id != name));
     Ok(all.into_iter().find(|one| name.is_none_or(|name| one.id == name || one.name == name)))
-}
-
-/// Sends changes in as many requests as they need, and returns their results in order.
-pub(super) async fn send(
-    admin: &AdminClient,
-    mailbox: &str,
-    collection: &ItemCollection,
-    changes: &[ItemChange],
-) -> Result<Vec<ItemResult>, AdminError> {
-    let mut results = Vec::new();
-    while let left @ [first, ..] = &changes[results.len()..] {
-        let mut bytes = 0;
-        let fits = |change: &&ItemChange| {
-            bytes += change.content.len();
-            bytes <= BATCH_BYTES
-        };
-        let changes: Vec<ItemChange> = left.iter().take(BATCH_ITEMS).take_while(fits).cloned().collect();
-        if changes.is_empty() {
-            results.push(ItemResult {
-                problem: format!(
-                    "it has {}, over the limit of 4 MiB",
-                    output::bytes(first.content.len() as u64)
-                ),
-                ..ItemResult::default()
-            });
-            continue;
-        }
-        let (count, request) = (
-            results.len() + changes.len(),
-            ImportItemsRequest { mailbox: mailbox.to_owned(), collection: Some(collection.clone()), changes },
-        );
-        results.extend(admin.import_items(request).await?.results);
-        results.resize(
-            count,
-            ItemResult { problem: "the mailnode returned no result".to_owned(), ..ItemResult::default() },
-        );
-    }
-    Ok(results)
 }
 
 async fn import(

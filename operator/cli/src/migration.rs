@@ -10,12 +10,7 @@ use std::{
 use clap::{Args, ValueEnum};
 use quorumail_transfer::{
     import::server::{Account, Login, Renewal, Security},
-    migration::{Moved, Planned},
-    probe,
-};
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
+    migration::{Moved, Planned, trusted},
 };
 
 use crate::{
@@ -79,8 +74,10 @@ impl LoginArgs {
                 .map_err(|error| Failure::Failed(format!("failed to read {}: {error}", path.display())))
         };
         let pem = self.ca_file.as_deref().map(read).transpose()?;
+        let failure = if pem.is_some() { Failure::Usage } else { Failure::Failed };
         let (roots, pinned) =
-            trusted(self.ca_file.as_deref().map(Path::display).zip(pem.as_deref()), security)?;
+            trusted(self.ca_file.as_deref().map(Path::display).zip(pem.as_deref()), security)
+                .map_err(failure)?;
         Ok(Account { host, port, security, roots, pinned, user, login })
     }
 
@@ -98,26 +95,6 @@ impl Renewal for TokenFile {
     async fn login(&self, _: &str) -> Result<Login, String> {
         secret(&self.0).map(Login::Token).map_err(|error| error.to_string())
     }
-}
-
-/// The authorities and the pinned certificates: those of a PEM text, which comes with its origin, or the system's.
-pub(super) fn trusted(
-    pem: Option<(impl std::fmt::Display, &[u8])>,
-    security: Security,
-) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Failure> {
-    if let Some((origin, pem)) = pem {
-        let roots = probe::roots(pem).map_err(|error| Failure::Usage(format!("{origin}: {error}")))?;
-        return Ok((roots, CertificateDer::pem_slice_iter(pem).flatten().collect()));
-    }
-    let mut roots = RootCertStore::empty();
-    if security != Security::None {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if roots.is_empty() {
-            let text = "the system trust store is empty; install ca-certificates, or use --ca-file";
-            return Err(Failure::Failed(text.to_owned()));
-        }
-    }
-    Ok((roots, Vec::new()))
 }
 
 /// Which folders would go where.

@@ -58,6 +58,8 @@ const SPLIT_CRATES: &[(&str, &[&str])] = &[
     ("quorumail_transfer", &["quorumail_imap_client"]),
     ("quorumail_web", &["quorumail_pages"]),
     ("quorumail_console", &["quorumail_pages"]),
+    ("quorumail_cli::migrations", &["quorumail_migration"]),
+    ("quorumail_cli", &["quorumail_migration"]),
     ("quorumail_desk", &["quorumail_platform"]),
 ];
 

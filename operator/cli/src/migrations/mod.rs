@@ -1,14 +1,11 @@
 //! `quorumail migration`.
 
-mod dav;
-mod job;
-mod tokens;
 mod view;
-mod worker;
 
 use std::{
     collections::BTreeSet,
-    path::PathBuf,
+    io,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -20,7 +17,7 @@ use kube::{
 };
 use quorumail_crds::{Mailbox, mailmigration::CUTOVER_ANNOTATION};
 use quorumail_dev::overlay;
-use quorumail_onboarding::migration::{Board, Overview, Phase, Row, WAITING_FOR_JOB};
+use quorumail_onboarding::migration::{Board, JobConfig, Overview, Phase, Row, WAITING_FOR_JOB};
 use serde_json::json;
 
 use crate::{Failure, connect::Target, output::Format, progress::Bar};
@@ -85,7 +82,7 @@ impl Which {
 
 pub(super) async fn run(target: &Target, format: Format, command: &MigrationCommand) -> Result<(), Failure> {
     match command {
-        MigrationCommand::Run { config } => job::run(target, config).await,
+        MigrationCommand::Run { config } => run_job(target, config).await,
         MigrationCommand::Plan(which) => {
             let is_measured = |row: &Row| Some(row.progress.folders > 0 || row.problem().is_some());
             let overview = wait(&which.board(target).await?, None, is_measured).await?;
@@ -107,6 +104,28 @@ pub(super) async fn run(target: &Target, format: Format, command: &MigrationComm
         MigrationCommand::Cutover { addresses, which, .. } => {
             cut_over(target, format, &which.board(target).await?, addresses).await
         }
+    }
+}
+
+/// Runs the Job of a MailMigration. With `-`, the configuration is the first line of standard input, and the Job ends
+/// when that is closed.
+async fn run_job(target: &Target, file: &Path) -> Result<(), Failure> {
+    let is_piped = file.as_os_str() == "-";
+    quorumail_logging::start(if is_piped { "warn" } else { "info" });
+    let text = if is_piped {
+        io::stdin().lines().next().transpose().map(Option::unwrap_or_default)
+    } else {
+        std::fs::read_to_string(file)
+    };
+    let config: JobConfig = text
+        .ok()
+        .and_then(|text| serde_json::from_str(&text).ok())
+        .ok_or_else(|| Failure::Usage(format!("{} is not the configuration of a Job", file.display())))?;
+    let admin = Arc::new(target.connect().await?);
+    let closed = async { tokio::task::spawn_blocking(|| io::copy(&mut io::stdin(), &mut io::sink())).await };
+    tokio::select! {
+        error = quorumail_migration::run(admin, config) => Err(Failure::Failed(error.to_string())),
+        _ = closed, if is_piped => Ok(()),
     }
 }
 

@@ -1,23 +1,22 @@
-//! `quorumail migration run`, the program of a MailMigration's Job: decides which mailbox is next.
+//! Decides which mailbox is next.
 
 use std::{
     collections::{BTreeMap, HashMap},
-    io,
-    path::Path,
+    pin::Pin,
     sync::Arc,
     time::Duration,
 };
 
 use jiff::Timestamp;
-use quorumail_desk::DeskError;
+use quorumail_client::admin::AdminClient;
 use quorumail_onboarding::migration::{Assignment, Board, JobConfig, Progress};
+use quorumail_platform::DeskError;
 use tokio::{
-    task::{AbortHandle, JoinSet},
+    task::{AbortHandle, JoinError, JoinSet},
     time::{MissedTickBehavior, interval},
 };
 
-use super::worker::Worker;
-use crate::{Failure, connect::Target};
+use crate::worker::Worker;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,19 +24,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const LIMIT_INTERVAL: Duration = Duration::from_secs(3600);
 
-pub(super) async fn run(target: &Target, file: &Path) -> Result<(), Failure> {
-    let is_piped = file.as_os_str() == "-";
-    quorumail_logging::start(if is_piped { "warn" } else { "info" });
-    let text = if is_piped {
-        io::stdin().lines().next().transpose().map(Option::unwrap_or_default)
-    } else {
-        std::fs::read_to_string(file)
-    };
-    let config: JobConfig = text
-        .ok()
-        .and_then(|text| serde_json::from_str(&text).ok())
-        .ok_or_else(|| Failure::Usage(format!("{} is not the configuration of a Job", file.display())))?;
-    let admin = Arc::new(target.connect().await?);
+/// Runs the Job until the future is dropped. It returns only if the task of a mailbox panics.
+pub fn run(admin: Arc<AdminClient>, config: JobConfig) -> Pin<Box<dyn Future<Output = JoinError>>> {
     let worker = Arc::new(Worker { board: Board::new(&admin, config.migration.clone()), admin, config });
     let schedule = Schedule {
         worker,
@@ -47,11 +35,7 @@ pub(super) async fn run(target: &Target, file: &Path) -> Result<(), Failure> {
         tasks: JoinSet::new(),
         running: HashMap::new(),
     };
-    let closed = async { tokio::task::spawn_blocking(|| io::copy(&mut io::stdin(), &mut io::sink())).await };
-    tokio::select! {
-        failure = schedule.run() => Err(failure),
-        _ = closed, if is_piped => Ok(()),
-    }
+    Box::pin(schedule.run())
 }
 
 /// What is due for a mailbox, the most urgent first.
@@ -73,7 +57,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    async fn run(mut self) -> Failure {
+    async fn run(mut self) -> JoinError {
         let [mut poll, mut heartbeat] = [POLL_INTERVAL, HEARTBEAT_INTERVAL].map(|period| {
             let mut timer = interval(period);
             timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -90,7 +74,7 @@ impl Schedule {
                         Ok(())
                     }
                     Err(error) if error.is_cancelled() => Ok(()),
-                    Err(error) => return Failure::Failed(error.to_string()),
+                    Err(error) => return error,
                 },
             };
             match result {

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE: usize = 64 << 10;
 
-pub(super) struct Tokens(pub(super) Credentials);
+pub(crate) struct Tokens(pub(crate) Credentials);
 
 #[async_trait]
 impl Renewal for Tokens {
@@ -33,7 +33,7 @@ impl Renewal for Tokens {
 
 impl Tokens {
     /// The administrator's password, or a new token.
-    pub(super) async fn secret(&self, user: &str, google_scope: &str) -> Result<String, String> {
+    pub(crate) async fn secret(&self, user: &str, google_scope: &str) -> Result<String, String> {
         let token = match &self.0 {
             Credentials::Administrator { password, .. } => return Ok(password.clone()),
             Credentials::Google { token_url, client_email, private_key } => {

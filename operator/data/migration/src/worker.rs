@@ -11,16 +11,18 @@ use quorumail_client::admin::AdminClient;
 use quorumail_crds::remote;
 use quorumail_onboarding::migration::{Assignment, Board, Credentials, FolderCounts, JobConfig, Progress};
 use quorumail_proto::admin::{MigrationTarget, OpenTargetRequest};
-use quorumail_transfer::import::{
-    self, ImportError, ImportProgress, ImportRequest,
-    server::{Account, Login, Security, Server},
-    sync::{self, Mode, Outcome},
+use quorumail_transfer::{
+    import::{
+        self, ImportError, ImportProgress, ImportRequest,
+        server::{Account, Login, Security, Server},
+        sync::{self, Mode, Outcome},
+    },
+    migration::trusted,
 };
-use quorumail_types::Revision;
+use quorumail_types::{Revision, size::rounded_down};
 use tokio::time::sleep;
 
-use super::tokens::Tokens;
-use crate::{migration::trusted, output};
+use crate::tokens::Tokens;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(3);
 /// For the mailnodes to apply `delivery: Local`.
@@ -29,10 +31,10 @@ const SWITCH_POLL: Duration = Duration::from_millis(250);
 /// A cut-over repeats its pass while the source changes, up to so many times.
 const LAST_PASSES: usize = 3;
 
-pub(super) struct Worker {
-    pub(super) admin: Arc<AdminClient>,
-    pub(super) board: Board,
-    pub(super) config: JobConfig,
+pub(crate) struct Worker {
+    pub(crate) admin: Arc<AdminClient>,
+    pub(crate) board: Board,
+    pub(crate) config: JobConfig,
 }
 
 fn refused(reason: impl ToString) -> ImportError {
@@ -41,7 +43,7 @@ fn refused(reason: impl ToString) -> ImportError {
 
 impl Worker {
     /// Returns the new progress, which it has stored.
-    pub(super) async fn attempt(&self, assignment: &Assignment, progress: Progress) -> Progress {
+    pub(crate) async fn attempt(&self, assignment: &Assignment, progress: Progress) -> Progress {
         let (shared, mailbox) = (Mutex::new(progress), &assignment.address);
         let save = async || {
             let current = shared.lock().clone();
@@ -146,7 +148,7 @@ impl Worker {
         target: &MigrationTarget,
         only_adds: bool,
     ) -> Vec<String> {
-        Box::pin(super::dav::pass(&self.admin, &self.config, (&assignment.user, &target.mailbox), only_adds))
+        Box::pin(crate::dav::pass(&self.admin, &self.config, (&assignment.user, &target.mailbox), only_adds))
             .await
     }
 
@@ -239,8 +241,8 @@ async fn measure(
             0,
             format!(
                 "{} do not fit into its quota of {}",
-                output::bytes(bytes),
-                output::bytes(target.quota_bytes)
+                rounded_down(bytes),
+                rounded_down(target.quota_bytes)
             ),
         );
     }

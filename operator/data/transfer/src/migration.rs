@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use quorumail_imap_client::account::Security;
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject as _},
+};
 use serde::Serialize;
 
 /// Times that something is tried without a message in between.
@@ -12,6 +17,26 @@ pub(crate) const PAUSE: Duration = Duration::from_secs(2);
 pub(crate) const MAX_MESSAGE: u64 = 256 << 20;
 /// Problems that are told one by one.
 const MAX_PROBLEMS: usize = 1000;
+
+/// The authorities and the pinned certificates for another server: those of a PEM text, which comes with its origin, or
+/// the system's. The error says that the text is invalid, or that the system has none.
+pub fn trusted(
+    pem: Option<(impl std::fmt::Display, &[u8])>,
+    security: Security,
+) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), String> {
+    if let Some((origin, pem)) = pem {
+        let roots = quorumail_probe::roots(pem).map_err(|error| format!("{origin}: {error}"))?;
+        return Ok((roots, CertificateDer::pem_slice_iter(pem).flatten().collect()));
+    }
+    if security == Security::None {
+        return Ok((RootCertStore::empty(), Vec::new()));
+    }
+    let roots = quorumail_probe::system_roots();
+    if roots.is_empty() {
+        return Err("the system trust store is empty; install ca-certificates, or use --ca-file".to_owned());
+    }
+    Ok((roots, Vec::new()))
+}
 
 /// A folder, and where it goes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

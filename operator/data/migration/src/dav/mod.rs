@@ -13,12 +13,12 @@ use quorumail_onboarding::migration::{Credentials, JobConfig};
 use quorumail_proto::admin::{
     ItemChange, ItemCollection, LedgerRecord, ReadLedgerRequest, WriteLedgerRequest,
 };
+use quorumail_transfer::collection;
 use reqwest::RequestBuilder;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::client::{Server, Source, path_of};
-use super::tokens::Tokens;
-use crate::collection;
+use crate::tokens::Tokens;
 
 const GOOGLE_SCOPES: &str =
     "https://www.googleapis.com/auth/calendar https://www.googleapis.com/auth/carddav";
@@ -48,7 +48,7 @@ struct Pass<'a> {
 }
 
 /// Copies what has changed at all `davUrls`, and returns what could not be copied.
-pub(super) async fn pass(
+pub(crate) async fn pass(
     admin: &AdminClient,
     config: &JobConfig,
     (user, mailbox): (&str, &str),
