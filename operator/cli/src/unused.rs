@@ -163,7 +163,7 @@ async fn suspend(target: &Target, desk: Option<&Desk>, address: &str) -> Result<
         }
         None => mailbox::set_suspended(target, address, true).await?.into(),
     };
-    let condition = match desk.map(|desk| desk.spec().managed_by_git) {
+    let condition = match desk.map(quorumail_desk::git::manages) {
         Some(false) => return Ok(()),
         Some(true) => "Git manages",
         None => "if Git manages",

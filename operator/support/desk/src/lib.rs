@@ -13,6 +13,7 @@ pub mod deleted_mailbox;
 mod desk;
 pub mod diagnose;
 pub mod edits;
+pub mod git;
 pub mod health;
 pub mod history;
 pub mod holders;

@@ -11,6 +11,7 @@ use quorumail_desk::{
     deleted_mailbox::new_holder,
     diagnose::normalize,
     edits::{Editor, Typed, joiner, quota},
+    git,
     syntax::typed_addresses,
 };
 use serde::{Deserialize, de::DeserializeOwned};
@@ -61,12 +62,7 @@ struct Sheet {
 
 impl Sheet {
     fn new(desk: &Desk, topic: Topic, fields: Fields, error: Option<String>) -> Self {
-        Self {
-            fields,
-            error,
-            approvers: approvers(desk, topic),
-            is_managed_by_git: desk.spec().managed_by_git,
-        }
+        Self { fields, error, approvers: approvers(desk, topic), is_managed_by_git: git::manages(desk) }
     }
 
     /// The value and the label of each option, and whether it is selected.

@@ -7,6 +7,7 @@ use quorumail_crds::condition::{find, kind};
 use quorumail_desk::{
     Desk, DeskError, Scope,
     approvals::{self, Action, Change, Event, Filter, Request, State, Topic},
+    git,
 };
 use serde::Deserialize;
 
@@ -95,7 +96,7 @@ impl Show {
         Ok(Self {
             page: page.titled(request.title()),
             approvers: approvers(desk, request.topic()),
-            awaits_commit: desk.spec().managed_by_git && request.is_to_be_applied(),
+            awaits_commit: git::awaits_commit(desk, &request),
             yaml: if page.is_agent() { approvals::yaml(desk, &request).await? } else { None },
             obstacle: obstacle(desk, &request).await,
             request,

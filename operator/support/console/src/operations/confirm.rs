@@ -1,7 +1,7 @@
 //! Forms with repeated fields, and the pages that come between an action and its effect.
 
 use askama::Template;
-use quorumail_desk::manifest;
+use quorumail_desk::git::Commit;
 pub(super) use quorumail_pages::form::Fields;
 
 use super::PAGE_ROWS;
@@ -79,12 +79,7 @@ struct CommitPage<'a> {
 }
 
 /// Shows what to commit where Git manages the resources: a change made here would be reverted.
-pub(super) fn show_for_git(
-    page: Page,
-    instruction: &str,
-    object: serde_json::Value,
-    back: &str,
-) -> PageResult {
-    let yaml = manifest::documents(&[object]);
-    render(CommitPage { page: page.titled("Make this change in Git"), instruction, yaml, back })
+pub(super) fn show_for_git(page: Page, commit: Commit, back: &str) -> PageResult {
+    let Commit { instruction, yaml, .. } = commit;
+    render(CommitPage { page: page.titled("Make this change in Git"), instruction: &instruction, yaml, back })
 }

@@ -8,6 +8,7 @@ use quorumail_client::ownership::{Owner, domain_of};
 use quorumail_desk::{
     Desk, DeskError, Scope, audit, deleted_mail,
     deleted_mailbox::{names, resource_in, unknown},
+    git,
     platform::Resources,
 };
 use quorumail_proto::admin::{DeletedMailbox, DeletedMessage, ListDeletedRequest, UndeleteRequest};
@@ -157,10 +158,8 @@ pub(super) async fn restore_mailbox(staff: Staff, Form(fields): Form<Fields>) ->
         )));
     }
     let object = manifest(&resources, &deleted);
-    if desk.spec().managed_by_git {
-        let instruction =
-            format!("To restore {address} with all its mail, add this Mailbox to the repository.");
-        return show_for_git(staff.page, &instruction, object, "/restore/");
+    if let Some(commit) = git::restoration(desk, &address, &object) {
+        return show_for_git(staff.page, commit, "/restore/");
     }
     if !is_confirmed(&fields) {
         let confirm = Confirm {

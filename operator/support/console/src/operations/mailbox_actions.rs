@@ -6,8 +6,8 @@ use axum::{Form, extract::Path};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_core::standby::accounts_paused;
-use quorumail_crds::{DeletionPolicy, GROUP, Mailbox, SupportDesk, VERSION};
-use quorumail_desk::{audit, deleted_mailbox, edits::leaver::ARCHIVE_ANNOTATION};
+use quorumail_crds::{DeletionPolicy, Mailbox, SupportDesk};
+use quorumail_desk::{audit, deleted_mailbox, edits::leaver::ARCHIVE_ANNOTATION, git};
 use serde_json::{Value, json};
 
 use super::{
@@ -26,7 +26,7 @@ pub(super) async fn suspend(
 ) -> PageResult {
     let (mailbox, path) = target(&staff, &address).await?;
     check_dispensable(&staff, &mailbox).await?;
-    if !is_confirmed(&fields) && !staff.desk.spec().managed_by_git {
+    if !is_confirmed(&fields) && !git::manages(&staff.desk) {
         let confirm = Confirm {
             title: format!("Suspend {}?", mailbox.spec.address),
             text: "Nobody can log in to this mailbox or send from it until it is resumed. It keeps its mail, and \
@@ -74,14 +74,8 @@ pub(super) async fn delete(
         fate =
             format!("{fate} Its rights and memberships end with it. Remove its address from: {named}{more}.");
     }
-    if desk.spec().managed_by_git {
-        let instruction = format!("To delete {address}, remove this Mailbox from the repository. {fate}");
-        return show_for_git(
-            staff.page,
-            &instruction,
-            excerpt(&mailbox, json!({ "address": address })),
-            &path,
-        );
+    if let Some(commit) = git::deletion(desk, &mailbox, &fate) {
+        return show_for_git(staff.page, commit, &path);
     }
     if !is_confirmed_with(&fields, address) {
         let confirm = Confirm {
@@ -134,11 +128,8 @@ async fn check_dispensable(staff: &Staff, mailbox: &Mailbox) -> Result<(), PageE
 async fn set_suspended(staff: Staff, mailbox: &Mailbox, path: &str, suspended: bool) -> PageResult {
     let (desk, address) = (&staff.desk, &mailbox.spec.address);
     let (verb, done) = if suspended { ("suspend", "suspended") } else { ("resume", "resumed") };
-    if desk.spec().managed_by_git {
-        let instruction =
-            format!("To {verb} {address}, set spec.suspended in this Mailbox and keep its other fields.");
-        let object = excerpt(mailbox, json!({ "address": address, "suspended": suspended }));
-        return show_for_git(staff.page, &instruction, object, path);
+    if let Some(commit) = git::suspension(desk, mailbox, suspended) {
+        return show_for_git(staff.page, commit, path);
     }
     audit::log_or_defer(desk, entry(&staff, &format!("mailbox.{verb}"), address)).await;
     let (namespace, mut patch) =
@@ -153,10 +144,4 @@ async fn set_suspended(staff: Staff, mailbox: &Mailbox, path: &str, suspended: b
     }
     desk.platform.patch("Mailbox", &namespace, &mailbox.name_any(), patch).await?;
     Ok(staff.page.redirect(path, text))
-}
-
-/// Enough of a Mailbox to find it in a repository.
-fn excerpt(mailbox: &Mailbox, spec: Value) -> Value {
-    let metadata = json!({ "name": mailbox.name_any(), "namespace": mailbox.namespace() });
-    json!({ "apiVersion": format!("{GROUP}/{VERSION}"), "kind": "Mailbox", "metadata": metadata, "spec": spec })
 }

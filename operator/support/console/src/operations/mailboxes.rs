@@ -9,6 +9,7 @@ use quorumail_crds::{Mailbox, Size};
 use quorumail_desk::{
     Desk, DeskError,
     access::{self, AccountAccess},
+    git,
     platform::Resources,
     units,
 };
@@ -103,7 +104,7 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         resource: format!("{}/{}", mailbox.namespace().unwrap_or_default(), mailbox.name_any()),
         rights: rights.join(", "),
         lists: lists.take(PAGE_ROWS).map(|list| list.spec.address.clone()).collect(),
-        managed_by_git: desk.spec().managed_by_git,
+        managed_by_git: git::manages(desk),
         page,
     })
 }

@@ -64,7 +64,7 @@ async fn step(desk: &Desk, mut stored: Stored, progress: Progress, now: Timestam
         Progress::Outstanding if age > CONSOLE_LIFETIME => {
             (Action::Closed, "Nothing happened for 30 days.".to_owned())
         }
-        Progress::Outstanding if !request.is_to_be_applied() || desk.spec().managed_by_git => return Ok(()),
+        Progress::Outstanding if !request.is_to_be_applied() || crate::git::manages(desk) => return Ok(()),
         Progress::Outstanding => match write(desk, request).await {
             Ok(()) => (Action::Submitted, String::new()),
             Err(error @ DeskError::Unavailable(_)) => return Err(error),
@@ -174,7 +174,7 @@ fn with_spec<K: Resource<DynamicType = ()>>(object: &K, spec: &impl Serialize) -
 
 /// The YAML to commit for an approved request, where Git manages the resources. It may hold identity facts.
 pub async fn yaml(desk: &Desk, request: &Request) -> Result<Option<String>, DeskError> {
-    if !desk.spec().managed_by_git || !request.is_to_be_applied() {
+    if !crate::git::awaits_commit(desk, request) {
         return Ok(None);
     }
     let resources = desk.platform.resources().await?;

@@ -182,7 +182,7 @@ impl Editor<'_> {
     /// Returns whether the entry now waits for an approver.
     async fn request_approval(&mut self, target: &Target, entry: Value) -> Result<bool, DeskError> {
         // Otherwise the approvers are asked once the resource has the change.
-        if target.kind != Kind::Mailbox || target.is_in_git != self.desk.spec().managed_by_git {
+        if target.kind != Kind::Mailbox || target.is_in_git != crate::git::manages(self.desk) {
             return Ok(false);
         }
         let Entry { who, rights, .. } = Entry::of(&entry, "");

@@ -7,7 +7,7 @@ use super::{Editor, Field, Input, Typed, field::field};
 use crate::{
     DeskError, approvals,
     audit::{self, Entry},
-    changes, manifest,
+    changes, git, manifest,
 };
 
 /// The only field of the form.
@@ -28,7 +28,7 @@ impl Editor<'_> {
         object["metadata"] = json!({"name": approvals::free_name(&resources, desk.namespace(), domain)});
         object["spec"] = json!({"domain": domain});
         changes::complete(&mut object, &desk.resource, &desk.scope, &resources)?;
-        if desk.spec().managed_by_git {
+        if git::manages(desk) {
             self.outcome
                 .left
                 .push(("In Git, add this MailDomain.".to_owned(), manifest::documents(&[object])));

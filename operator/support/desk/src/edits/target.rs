@@ -91,7 +91,7 @@ impl Target {
         Self {
             address: address.to_owned(),
             // What a directory has created is in no repository.
-            is_in_git: is_marked || (desk.spec().managed_by_git && directory.is_none()),
+            is_in_git: is_marked || (crate::git::manages(desk) && directory.is_none()),
             directory,
             is_paused: quorumail_crds::is_paused(object),
             kind,
