@@ -1,5 +1,5 @@
-//! What was applied last, so that what nobody has changed since is not written again. To etcd such a write changes nothing, but admission
-//! webhooks and the audit log see it all the same.
+//! Remembers the last apply of each object, to skip the next one if nothing has changed. Such a write is a no-op for
+//! etcd, but it still reaches admission webhooks and the audit log.
 
 use std::{
     collections::HashMap,
@@ -17,18 +17,20 @@ use serde_json::{Value, json};
 
 use crate::{field_owners, status::Ours};
 
-/// Objects that are remembered; some ten belong to a MailCluster. With more all are forgotten, and written once more.
-const REMEMBERED: usize = 10_000;
+/// The most objects in the cache; a MailCluster has about ten. A full cache is cleared, and each object is applied once
+/// more.
+const MAX_OBJECTS: usize = 10_000;
 
 /// Kind, namespace and name.
 type Key = (String, String, String);
 
-/// What is remembered of each object: a hash of what was applied, and the resource version that came of it.
+/// For each object, a hash of the applied manifest and the resulting resource version.
 #[derive(Debug, Default)]
 pub struct Applied(Mutex<HashMap<Key, (u64, String)>>);
 
 impl Applied {
-    /// Applies `wanted` to the object of this name, which was `found` as it is, unless that is what came of it the last time.
+    /// Applies `wanted` to the named object, unless its current state, `found`, is the result of applying the same
+    /// manifest.
     pub async fn apply<K: Ours>(
         &self,
         client: &kube::Client,
@@ -43,7 +45,7 @@ impl Applied {
         let hash = hasher.finish();
         let api: Api<K> = Api::namespaced(client.clone(), namespace);
         if let Some(found) = found {
-            if self.came_of(&key, hash, &found) {
+            if self.is_unchanged(&key, hash, &found) {
                 return Ok(found);
             }
             if let Some(managers) = field_owners::taken_over(&key.0, found.meta()) {
@@ -56,31 +58,31 @@ impl Applied {
         let params = PatchParams::apply(FIELD_MANAGER).force();
         let patched = api.patch(name, &params, &Patch::Apply(&wanted)).await?;
         let mut known = self.0.lock();
-        if known.len() >= REMEMBERED {
+        if known.len() >= MAX_OBJECTS {
             known.clear();
         }
         known.insert(key, (hash, patched.resource_version().unwrap_or_default()));
         Ok(patched)
     }
 
-    fn came_of<K: Ours>(&self, key: &Key, hash: u64, found: &K) -> bool {
+    fn is_unchanged<K: Ours>(&self, key: &Key, hash: u64, found: &K) -> bool {
         let version = found.resource_version();
         self.0.lock().get(key).is_some_and(|known| known.0 == hash && Some(&known.1) == version.as_ref())
     }
 }
 
-/// Whether an object is as it is wanted, whatever others have added to it.
+/// Whether an object has the desired labels, owners and spec. Fields that others added are ignored.
 pub fn is_as_wanted(found: &DynamicObject, wanted: &DynamicObject) -> bool {
     let meta =
         |object: &DynamicObject| json!({"labels": object.labels(), "owners": object.owner_references()});
-    holds(&meta(found), &meta(wanted)) && holds(&found.data["spec"], &wanted.data["spec"])
+    contains(&meta(found), &meta(wanted)) && contains(&found.data["spec"], &wanted.data["spec"])
 }
 
-/// Whether everything that is wanted is there as it is wanted. Others may have added to it.
-fn holds(found: &Value, wanted: &Value) -> bool {
+/// Whether `found` has every field of `wanted`, with the same value.
+fn contains(found: &Value, wanted: &Value) -> bool {
     match (found, wanted) {
         (Value::Object(found), Value::Object(wanted)) => {
-            wanted.iter().all(|(key, wanted)| found.get(key).is_some_and(|found| holds(found, wanted)))
+            wanted.iter().all(|(key, wanted)| found.get(key).is_some_and(|found| contains(found, wanted)))
         }
         _ => found == wanted,
     }

@@ -21,13 +21,13 @@ use crate::stores::Stores;
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The Secrets are not there yet, or not as they should be.
+    /// A Secret is missing or incomplete.
     #[error("Secret {0} with the operator's certificates has not been created yet")]
     NoCertificates(String),
-    /// They could not be read.
+    /// A Secret could not be read.
     #[error("failed to read Secret {0}: {1}")]
     Api(String, Box<kube::Error>),
-    /// They cannot be used.
+    /// The certificates are unusable.
     #[error(transparent)]
     Admin(#[from] AdminError),
 }
@@ -36,7 +36,7 @@ pub enum ClientError {
 pub struct Connection {
     /// The admin API.
     pub admin: AdminClient,
-    /// Of this cluster.
+    /// The cluster's key for revisions.
     pub fingerprints: FingerprintKey,
 }
 
@@ -45,7 +45,7 @@ pub type Basis = (Option<String>, Option<String>, u64);
 
 type Connections = HashMap<Key, (Basis, Arc<Connection>)>;
 
-/// All connections, made when they are first needed and again when a Secret changed.
+/// A cache of connections. Each is opened on first use, and again after a Secret has changed.
 #[derive(Clone)]
 pub struct Clients {
     client: kube::Client,
@@ -54,7 +54,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// None yet.
+    /// An empty cache.
     pub fn new(client: kube::Client, stores: Arc<Stores>) -> Self {
         Self { client, stores, connections: Arc::default() }
     }
@@ -63,7 +63,7 @@ impl Clients {
     pub async fn get(&self, cluster: &MailCluster) -> Result<Arc<Connection>, ClientError> {
         let basis = self.basis(cluster);
         if let Some((known, connection)) = self.connections.lock().get(&key(cluster))
-            // One whose Secret was deleted goes on until that is there anew.
+            // A connection outlives the deletion of its Secret, until that is recreated.
             && (known.0 == basis.0 || basis.0.is_none())
             && (&known.1, known.2) == (&basis.1, basis.2)
         {
@@ -79,7 +79,7 @@ impl Clients {
     pub fn basis(&self, cluster: &MailCluster) -> Basis {
         let (names, (namespace, _)) = (Names::new(&cluster.name_any()), key(cluster));
         let version = |name: &String| self.stores.secret_version(&(namespace.clone(), name.clone()));
-        // Those that leave as well: while the ones that stay are lost, they alone can be asked.
+        // Includes departing nodes: while the remaining ones are down, only they can answer.
         (version(&names.operator_tls), version(&names.authority), mailnodes(cluster))
     }
 
@@ -96,7 +96,7 @@ impl Clients {
         Ok((AdminClient::new(&nodes, &part(&operator, CA_KEY)?, &identity)?, part(&authority, KEY_KEY)?))
     }
 
-    /// Closes the connection to a cluster that is gone.
+    /// Closes the connection to a deleted cluster.
     pub fn forget(&self, cluster: &Key) {
         self.connections.lock().remove(cluster);
     }

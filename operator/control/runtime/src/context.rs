@@ -23,32 +23,32 @@ use crate::{
 
 /// Everything that reconciliation needs.
 pub struct Context {
-    /// For the API server.
+    /// The client of the API server.
     pub client: kube::Client,
-    /// Flags.
+    /// The operator's flags.
     pub settings: Settings,
-    /// What is watched.
+    /// The watched resources.
     pub stores: Arc<Stores>,
     /// Connections to mailnodes.
     pub clients: Clients,
-    /// What is known of the records of domains.
+    /// The latest DNS lookups of domains.
     pub dns: Lookups,
-    /// What block lists say of clusters.
+    /// The latest block list lookups of clusters.
     pub listings: Listings,
-    /// What probes of domains came to.
+    /// The recent probe outcomes of domains.
     pub probing: Probing,
-    /// For people.
+    /// Publishes Kubernetes events.
     pub events: Events,
-    /// For Prometheus.
+    /// The operator's Prometheus metrics.
     pub metrics: Metrics,
-    /// What belongs to MailClusters, as it was applied last.
+    /// The last apply of each object of a MailCluster.
     pub applied: Applied,
     /// Consecutive errors by cluster.
     pub failures: parking_lot::Mutex<HashMap<Key, u32>>,
 }
 
 impl Context {
-    /// For Kubernetes nodes; none where they are not to be read.
+    /// The API of Kubernetes nodes; `None` with `--no-zones`.
     pub fn kubernetes_nodes(&self) -> Option<Api<Node>> {
         (!self.settings.no_zones).then(|| Api::all(self.client.clone()))
     }
@@ -59,7 +59,7 @@ pub fn members(context: &Context, cluster: &MailCluster) -> Members {
     members_in(&context.stores, cluster)
 }
 
-/// The same for a replica that does not hold the Lease.
+/// Like [`members`], for a replica that does not hold the Lease.
 pub fn members_in(stores: &Stores, cluster: &MailCluster) -> Members {
     let (home, name) = key(cluster);
     let alone = stores.cluster_here(&home, None).is_ok_and(|only| only.name_any() == name);

@@ -10,8 +10,8 @@ use quorumail_authentication::dns::{self as names, Answer, Kind};
 use quorumail_core::dns;
 use quorumail_crds::maildomain::{DnsRecord, DnsState};
 
-/// Names of one domain at a time.
-const NAMES: usize = 4;
+/// Concurrent lookups for one domain.
+const CONCURRENCY: usize = 4;
 /// For one name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -21,14 +21,14 @@ pub async fn ask(resolver: &TokioResolver, name: &str, kind: Kind) -> Answer {
     answer.unwrap_or_else(|_| Answer::Failed("timed out".to_owned()))
 }
 
-/// The records with what is found of them.
+/// Returns the records with their current state in DNS.
 pub async fn look_up(resolver: &TokioResolver, records: Vec<DnsRecord>, now: Timestamp) -> Vec<DnsRecord> {
     // The API keeps whole seconds.
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let one = async |mut record: DnsRecord| {
         let mut answer = ask(resolver, &record.name, dns::kind_of(&record)).await;
         if let Answer::Records(found) = &mut answer {
-            // DNS gives them in any order, and what is told must not change with it.
+            // DNS returns them in any order, which must not change the status.
             found.sort();
         }
         let mut judged = dns::judge(&record, &answer);
@@ -39,5 +39,5 @@ pub async fn look_up(resolver: &TokioResolver, records: Vec<DnsRecord>, now: Tim
         record.checked_at = Some(Time(now));
         record
     };
-    futures::stream::iter(records).map(one).buffered(NAMES).collect().await
+    futures::stream::iter(records).map(one).buffered(CONCURRENCY).collect().await
 }

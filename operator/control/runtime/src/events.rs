@@ -1,4 +1,4 @@
-//! Events for people: what changed about an object, told once when it changes.
+//! Kubernetes events: each change of an object is published once.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{
@@ -9,15 +9,15 @@ use quorumail_crds::condition::{find, kind};
 
 use crate::settings::CONTROLLER;
 
-/// Longest note that the API takes, in bytes.
+/// The longest note that the API accepts, in bytes.
 const MAX_NOTE: usize = 1024;
 
-/// Reports events.
+/// Publishes events.
 #[derive(Clone)]
 pub struct Events(Recorder);
 
 impl Events {
-    /// Reports under the operator's name.
+    /// A publisher with the operator's name.
     pub fn new(client: Client, instance: &str) -> Self {
         Self(Recorder::new(
             client,
@@ -25,8 +25,8 @@ impl Events {
         ))
     }
 
-    /// Tells when Ready became true, became false, or is false for another reason. Waiting for the first time is no news, and
-    /// being Ready with the first status is none either: of ten thousand mailboxes it would be ten thousand writes.
+    /// Publishes an event when Ready becomes true, becomes false, or stays false for another reason. A first status
+    /// that is Pending or Ready gets none: ten thousand new mailboxes would cause ten thousand writes.
     pub async fn transition<K: Resource<DynamicType = ()>>(
         &self,
         object: &K,
@@ -34,7 +34,7 @@ impl Events {
         new: &[Condition],
     ) {
         let Some(new) = find(new, kind::READY) else { return };
-        if !is_news(find(old, kind::READY), new) {
+        if !is_transition(find(old, kind::READY), new) {
             return;
         }
         let warn = if new.status == "True" { EventType::Normal } else { EventType::Warning };
@@ -42,7 +42,7 @@ impl Events {
         self.publish(object, warn, reason, &new.message).await;
     }
 
-    /// Tells one thing.
+    /// Publishes one event. A failure is only logged.
     pub async fn publish<K: Resource<DynamicType = ()>>(
         &self,
         object: &K,
@@ -67,7 +67,7 @@ impl Events {
     }
 }
 
-fn is_news(old: Option<&Condition>, new: &Condition) -> bool {
+fn is_transition(old: Option<&Condition>, new: &Condition) -> bool {
     use quorumail_crds::condition::reason::PENDING;
     match old {
         _ if new.status == "Unknown" => false,
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn only_transitions_are_told() {
+    fn only_transitions_are_published() {
         let synced = ready("True", "Synced", "");
-        assert!(!is_news(None, &synced));
-        assert!(is_news(Some(&ready("False", "Pending", "")), &synced), "somebody waited for it");
-        assert!(!is_news(Some(&synced), &ready("True", "AllHealthy", "other words")));
-        assert!(is_news(Some(&synced), &ready("False", "SecretNotFound", "")));
-        assert!(!is_news(Some(&ready("False", "Refused", "a")), &ready("False", "Refused", "b")));
-        assert!(!is_news(None, &ready("False", "Pending", "")));
-        assert!(!is_news(Some(&synced), &ready("Unknown", "Annotation", "")), "who paused it knows");
+        assert!(!is_transition(None, &synced));
+        assert!(is_transition(Some(&ready("False", "Pending", "")), &synced), "somebody waited for it");
+        assert!(!is_transition(Some(&synced), &ready("True", "AllHealthy", "other words")));
+        assert!(is_transition(Some(&synced), &ready("False", "SecretNotFound", "")));
+        assert!(!is_transition(Some(&ready("False", "Refused", "a")), &ready("False", "Refused", "b")));
+        assert!(!is_transition(None, &ready("False", "Pending", "")));
+        assert!(!is_transition(Some(&synced), &ready("Unknown", "Annotation", "")), "who paused it knows");
     }
 }

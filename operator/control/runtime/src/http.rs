@@ -9,7 +9,7 @@ use axum::{Router, extract::State, http::StatusCode, routing::get};
 
 use crate::metrics::Metrics;
 
-/// What the probes look at.
+/// The state behind the endpoints.
 #[derive(Clone)]
 pub struct Probes {
     /// Set once the stores are filled; a standby is ready too.

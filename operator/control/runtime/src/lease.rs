@@ -16,38 +16,38 @@ use kube::{
 };
 use quorumail_core::lease::LEASE_DURATION;
 
-/// How often the holder renews, and the others look.
+/// How often the holder renews the Lease, and the other candidates read it.
 pub const RENEW_INTERVAL: Duration = Duration::from_secs(3);
-/// A holder that could not renew for this long steps down: before another one may take over.
+/// A holder that could not renew for this long steps down, before another candidate may take over.
 pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Longest single attempt: with it a holder has stepped down 14 s after its last renewal at the latest.
+/// The timeout of one attempt. It ensures that a holder steps down at most 14 s after its last renewal.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What to do about a Lease that was just read.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Decision {
-    /// Somebody else holds it.
+    /// Another candidate holds it.
     Wait,
     /// Write this spec, with the version that was read; success means that we hold it.
     Write(Box<LeaseSpec>),
 }
 
-/// One candidate's memory. Times are of a monotonic clock that the caller passes in.
+/// The state of one candidate. Times are from a monotonic clock that the caller passes in.
 #[derive(Debug, Clone)]
 pub struct Candidate {
     identity: String,
-    /// The record that was seen last, and when it was first seen so.
+    /// The latest record, and when it was first observed.
     seen: Option<(LeaseSpec, Duration)>,
 }
 
 impl Candidate {
-    /// A candidate with a name that no other has.
+    /// A candidate with a unique identity.
     pub fn new(identity: impl Into<String>) -> Self {
         Self { identity: identity.into(), seen: None }
     }
 
-    /// Decides about a record read at `now` (monotonic); `wall` is written for people to read.
+    /// Decides about a record read at `now` (monotonic). `wall` is written to the record for information only.
     pub fn decide(&mut self, found: &LeaseSpec, now: Duration, wall: Timestamp) -> Decision {
         if self.seen.as_ref().is_none_or(|(seen, _)| seen != found) {
             self.seen = Some((found.clone(), now));
@@ -77,7 +77,7 @@ impl Candidate {
     }
 }
 
-/// A candidate with the API server behind it.
+/// A candidate that uses the API server.
 pub struct Election {
     api: Api<Lease>,
     name: String,
@@ -95,7 +95,7 @@ impl Election {
     /// Returns once we hold the Lease.
     pub async fn acquire(&mut self) {
         loop {
-            // A connection that the network lost would hold us up for minutes otherwise.
+            // Without a timeout, a dead connection would block for minutes.
             match tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt()).await {
                 Ok(Ok(true)) => return,
                 Ok(Ok(false)) => {}
@@ -123,7 +123,7 @@ impl Election {
         }
     }
 
-    /// Gives the Lease up; for a planned stop.
+    /// Releases the Lease, for a planned stop.
     pub async fn release(&mut self) -> Result<(), kube::Error> {
         let Some(mut lease) = self.api.get_opt(&self.name).await? else { return Ok(()) };
         if let Some(spec) = self.candidate.release(&lease.spec.take().unwrap_or_default()) {
@@ -133,7 +133,7 @@ impl Election {
         Ok(())
     }
 
-    /// Reads and, where it may, writes the Lease once; answers whether we hold it.
+    /// Reads the Lease once and writes it if allowed. Returns whether we hold it.
     async fn attempt(&mut self) -> Result<bool, kube::Error> {
         let found = self.api.get_opt(&self.name).await?;
         let exists = found.is_some();
@@ -154,7 +154,7 @@ impl Election {
         };
         match written {
             Ok(_) => Ok(true),
-            // Somebody else wrote first.
+            // Another candidate wrote first.
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
             Err(error) => Err(error),
         }

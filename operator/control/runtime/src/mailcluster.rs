@@ -15,7 +15,7 @@ pub const CONFIG_DIR: &str = "/etc/quorumail/config";
 /// Where the internal certificates are mounted.
 pub const INTERNAL_TLS_DIR: &str = "/etc/quorumail/internal-tls";
 
-/// What selects the pods of a cluster.
+/// The labels that select the pods of a cluster.
 pub fn selector(cluster: &MailCluster) -> BTreeMap<String, String> {
     BTreeMap::from([
         ("app.kubernetes.io/name".to_owned(), "mailnode".to_owned()),
@@ -37,7 +37,7 @@ pub fn metadata(cluster: &MailCluster, name: &str) -> ObjectMeta {
     }
 }
 
-/// With what Kubernetes pulls the image.
+/// The image pull secrets of the cluster's pods; `None` if it names none.
 pub fn image_pull_secrets(cluster: &MailCluster) -> Option<Vec<LocalObjectReference>> {
     let secrets = &cluster.spec.image_pull_secrets;
     let named = secrets.iter().map(|secret| LocalObjectReference { name: secret.name.clone() });

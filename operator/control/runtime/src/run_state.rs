@@ -1,7 +1,7 @@
-//! What MailBackup and MailRestore have in common: a thing that is begun, takes its time and ends. Pure.
+//! The life cycle of a run, which MailBackup and MailRestore share. Pure.
 //!
-//! It always ends. One that was under way when the operator was lost is seen as interrupted and begun again, so often; one
-//! that cannot be begun, or takes too long, fails with the reason.
+//! A run always ends. One that an operator restart interrupted starts again, up to [`MAX_ATTEMPTS`] times. One that
+//! cannot start, or exceeds its deadline, fails with the reason.
 
 use std::time::Duration;
 
@@ -13,57 +13,57 @@ use quorumail_crds::{
     condition::{Observed, kind, merge, reason},
 };
 
-/// How often a run is begun: an operator that is lost in the middle of each of them may be lost because of it.
+/// The most starts of one run. It is bounded because the run itself may be what crashes the operator.
 pub const MAX_ATTEMPTS: u32 = 3;
 
 /// Why a run failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// In one word, for conditions.
+    /// The reason of the condition.
     pub reason: &'static str,
     /// What happened, to what, and what to do.
     pub message: String,
 }
 
 impl Failure {
-    /// With its words.
+    /// A failure with a reason and a message.
     pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
 
-    /// As what a run that has not begun waits for.
+    /// The condition Ready of a run that has failed, or cannot start, for this reason.
     pub fn observed(&self) -> Observed {
         Observed::no(kind::READY, self.reason, self.message.clone())
     }
 }
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Course {
     /// Its phase.
     pub phase: Phase,
-    /// When it was made.
+    /// When it was created.
     pub created: Timestamp,
-    /// When it was first begun.
+    /// When it first started.
     pub started: Option<Timestamp>,
-    /// How often it was begun.
+    /// How often it has started.
     pub attempts: u32,
-    /// How long it may wait, and then how long it may take.
+    /// How long it may wait to start, and then how long it may run.
     pub deadline: Duration,
 }
 
 /// What to do about a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// It has ended, or is under way here.
+    /// It has ended, is in progress in this process, or must wait.
     Nothing,
-    /// It can be begun.
+    /// It can start.
     Begin,
-    /// It ends without having done what was asked.
+    /// It must be marked as failed.
     Fail(Failure),
 }
 
-/// Decides. `here`: it is under way in this process. `waits_for`: what keeps it from being begun, when something does.
+/// The next step of a run. `here`: it is in progress in this process. `waits_for`: the obstacle to starting it, if any.
 pub fn step(course: &Course, here: bool, waits_for: Option<&Failure>, now: Timestamp) -> Step {
     if course.phase.is_final() || here {
         return Step::Nothing;
@@ -96,37 +96,37 @@ pub fn step(course: &Course, here: bool, waits_for: Option<&Failure>, now: Times
     }
 }
 
-/// What is left of a deadline, which an interruption does not begin anew.
+/// The time left until the deadline. An interruption does not reset it.
 pub fn left(course: &Course, now: Timestamp) -> Duration {
     let begun = course.started.unwrap_or(now);
     let used = Duration::try_from(now.duration_since(begun)).unwrap_or_default();
     course.deadline.saturating_sub(used)
 }
 
-/// What is to be told of a run.
+/// A change of a run's status.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StatusUpdate<'a, Own> {
-    /// It has not begun, and why.
+    /// It cannot start yet, for this reason.
     Waiting(&'a Failure),
-    /// It is begun, for the first time or again.
+    /// It has started, for the first time or again.
     Begun,
-    /// It has ended without having done what was asked.
+    /// It has failed.
     Failed(&'a Failure),
-    /// It is left alone.
+    /// It is paused by annotation.
     Paused,
-    /// What only runs of its kind tell.
+    /// An update that is specific to the kind of run.
     Own(Own),
 }
 
-/// What the statuses of all runs have.
+/// The status fields that all kinds of run have.
 pub struct Head<'s> {
-    /// How far it is.
+    /// The phase.
     pub phase: &'s mut Phase,
-    /// When it was first begun.
+    /// When it first started.
     pub started: &'s mut Option<Time>,
     /// When it ended.
     pub finished: &'s mut Option<Time>,
-    /// How often it was begun.
+    /// How often it has started.
     pub attempts: &'s mut u32,
     /// Why it failed.
     pub error: &'s mut Option<String>,
@@ -135,7 +135,7 @@ pub struct Head<'s> {
 }
 
 impl Head<'_> {
-    /// It ends now, with a failure or without.
+    /// Ends the run: as failed if there is a `failure`, otherwise as succeeded.
     pub fn end(self, failure: Option<&Failure>, now: Timestamp) {
         *self.phase = if failure.is_some() { Phase::Failed } else { Phase::Succeeded };
         *self.finished = Some(Time(now));
@@ -145,11 +145,11 @@ impl Head<'_> {
 
 /// The status of a run.
 pub trait RunStatus {
-    /// What all of them have.
+    /// The fields that all kinds of run have.
     fn head(&mut self) -> Head<'_>;
 }
 
-/// The two have the same fields and no type in common.
+/// The two statuses have the same fields, but no common type.
 macro_rules! run_status {
     ($($status:ty),*) => {$(
         impl RunStatus for $status {
@@ -169,17 +169,17 @@ macro_rules! run_status {
 }
 run_status!(MailBackupStatus, MailRestoreStatus);
 
-/// What a status becomes. `own` puts into it what only runs of its kind tell, and answers whether it is Ready.
+/// The status after an update. `own` applies an update that is specific to the kind, and returns the condition Ready.
 pub fn status<S: RunStatus, Own>(
     mut status: S,
     generation: Option<i64>,
-    told: &StatusUpdate<'_, Own>,
+    update: &StatusUpdate<'_, Own>,
     now: Timestamp,
     own: impl FnOnce(&mut S, &Own, Timestamp) -> Observed,
 ) -> S {
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let mut is_paused = None;
-    let ready = match told {
+    let ready = match update {
         StatusUpdate::Waiting(failure) => failure.observed(),
         StatusUpdate::Begun => {
             let head = status.head();
@@ -197,10 +197,10 @@ pub fn status<S: RunStatus, Own>(
             is_paused = Some(Observed::yes(kind::PAUSED, reason::BY_ANNOTATION, text));
             Observed::no(kind::READY, reason::BY_ANNOTATION, "the run does not start while paused")
         }
-        StatusUpdate::Own(told) => own(&mut status, told, now),
+        StatusUpdate::Own(update) => own(&mut status, update, now),
     };
     let head = status.head();
-    // It has ended, and what it waited for comes too late.
+    // A failed run is final, even if its obstacle goes away later.
     let stalled = (*head.phase == Phase::Failed).then(|| ready.stalled());
     let observed: Vec<_> = [ready].into_iter().chain(is_paused).chain(stalled).collect();
     *head.observed_generation = generation;
@@ -208,12 +208,12 @@ pub fn status<S: RunStatus, Own>(
     status
 }
 
-/// Of a run that is under way.
+/// The condition Ready of a run in progress.
 pub fn under_way() -> Observed {
     Observed::no(kind::READY, reason::RUNNING, "the run is in progress")
 }
 
-/// A length of time as people write it: `1h2m3s`, without what is zero.
+/// Formats a duration as `1h2m3s`, without the parts that are zero.
 pub fn in_words(length: Duration) -> String {
     let seconds = length.as_secs();
     let parts = [(seconds / 3_600, 'h'), (seconds / 60 % 60, 'm'), (seconds % 60, 's')];
@@ -221,19 +221,19 @@ pub fn in_words(length: Duration) -> String {
     if words.is_empty() { "0s".to_owned() } else { words }
 }
 
-/// What of the resources a backup does not hold, as the end of a sentence.
+/// The resources that a backup left out, as the end of a sentence.
 pub fn left_out(status: &MailBackupStatus) -> String {
     let left_out = status.resources.as_ref().and_then(|resources| resources.left_out.as_ref());
     left_out.map(|what| format!("; resources not included: {what}")).unwrap_or_default()
 }
 
-/// Problems that are spelled out in an error; more are counted.
+/// The most problems that an error lists; the rest are only counted.
 pub const MAX_PROBLEMS: usize = 5;
 
-/// The first of so many problems, and how many more there are.
-pub fn problems(told: &[String], count: u64) -> String {
-    let spelled_out = told.len().min(MAX_PROBLEMS);
-    let text = told[..spelled_out].join("; ");
+/// Lists the first problems of `count`, and the number of the rest.
+pub fn problems(messages: &[String], count: u64) -> String {
+    let spelled_out = messages.len().min(MAX_PROBLEMS);
+    let text = messages[..spelled_out].join("; ");
     match count.saturating_sub(spelled_out as u64) {
         0 => text,
         more => format!("{text}; and {more} more"),
@@ -271,9 +271,9 @@ mod tests {
             (Phase::Pending, 0, false, true, 1, "nothing"),
             (Phase::Pending, 0, false, true, 100, reason::CLUSTER_NOT_FOUND),
             (Phase::Pending, 0, false, false, 100, reason::DEADLINE_EXCEEDED),
-            // Under way here: its own timer ends it.
+            // In progress in this process: its own timer ends it.
             (Phase::Running, 1, true, false, 5_000, "nothing"),
-            // Under way in an operator that is no more.
+            // Interrupted by an operator restart.
             (Phase::Running, 1, false, false, 20, "begin"),
             (Phase::Running, 1, false, true, 20, "nothing"),
             (Phase::Running, 1, false, false, 110, reason::DEADLINE_EXCEEDED),
@@ -294,26 +294,26 @@ mod tests {
     }
 
     #[test]
-    fn all_runs_tell_alike_how_far_they_are() {
+    fn all_kinds_of_run_report_their_progress_alike() {
         let failure = Failure::new(reason::CLUSTER_NOT_FOUND, "there is no MailCluster; make it");
-        let tell = |status: MailBackupStatus, told: &StatusUpdate<'_, ()>, second| {
-            super::status(status, Some(7), told, at(second), |_, (), _| under_way())
+        let apply = |status: MailBackupStatus, update: &StatusUpdate<'_, ()>, second| {
+            super::status(status, Some(7), update, at(second), |_, (), _| under_way())
         };
         let ready = |status: &MailBackupStatus| {
             let ready = find(&status.conditions, kind::READY).unwrap();
             (ready.status.clone(), ready.reason.clone())
         };
         let no = |reason: &str| ("False".to_owned(), reason.to_owned());
-        let paused = tell(MailBackupStatus::default(), &StatusUpdate::Paused, 1);
+        let paused = apply(MailBackupStatus::default(), &StatusUpdate::Paused, 1);
         assert_eq!((paused.phase, ready(&paused)), (Phase::Pending, no(reason::BY_ANNOTATION)));
         assert_eq!(find(&paused.conditions, kind::PAUSED).unwrap().status, "True");
-        let waiting = tell(paused, &StatusUpdate::Waiting(&failure), 2);
+        let waiting = apply(paused, &StatusUpdate::Waiting(&failure), 2);
         assert_eq!((waiting.phase, ready(&waiting)), (Phase::Pending, no(reason::CLUSTER_NOT_FOUND)));
         assert_eq!(find(&waiting.conditions, kind::PAUSED), None);
         assert_eq!(find(&waiting.conditions, kind::STALLED), None);
-        let begun = tell(tell(waiting, &StatusUpdate::Begun, 3), &StatusUpdate::Begun, 4);
+        let begun = apply(apply(waiting, &StatusUpdate::Begun, 3), &StatusUpdate::Begun, 4);
         assert_eq!((begun.phase, begun.attempts, ready(&begun)), (Phase::Running, 2, no(reason::RUNNING)));
-        let failed = tell(begun, &StatusUpdate::Failed(&failure), 5);
+        let failed = apply(begun, &StatusUpdate::Failed(&failure), 5);
         assert_eq!((failed.phase, failed.error.as_ref()), (Phase::Failed, Some(&failure.message)));
         assert_eq!((failed.started, failed.finished), (Some(Time(at(3))), Some(Time(at(5)))));
         assert_eq!(failed.observed_generation, Some(7));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_read_by_people() {
+    fn durations_are_formatted_without_zero_parts() {
         for (seconds, words) in [(0, "0s"), (59, "59s"), (60, "1m"), (3_723, "1h2m3s"), (90_000, "25h")] {
             assert_eq!(in_words(Duration::from_secs(seconds)), words);
         }

@@ -1,4 +1,4 @@
-//! What the operator is told by flags and environment.
+//! The operator's flags and environment variables.
 
 use std::net::SocketAddr;
 

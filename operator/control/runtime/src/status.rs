@@ -11,7 +11,7 @@ use quorumail_crds::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-/// A resource of ours.
+/// A namespaced resource that the operator reads and writes.
 pub trait Ours:
     Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
     + Clone
@@ -38,40 +38,40 @@ fn api_of<K: Ours>(client: &Client, object: &K) -> Api<K> {
     Api::namespaced(client.clone(), &object.namespace().unwrap_or_default())
 }
 
-/// Whether an error says that the object is not there any more, which leaves nothing to do.
+/// Whether an error says that the object has been deleted, which leaves nothing to do.
 fn is_gone(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }
 
-/// Characters that are told of why the API server refused something.
-const MAX_WORDS: usize = 600;
+/// The most characters of the API server's message that a condition quotes.
+const MAX_MESSAGE: usize = 600;
 
-/// Why the API server refused this one request, where others may be taken: a quota, a policy or a rule is against it, or a webhook that has
-/// to agree does not answer. It will be refused again until somebody changes that.
+/// Why the API server refused this request, although it may accept others: a quota, a policy or a rule forbids it, or a
+/// required webhook does not answer. A retry fails until an administrator changes that.
 pub fn refusal(error: &kube::Error) -> Option<String> {
     match error {
         kube::Error::Api(status) if matches!(status.code, 400 | 403 | 413 | 422) || lacks_webhook(error) => {
-            Some(status.message.chars().take(MAX_WORDS).collect())
+            Some(status.message.chars().take(MAX_MESSAGE).collect())
         }
         _ => None,
     }
 }
 
-/// Whether an admission webhook with `failurePolicy: Fail` could not be asked. The API server says so with the code of its own failures, and
-/// takes what that webhook is not for. It may answer again at any time.
+/// Whether an admission webhook with `failurePolicy: Fail` was unreachable. The API server reports this with status
+/// 500, but still accepts requests that the webhook does not cover. The webhook may recover at any time.
 pub fn lacks_webhook(error: &kube::Error) -> bool {
     let kube::Error::Api(status) = error else { return false };
     status.code == 500 && status.message.contains("failed calling webhook")
 }
 
-/// A refusal as what is to be told of the object, by a condition of type `kind`.
+/// Converts a refusal into a condition of type `kind`.
 pub fn refused(error: &kube::Error, kind: &'static str, action: &str) -> Option<Observed> {
     let words = refusal(error)?;
     let text = format!("the API server refused to let the operator {action}: {words}");
     Some(Observed::no(kind, reason::APPLY_FAILED, text))
 }
 
-/// Takes a refusal for what is to be told of the object, as a condition of type `kind`: the others must not wait for it.
+/// Turns a refusal into a condition of type `kind` for this object, so that it does not hold up the others.
 pub fn or_told<T>(
     done: Result<Result<T, Observed>, kube::Error>,
     kind: &'static str,
@@ -122,8 +122,8 @@ pub fn has_finalizer<K: Resource>(object: &K) -> bool {
     object.finalizers().iter().any(|f| f == DIRECTORY_FINALIZER)
 }
 
-/// Adds or removes our finalizer; on the version that was seen, so that nobody else's is lost. That an object is gone is an error (404)
-/// where it was to get one.
+/// Adds or removes our finalizer. The patch is conditional on the resource version, so that no other finalizer is lost.
+/// Adding it to a deleted object is an error (404).
 pub async fn set_finalizer<K: Ours>(client: &Client, object: &K, present: bool) -> Result<(), kube::Error> {
     if has_finalizer(object) == present {
         return Ok(());
@@ -153,18 +153,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_told_and_other_failures_stay_failures() {
+    fn a_refusal_becomes_a_condition_and_other_failures_stay_failures() {
         let failed = |code: u16| {
             let status = kube::core::Status::failure("exceeded quota: small", "Some").with_code(code);
             or_told::<()>(Err(kube::Error::Api(Box::new(status))), kind::READY, "make its Secret")
         };
         for code in [400, 403, 422] {
-            let told = failed(code).unwrap().unwrap_err();
+            let observed = failed(code).unwrap().unwrap_err();
             assert_eq!(
-                (told.kind, told.reason, told.status),
+                (observed.kind, observed.reason, observed.status),
                 (kind::READY, reason::APPLY_FAILED, Some(false))
             );
-            assert!(told.message.ends_with("make its Secret: exceeded quota: small"), "{}", told.message);
+            assert!(
+                observed.message.ends_with("make its Secret: exceeded quota: small"),
+                "{}",
+                observed.message
+            );
         }
         for code in [401, 404, 409, 429, 500, 503] {
             assert!(failed(code).is_err(), "{code}");

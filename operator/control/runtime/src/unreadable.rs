@@ -1,6 +1,6 @@
-//! Objects that are there and cannot be read, as one may be that was stored under another version of its definition. They
-//! are passed over, logged once and counted, so that all others are looked after; and they are known, so that nobody takes
-//! them for deleted.
+//! Objects that exist but cannot be decoded, for example because they were stored under another version of their CRD.
+//! They are skipped, logged once and counted, so that all others are still reconciled. Their names are kept, so that
+//! they are not mistaken for deleted objects.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,30 +19,30 @@ use parking_lot::RwLock;
 use prometheus::IntGaugeVec;
 use quorumail_core::names::{Key, key};
 
-/// Characters of a reason that are kept.
+/// The most characters of a decoding error that are kept.
 const MAX_REASON: usize = 300;
 
-/// Why each of them cannot be read, by name.
+/// The decoding error of each object.
 type Reasons = BTreeMap<Key, String>;
 
-/// Those of all kinds.
+/// The unreadable objects of all kinds.
 pub struct Unreadable {
     kinds: RwLock<HashMap<String, Reasons>>,
     gauge: IntGaugeVec,
 }
 
 impl Unreadable {
-    /// None so far; `gauge` has the label `kind`.
+    /// An empty set. `gauge` has the label `kind`.
     pub fn new(gauge: IntGaugeVec) -> Self {
         Self { kinds: RwLock::default(), gauge }
     }
 
-    /// Names of those of a kind in a namespace.
+    /// The names of the unreadable objects of a kind in a namespace.
     pub fn of<K: Resource<DynamicType = ()>>(&self, namespace: &str) -> Vec<String> {
         self.within::<K>(|found| found == namespace).into_iter().map(|(_, name)| name).collect()
     }
 
-    /// Those of a kind in some namespaces.
+    /// The unreadable objects of a kind in the matching namespaces.
     pub fn within<K: Resource<DynamicType = ()>>(&self, namespaces: impl Fn(&str) -> bool) -> Vec<Key> {
         let kinds = self.kinds.read();
         let reasons = kinds.get(&*K::kind(&())).into_iter().flatten();
@@ -57,20 +57,20 @@ impl Unreadable {
     }
 }
 
-/// Keeps the objects of one watch apart.
+/// Separates the readable objects of one watch from the unreadable ones.
 pub struct DecodeFilter {
     all: Arc<Unreadable>,
-    /// Those of a list that is under way.
+    /// The unreadable objects of the list in progress.
     listed: Reasons,
 }
 
 impl DecodeFilter {
-    /// For a watch that begins.
+    /// A filter for a new watch.
     pub fn new(all: Arc<Unreadable>) -> Self {
         Self { all, listed: Reasons::new() }
     }
 
-    /// What an event tells about objects that can be read; one that no longer can is gone from `known`.
+    /// Reduces an event to readable objects. An object of `known` that has become unreadable is returned as deleted.
     pub fn sift<K>(&mut self, event: Event<DeserializeGuard<K>>, known: &Store<K>) -> Option<Event<K>>
     where
         K: Resource<DynamicType = ()> + Clone + 'static,
@@ -114,7 +114,7 @@ impl DecodeFilter {
         }
     }
 
-    /// Why it cannot be read; logged when that is news.
+    /// The decoding error of an object, which is logged if it is new.
     fn reason<K>(&self, kind: &str, name: &Key, guard: DeserializeGuard<K>) -> String {
         let error = guard.0.err().map(|invalid| invalid.error).unwrap_or_default();
         let error: String = error.chars().take(MAX_REASON).collect();
@@ -153,7 +153,7 @@ mod tests {
             Self { filter: DecodeFilter::new(all.clone()), all, writer: Writer::default(), gauge }
         }
 
-        /// Names of what can be read and of what cannot after these events.
+        /// The names of the readable and of the unreadable objects after these events.
         fn after(&mut self, events: Vec<Event<DeserializeGuard<Mailbox>>>) -> (Vec<String>, Vec<String>) {
             let reader = self.writer.as_reader();
             for event in events {
@@ -169,10 +169,10 @@ mod tests {
         }
     }
 
-    /// As the API server gives it; without its address it cannot be read.
-    fn mailbox(name: &str, is_well: bool) -> DeserializeGuard<Mailbox> {
+    /// A Mailbox as the API server returns it. Without an address it is unreadable.
+    fn mailbox(name: &str, is_valid: bool) -> DeserializeGuard<Mailbox> {
         let spec =
-            if is_well { serde_json::json!({"address": "a@example.org"}) } else { serde_json::json!({}) };
+            if is_valid { serde_json::json!({"address": "a@example.org"}) } else { serde_json::json!({}) };
         serde_json::from_value(serde_json::json!({
             "apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox",
             "metadata": {"name": name, "namespace": "mail"}, "spec": spec,
@@ -198,7 +198,7 @@ mod tests {
         assert!(
             watch.all.of::<Mailbox>("elsewhere").is_empty() && watch.all.of::<MailCluster>("mail").is_empty()
         );
-        // It is corrected, and another one is spoiled.
+        // One is corrected, and another becomes unreadable.
         let changes = vec![Event::Apply(mailbox("bob", true)), Event::Apply(mailbox("carol", false))];
         assert_eq!(watch.after(changes), (names(&["alice", "bob"]), names(&["carol"])));
         let changes = vec![Event::Apply(mailbox("new", false)), Event::Delete(mailbox("carol", false))];

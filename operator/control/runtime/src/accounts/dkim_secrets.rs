@@ -1,4 +1,4 @@
-//! The Secrets in which the DKIM keys of domains are kept.
+//! The Secrets that hold the DKIM keys of domains.
 
 use std::collections::BTreeMap;
 
@@ -25,17 +25,17 @@ use quorumail_crds::{
 use super::secrets::{Data, Secrets};
 use crate::dns_lookup::look_up;
 
-/// Times that keys are written while somebody else writes as well.
-const WRITES: usize = 5;
+/// Attempts to write keys that conflict with another writer.
+const MAX_WRITE_ATTEMPTS: usize = 5;
 
-/// The owners of the Secret. It goes with its MailDomain only where the domain's mailboxes do as well.
+/// The owners of the Secret. It is deleted with its MailDomain only if the domain's mailboxes are.
 fn owners(domain: &MailDomain) -> Option<Vec<OwnerReference>> {
     let owner = domain.controller_owner_ref(&()).map(|owner| vec![owner]);
     owner.filter(|_| domain.spec.deletion_policy == DeletionPolicy::Delete)
 }
 
-/// Whether a Secret with this owner, by uid, would go or stay with its MailDomain otherwise than `deletionPolicy` says by now.
-fn is_bound_wrongly(domain: &MailDomain, owner: Option<&str>) -> bool {
+/// Whether the Secret's owner, given by uid, contradicts the domain's current `deletionPolicy`.
+fn has_wrong_owner(domain: &MailDomain, owner: Option<&str>) -> bool {
     match domain.spec.deletion_policy {
         DeletionPolicy::Delete => owner.is_none(),
         DeletionPolicy::Retain => owner.is_some() && owner == domain.metadata.uid.as_deref(),
@@ -62,7 +62,7 @@ pub fn secret(domain: &MailDomain, text: String) -> Secret {
 }
 
 impl Secrets {
-    /// The keys of a domain, or why it has none that can be used. Makes, replaces and forgets keys as it is time to.
+    /// The keys of a domain, or why it has no usable ones. Generates, rotates and removes keys when they are due.
     pub async fn dkim_keys(
         &self,
         domain: &MailDomain,
@@ -70,21 +70,21 @@ impl Secrets {
     ) -> Result<Result<Vec<StoredKey>, Observed>, kube::Error> {
         let key = (domain.namespace().unwrap_or_default(), dkim_secret_name(domain));
         let read = match self.read(&key).await? {
-            // The watch may not have told yet of one that was made a moment ago: keys are not made on its word.
+            // The watch may lag behind a Secret that was just created, so ask the API server before generating keys.
             None => self.api(&key).get_opt(&key.1).await?.map(|secret| self.remember(&key, &secret)),
             read => read,
         };
         let (version, keys) = match read {
             None => (None, Vec::new()),
             Some(read) => match keys_of(&read.data, &key) {
-                Ok(keys) if is_bound_wrongly(domain, read.owner.as_deref()) => {
+                Ok(keys) if has_wrong_owner(domain, read.owner.as_deref()) => {
                     (Some(self.set_owners(&key, &read, owners(domain)).await?.version), keys)
                 }
                 Ok(keys) => (Some(read.version), keys),
                 Err(observed) => return Ok(Err(observed)),
             },
         };
-        let plan = dkim::plan(&keys, &domain.spec.dkim, seen_of(domain), now);
+        let plan = dkim::plan(&keys, &domain.spec.dkim, is_published(domain), now);
         if plan.keys == keys && plan.make.is_empty() {
             return Ok(Ok(keys));
         }
@@ -101,7 +101,7 @@ impl Secrets {
         Ok(Ok(keys))
     }
 
-    /// Has a domain sign with the keys of a backup again, where DNS has their records and none of those that were made since.
+    /// Makes a domain sign with the keys of a backup again, if DNS has their records and none of a newer key.
     pub async fn adopt_dkim_keys(
         &self,
         domain: &MailDomain,
@@ -111,13 +111,13 @@ impl Secrets {
         let key = (domain.namespace().unwrap_or_default(), dkim_secret_name(domain));
         let now = Timestamp::now();
         let from: Vec<_> = from.iter().map(|key| StoredKey::restored(key, now)).collect();
-        for _ in 0..WRITES {
+        for _ in 0..MAX_WRITE_ATTEMPTS {
             let Some(secret) = self.api(&key).get_opt(&key.1).await? else {
-                // The domain is not looked after yet, or not signed.
+                // The domain is not reconciled yet, or not signed.
                 return Ok(());
             };
             let read = self.remember(&key, &secret);
-            // What is wrong with it is told by its domain, and is not overwritten.
+            // The domain's status reports an invalid Secret; do not overwrite it.
             let Ok(keys) = keys_of(&read.data, &key) else { return Ok(()) };
             let found = look_up(resolver, records_of(domain, [keys.as_slice(), &from].concat()), now).await;
             let state = |key: &StoredKey| {
@@ -147,7 +147,8 @@ impl Secrets {
         Api::namespaced(self.client.clone(), &key.0)
     }
 
-    /// Writes the keys; refused when somebody wrote since they were read, and then tried again with what stands there.
+    /// Writes the keys. Fails with a conflict if the Secret has changed since `version`; the caller then reads it
+    /// again.
     async fn write_keys(
         &self,
         domain: &MailDomain,
@@ -178,7 +179,7 @@ impl Secrets {
     }
 }
 
-/// The records of keys at the domain itself.
+/// The DNS records of these keys in the domain itself, without its aliases.
 fn records_of(domain: &MailDomain, keys: Vec<StoredKey>) -> Vec<DnsRecord> {
     let names: Vec<_> = keys.iter().map(|key| record_name(domain, key)).collect();
     let mut records = dns::records(&domain.spec, None, &keys);
@@ -190,8 +191,8 @@ fn record_name(domain: &MailDomain, key: &StoredKey) -> String {
     format!("{}._domainkey.{}", key.selector, domain.spec.domain.to_lowercase())
 }
 
-/// Whether the records of a selector are seen in DNS.
-fn seen_of(domain: &MailDomain) -> impl Fn(&str) -> bool {
+/// Whether the records of a selector are published in DNS.
+fn is_published(domain: &MailDomain) -> impl Fn(&str) -> bool {
     let records = domain.status.as_ref().map_or(&[][..], |status| &status.dns_records);
     move |selector| dns::is_key_seen(records, selector)
 }
@@ -230,10 +231,10 @@ mod tests {
                  spec: {{domain: d.org, deletionPolicy: {policy}}}}}"
             ))
             .unwrap();
-            assert_eq!(is_bound_wrongly(&domain, owner), is_wrong, "{policy} {owner:?}");
-            // And then it is as it should be.
+            assert_eq!(has_wrong_owner(&domain, owner), is_wrong, "{policy} {owner:?}");
+            // The new owners match the policy.
             let bound = owners(&domain).map(|owners| owners[0].uid.clone());
-            assert!(!is_bound_wrongly(&domain, bound.as_deref()), "{policy}");
+            assert!(!has_wrong_owner(&domain, bound.as_deref()), "{policy}");
         }
     }
 }

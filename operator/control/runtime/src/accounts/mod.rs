@@ -5,7 +5,7 @@ pub mod secrets;
 
 use std::time::Duration;
 
-/// Changes that come within this time are worked on together.
+/// Changes that arrive within this time are reconciled together.
 pub const DEBOUNCE: Duration = Duration::from_millis(200);
-/// Requests to the API server at the same time, for one MailCluster.
+/// Concurrent requests to the API server for one MailCluster.
 pub const CONCURRENCY: usize = 16;

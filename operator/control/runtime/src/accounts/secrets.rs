@@ -1,4 +1,4 @@
-//! The credentials of mailboxes: read from the Secrets they refer to, or made where they refer to none.
+//! The credentials of mailboxes: read from the Secrets that they refer to, or generated if they refer to none.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -29,20 +29,20 @@ use quorumail_crds::{
 
 use crate::{status::refusal, stores::Stores};
 
-/// Values of a Secret that are kept in memory; a larger one is read each time.
+/// The largest Secret that is cached, in bytes of its values. A larger one is read each time.
 const MAX_CACHED: usize = 64 << 10;
 
-/// Label with who made an object.
+/// The label that names the creator of an object.
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 pub(super) type Data = Arc<BTreeMap<String, ByteString>>;
 
-/// What was read, with its version and, where there is one, the uid of its owner.
+/// A Secret's data, with its version and the uid of its owner, if it has one.
 #[derive(Clone)]
-pub(super) struct Read {
+pub(super) struct CachedSecret {
     pub(super) version: String,
     pub(super) owner: Option<String>,
-    /// Whether the operator made it, here or where a backup comes from.
+    /// Whether an operator created it, in this cluster or in the source of a backup.
     is_ours: bool,
     pub(super) data: Data,
 }
@@ -51,7 +51,7 @@ pub(super) struct Read {
 pub struct Secrets {
     pub(super) client: Client,
     stores: Arc<Stores>,
-    cache: Mutex<HashMap<Key, Read>>,
+    cache: Mutex<HashMap<Key, CachedSecret>>,
 }
 
 fn no(reason: &'static str, message: String) -> Observed {
@@ -59,12 +59,12 @@ fn no(reason: &'static str, message: String) -> Observed {
 }
 
 impl Secrets {
-    /// Nothing read yet.
+    /// A reader with an empty cache.
     pub fn new(client: Client, stores: Arc<Stores>) -> Self {
         Self { client, stores, cache: Mutex::default() }
     }
 
-    /// The credential of a mailbox, or why it has none. Makes a Secret where the mailbox refers to none.
+    /// The credential of a mailbox, or why it has none. Creates a Secret if the mailbox refers to none.
     pub async fn credential(&self, mailbox: &Mailbox) -> Result<Result<Credential, Observed>, kube::Error> {
         if let Some(credential) = directory_credential(mailbox) {
             return Ok(Ok(credential));
@@ -90,12 +90,12 @@ impl Secrets {
     ) -> Result<Result<Credential, Observed>, kube::Error> {
         let key = (namespace, credentials_name(mailbox));
         let read = match self.read(&key).await? {
-            Some(read) if is_of_backup(&read, mailbox) => {
+            Some(read) if is_from_backup(&read, mailbox) => {
                 let owner = mailbox.controller_owner_ref(&());
                 self.set_owners(&key, &read, owner.map(|owner| vec![owner])).await?
             }
             Some(read) => read,
-            None => self.make(mailbox, &key).await?,
+            None => self.create(mailbox, &key).await?,
         };
         if read.owner != mailbox.metadata.uid {
             let text = format!(
@@ -106,13 +106,18 @@ impl Secrets {
             return Ok(Err(no(reason::SECRET_INVALID, text)));
         }
         self.update_address(&key, &read, mailbox).await?;
-        let drawn = read.data.get(PASSWORD_KEY).is_some_and(|password| is_generated(&password.0));
+        let was_random = read.data.get(PASSWORD_KEY).is_some_and(|password| is_generated(&password.0));
         let credential = value(&read, &key.1, PASSWORD_KEY);
-        Ok(if drawn { credential.map(Credential::generated) } else { credential })
+        Ok(if was_random { credential.map(Credential::generated) } else { credential })
     }
 
     /// Replaces a previous address in a generated Secret once the rename has completed.
-    async fn update_address(&self, key: &Key, read: &Read, mailbox: &Mailbox) -> Result<(), kube::Error> {
+    async fn update_address(
+        &self,
+        key: &Key,
+        read: &CachedSecret,
+        mailbox: &Mailbox,
+    ) -> Result<(), kube::Error> {
         let (spec, stored) = (&mailbox.spec, read.data.get(ADDRESS_KEY).map(|address| address.0.as_slice()));
         let is_outdated = spec.previous_addresses.iter().any(|old| stored == Some(old.as_bytes()));
         let ready = mailbox.status.as_ref().and_then(|status| find(&status.conditions, kind::READY));
@@ -129,12 +134,12 @@ impl Secrets {
         Ok(())
     }
 
-    async fn make(&self, mailbox: &Mailbox, key: &Key) -> Result<Read, kube::Error> {
+    async fn create(&self, mailbox: &Mailbox, key: &Key) -> Result<CachedSecret, kube::Error> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &key.0);
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         match api.create(&params, &credentials(mailbox)).await {
             Ok(secret) => Ok(self.remember(key, &secret)),
-            // It was made a moment ago and the watch has not told yet.
+            // It was just created, and the watch lags behind.
             Err(kube::Error::Api(status)) if status.code == 409 => {
                 Ok(self.remember(key, &api.get(&key.1).await?))
             }
@@ -142,13 +147,13 @@ impl Secrets {
         }
     }
 
-    /// Gives a Secret these owners in place of those that it had.
+    /// Replaces the owners of a Secret.
     pub(super) async fn set_owners(
         &self,
         key: &Key,
-        read: &Read,
+        read: &CachedSecret,
         owners: Option<Vec<OwnerReference>>,
-    ) -> Result<Read, kube::Error> {
+    ) -> Result<CachedSecret, kube::Error> {
         let patch =
             serde_json::json!({"metadata": {"resourceVersion": read.version, "ownerReferences": owners}});
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
@@ -156,8 +161,8 @@ impl Secrets {
         Ok(self.remember(key, &api.patch(&key.1, &params, &Patch::Merge(patch)).await?))
     }
 
-    /// Has a mailbox open with the password of a backup again, of which this is the hash, where the operator has drawn another one `when`
-    /// the first was lost.
+    /// Restores the password `hash` from a backup, if the operator generated a replacement during `when`, after the
+    /// original Secret was lost.
     pub async fn adopt_password(
         &self,
         mailbox: &Mailbox,
@@ -167,7 +172,7 @@ impl Secrets {
         let name = credentials_name(mailbox);
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &mailbox.namespace().unwrap_or_default());
         let Some(found) = api.get_metadata_opt(&name).await? else { return Ok(()) };
-        if !is_drawn(&found, mailbox, when) {
+        if !was_generated(&found, mailbox, when) {
             return Ok(());
         }
         let patch = serde_json::json!({
@@ -176,13 +181,13 @@ impl Secrets {
         });
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         match api.patch(&name, &params, &Patch::Merge(patch)).await {
-            // Somebody has changed it at this moment, or it went with its Mailbox.
+            // It was changed concurrently, or deleted with its Mailbox.
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
             done => done.map(drop),
         }
     }
 
-    pub(super) async fn read(&self, key: &Key) -> Result<Option<Read>, kube::Error> {
+    pub(super) async fn read(&self, key: &Key) -> Result<Option<CachedSecret>, kube::Error> {
         let Some(version) = self.stores.secret_version(key) else {
             self.cache.lock().remove(key);
             return Ok(None);
@@ -196,8 +201,8 @@ impl Secrets {
         Ok(api.get_opt(&key.1).await?.map(|secret| self.remember(key, &secret)))
     }
 
-    pub(super) fn remember(&self, key: &Key, secret: &Secret) -> Read {
-        let read = Read {
+    pub(super) fn remember(&self, key: &Key, secret: &Secret) -> CachedSecret {
+        let read = CachedSecret {
             version: secret.resource_version().unwrap_or_default(),
             owner: secret.owner_references().first().map(|o| o.uid.clone()),
             is_ours: is_ours(secret),
@@ -210,14 +215,15 @@ impl Secrets {
         read
     }
 
-    /// Forgets Secrets that are gone.
+    /// Drops deleted Secrets from the cache.
     pub fn prune(&self) {
         self.cache.lock().retain(|key, _| self.stores.secret_version(key).is_some());
     }
 }
 
-/// Deletes the Secret that was made for a mailbox, once the mailnodes have taken the password that it refers to now: until then people log
-/// in with the one that was made, and may have it again. Answers false where the API server refuses it.
+/// Deletes the generated Secret of a mailbox. Call it only once the mailnodes have the password that the mailbox now
+/// refers to: until then users log in with the generated one, and may need to read it again. Returns false if the API
+/// server refuses.
 pub async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, kube::Error> {
     let name = credentials_name(mailbox);
     if mailbox.spec.password_secret_ref.as_ref().is_some_and(|r| r.name == name) {
@@ -240,31 +246,31 @@ pub async fn discard(client: &Client, mailbox: &Mailbox) -> Result<bool, kube::E
     }
 }
 
-/// Whether the operator made a Secret, here or where a backup comes from.
+/// Whether an operator created a Secret, in this cluster or in the source of a backup.
 pub fn is_ours(secret: &Secret) -> bool {
     secret.labels().get(MANAGED_BY).is_some_and(|manager| manager == FIELD_MANAGER)
 }
 
-/// Whether a Secret was made for a mailbox of this address and has come back without its owner, as one from a backup does.
-fn is_of_backup(read: &Read, mailbox: &Mailbox) -> bool {
+/// Whether a Secret was generated for a mailbox with this address and has no owner, like one restored from a backup.
+fn is_from_backup(read: &CachedSecret, mailbox: &Mailbox) -> bool {
     let address = read.data.get(ADDRESS_KEY).map(|address| address.0.as_slice());
     let mut names = mailbox.spec.previous_addresses.iter().chain([&mailbox.spec.address]);
     read.owner.is_none() && read.is_ours && names.any(|name| address == Some(name.as_bytes()))
 }
 
-/// Whether the operator made the Secret of a mailbox in this time, and nobody has put a password of their own there.
-fn is_drawn(secret: &impl Resource, mailbox: &Mailbox, when: &Range<Timestamp>) -> bool {
-    let is_of_then = secret.creation_timestamp().is_some_and(|made| when.contains(&made.0));
-    let is_its =
+/// Whether the operator generated the Secret of a mailbox during `when`, and no user has changed its password.
+fn was_generated(secret: &impl Resource, mailbox: &Mailbox, when: &Range<Timestamp>) -> bool {
+    let is_in_range = secret.creation_timestamp().is_some_and(|made| when.contains(&made.0));
+    let is_owned =
         secret.owner_references().iter().any(|owner| Some(&owner.uid) == mailbox.metadata.uid.as_ref());
-    let is_anothers = |entry: &ManagedFieldsEntry| {
+    let is_foreign_write = |entry: &ManagedFieldsEntry| {
         let wrote = entry.fields_v1.as_ref().is_some_and(|fields| fields.0.get("f:data").is_some());
         wrote && entry.manager.as_deref() != Some(FIELD_MANAGER)
     };
-    is_of_then && is_its && !secret.managed_fields().iter().any(is_anothers)
+    is_in_range && is_owned && !secret.managed_fields().iter().any(is_foreign_write)
 }
 
-fn value(read: &Read, name: &str, key: &str) -> Result<Credential, Observed> {
+fn value(read: &CachedSecret, name: &str, key: &str) -> Result<Credential, Observed> {
     let Some(ByteString(value)) = read.data.get(key) else {
         return Err(no(reason::SECRET_NOT_FOUND, format!("Secret {name} has no key `{key}`; add it")));
     };
@@ -286,7 +292,7 @@ mod tests {
             "{apiVersion: quorumail.io/v1alpha1, kind: Mailbox, metadata: {name: a, uid: m-2}, spec: {address: a@example.org}}",
         )
         .unwrap();
-        let read = |owner: Option<&str>, is_ours, address: &str| Read {
+        let read = |owner: Option<&str>, is_ours, address: &str| CachedSecret {
             version: "1".to_owned(),
             owner: owner.map(str::to_owned),
             is_ours,
@@ -298,7 +304,7 @@ mod tests {
             (read(None, true, "b@example.org"), false),
             (read(Some("m-1"), true, "a@example.org"), false),
         ] {
-            assert_eq!(is_of_backup(&read, &mailbox), expected, "{:?} {}", read.owner, read.is_ours);
+            assert_eq!(is_from_backup(&read, &mailbox), expected, "{:?} {}", read.owner, read.is_ours);
         }
     }
 
@@ -310,7 +316,7 @@ mod tests {
         .unwrap();
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let lost = at("2026-11-25T17:48:00Z")..at("2026-11-25T18:00:00Z");
-        let is_drawn = |made: &str, owner: &str, writers: &[(&str, &str)]| {
+        let was_generated = |made: &str, owner: &str, writers: &[(&str, &str)]| {
             let entries = writers
                 .iter()
                 .map(|&(manager, field)| serde_json::json!({"manager": manager, "fieldsV1": {field: {}}}));
@@ -320,16 +326,16 @@ mod tests {
                 "ownerReferences": [{"apiVersion": "v", "kind": "Mailbox", "name": "a", "uid": owner}],
             }}))
             .unwrap();
-            is_drawn(&secret, &mailbox, &lost)
+            was_generated(&secret, &mailbox, &lost)
         };
         let (before, after) = ("2026-11-25T17:47:59Z", "2026-11-25T17:48:01Z");
         let ours = (FIELD_MANAGER, "f:data");
-        assert!(is_drawn(after, "m-2", &[ours, ("kubectl-label", "f:metadata")]));
-        assert!(!is_drawn(before, "m-2", &[ours]), "it was there when the backup was made");
-        assert!(!is_drawn("2026-11-25T18:00:00Z", "m-2", &[ours]), "the one before may have leaked");
-        assert!(!is_drawn(after, "m-1", &[ours]), "it is another Mailbox's");
+        assert!(was_generated(after, "m-2", &[ours, ("kubectl-label", "f:metadata")]));
+        assert!(!was_generated(before, "m-2", &[ours]), "it was there when the backup was made");
+        assert!(!was_generated("2026-11-25T18:00:00Z", "m-2", &[ours]), "the one before may have leaked");
+        assert!(!was_generated(after, "m-1", &[ours]), "it is another Mailbox's");
         assert!(
-            !is_drawn(after, "m-2", &[ours, ("unknown", "f:data")]),
+            !was_generated(after, "m-2", &[ours, ("unknown", "f:data")]),
             "as `quorumail mailbox passwd` does"
         );
     }

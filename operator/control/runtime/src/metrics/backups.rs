@@ -1,4 +1,4 @@
-//! What Prometheus is told of backups and restores.
+//! The metrics of backups and restores.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,7 +13,7 @@ use quorumail_crds::{
     condition::{find, kind},
 };
 
-/// All of them. Those of policies have the labels `namespace` and `policy`.
+/// The collectors. Those of policies have the labels `namespace` and `policy`.
 #[derive(Clone)]
 pub struct BackupMetrics {
     last_success: GaugeVec,
@@ -45,7 +45,7 @@ pub struct BackupMetrics {
 const POLICY: [&str; 2] = ["namespace", "policy"];
 
 impl BackupMetrics {
-    /// Makes and registers them.
+    /// Creates and registers the collectors.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let gauge = |name: &str, help: &str| GaugeVec::new(Opts::new(name, help), &POLICY);
         let int = |name: &str, help: &str| IntGaugeVec::new(Opts::new(name, help), &POLICY);
@@ -169,12 +169,12 @@ impl BackupMetrics {
         ]
     }
 
-    /// Those of them that count bytes or backups.
+    /// Gauges of each policy that count bytes or backups.
     fn sizes(&self) -> [&IntGaugeVec; 5] {
         [&self.bytes, &self.uploaded, &self.stored, &self.archived, &self.kept]
     }
 
-    /// Shows which MailCluster each policy is for, by its name.
+    /// Sets the name of each policy's MailCluster.
     pub fn are_for(&self, policies: impl IntoIterator<Item = (Key, String)>) {
         self.info.reset();
         for ((namespace, name), cluster) in policies {
@@ -182,12 +182,12 @@ impl BackupMetrics {
         }
     }
 
-    /// Shows a policy as its status tells it.
+    /// Sets the gauges of a policy from its status.
     pub fn policy(&self, (namespace, name): &Key, status: &BackupPolicyStatus) {
         let labels = [namespace.as_str(), name.as_str()];
         let instant = |gauge: &GaugeVec, time: &Option<Time>| match time {
             Some(time) => gauge.with_label_values(&labels).set(time.0.as_duration().as_secs_f64()),
-            // There was none, which is no error.
+            // An error only means that the series did not exist.
             None => drop(gauge.remove_label_values(&labels)),
         };
         instant(&self.last_success, &status.last_successful_time);
@@ -212,14 +212,15 @@ impl BackupMetrics {
             self.runs.with_label_values(&[namespace.as_str(), name.as_str(), result]).inc_by(0);
         }
         instant(&self.rehearsed, &status.last_rehearsed_time);
-        let told = find(&status.conditions, kind::REHEARSAL_SUCCEEDED);
-        match told.map(|told| told.status.as_str()) {
+        let rehearsal = find(&status.conditions, kind::REHEARSAL_SUCCEEDED);
+        match rehearsal.map(|rehearsal| rehearsal.status.as_str()) {
             Some("Unknown") | None => drop(self.rehearsal_succeeded.remove_label_values(&labels)),
-            Some(told) => {
-                self.rehearsal_succeeded.with_label_values(&labels).set(f64::from(u8::from(told == "True")))
-            }
+            Some(rehearsal) => self
+                .rehearsal_succeeded
+                .with_label_values(&labels)
+                .set(f64::from(u8::from(rehearsal == "True"))),
         }
-        if told.is_some() {
+        if rehearsal.is_some() {
             for result in ["ok", "failed"] {
                 self.rehearsals.with_label_values(&[namespace.as_str(), name.as_str(), result]).inc_by(0);
             }
@@ -230,7 +231,7 @@ impl BackupMetrics {
         }
     }
 
-    /// Shows what a policy asks for: when its last backup was due, and within what time what is committed is archived.
+    /// Sets the targets of a policy: when its last backup was due, and the maximum lag of its archive.
     pub fn asked(&self, (namespace, name): &Key, due: Option<Timestamp>, max_lag: Option<Duration>) {
         let labels = [namespace.as_str(), name.as_str()];
         let due = due.map(|due| due.as_duration().as_secs_f64());
@@ -242,7 +243,7 @@ impl BackupMetrics {
         }
     }
 
-    /// Shows how old what is surely in the bucket is; none: nothing is archived there.
+    /// Sets the age of the newest data that is confirmed in the bucket; `None` without continuous archiving.
     pub fn archived(&self, (namespace, name): &Key, lag: Option<Duration>) {
         let labels = [namespace.as_str(), name.as_str()];
         match lag {
@@ -251,7 +252,7 @@ impl BackupMetrics {
         }
     }
 
-    /// Shows the last backup of a policy that succeeded.
+    /// Sets the gauges of a policy's last successful backup.
     pub fn last_backup(&self, (namespace, name): &Key, status: &MailBackupStatus) {
         let labels = [namespace.as_str(), name.as_str()];
         let int = |gauge: &IntGaugeVec, value: Option<u64>| {
@@ -267,7 +268,7 @@ impl BackupMetrics {
         }
     }
 
-    /// Takes policies out that are no more.
+    /// Removes the series of deleted policies.
     pub fn forget(&self, gone: &BTreeSet<Key>) {
         for (namespace, name) in gone {
             let labels = [namespace.as_str(), name.as_str()];
@@ -300,14 +301,14 @@ impl BackupMetrics {
         self.restores.with_label_values(&[result(ok)]).inc();
     }
 
-    /// Counts what a restore brought back, also when that was not all.
+    /// Counts the restored mail, also of a partial restore.
     pub fn restored(&self, messages: u64, bytes: u64, took: Duration) {
         self.restored_messages.inc_by(messages);
         self.restored_bytes.inc_by(bytes);
         self.restore_seconds.observe(took.as_secs_f64());
     }
 
-    /// Shows how many runs are under way.
+    /// Sets the number of runs in progress.
     pub fn running(&self, count: usize) {
         self.running.set(count as f64);
     }
@@ -337,8 +338,8 @@ mod tests {
         let key: Key = ("mail".to_owned(), "nightly".to_owned());
         let now: k8s_openapi::jiff::Timestamp = "1970-01-01T00:01:00Z".parse().unwrap();
         let mut status = BackupPolicyStatus::default();
-        let told = |observed| merge(&[], &[observed], None, now);
-        status.conditions = told(Observed::unknown(kind::REHEARSAL_SUCCEEDED, reason::NOT_YET, ""));
+        let conditions = |observed| merge(&[], &[observed], None, now);
+        status.conditions = conditions(Observed::unknown(kind::REHEARSAL_SUCCEEDED, reason::NOT_YET, ""));
         metrics.policy(&key, &status);
         metrics.are_for([(key.clone(), "before".to_owned())]);
         metrics.are_for([(key.clone(), "mc".to_owned())]);
@@ -351,7 +352,7 @@ mod tests {
             !text.contains("rehearsal_succeeded{") && text.contains("quorumail_rehearsal_runs_total{"),
             "{text}"
         );
-        status.conditions = told(Observed::yes(kind::REHEARSAL_SUCCEEDED, reason::SUCCEEDED, ""));
+        status.conditions = conditions(Observed::yes(kind::REHEARSAL_SUCCEEDED, reason::SUCCEEDED, ""));
         status.last_rehearsed_time = Some(Time(now));
         status.last_rehearsed_duration = Some("1m30s".to_owned());
         metrics.policy(&key, &status);
@@ -362,7 +363,7 @@ mod tests {
             let line = format!(r#"quorumail_rehearsal_{name}{{namespace="mail",policy="nightly"}} {value}"#);
             assert!(text.contains(&line), "{line} in {text}");
         }
-        status.conditions = told(Observed::no(kind::REHEARSAL_SUCCEEDED, reason::OVERDUE, ""));
+        status.conditions = conditions(Observed::no(kind::REHEARSAL_SUCCEEDED, reason::OVERDUE, ""));
         metrics.policy(&key, &status);
         let line = r#"quorumail_rehearsal_succeeded{namespace="mail",policy="nightly"} 0"#;
         assert!(rendered(&registry).contains(line));
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_is_shown_as_its_status_tells_and_forgotten_with_it() {
+    fn the_series_of_a_policy_follow_its_status_and_are_removed_with_it() {
         let registry = Registry::new();
         let metrics = BackupMetrics::register(&registry).unwrap();
         let key: Key = ("mail".to_owned(), "nightly".to_owned());

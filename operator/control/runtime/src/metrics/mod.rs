@@ -15,7 +15,7 @@ use self::{
     verifications::VerificationMetrics,
 };
 
-/// All of them.
+/// The registry and all collectors.
 #[derive(Clone)]
 pub struct Metrics {
     registry: Registry,
@@ -35,12 +35,12 @@ pub struct Metrics {
     pub verifications: VerificationMetrics,
     /// Of probes.
     pub probes: ProbeMetrics,
-    /// Of what resources tell.
+    /// Of the statuses of resources.
     pub resources: ResourceMetrics,
 }
 
 impl Metrics {
-    /// Registers them.
+    /// Creates a registry with all collectors.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
         quorumail_logging::register(&registry)?;

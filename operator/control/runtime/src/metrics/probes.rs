@@ -1,23 +1,23 @@
-//! What Prometheus is told of probes.
+//! The metrics of probes.
 
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use quorumail_probe::Way;
 
 use crate::observations::probes::Outcome;
 
-/// Upper bounds of the time of a probe that passed, in seconds.
+/// The buckets for the duration of a successful probe, in seconds.
 const SECONDS: [f64; 9] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
-/// All results that are counted.
+/// The values of the label `result`.
 const RESULTS: [&str; 4] = ["ok", "not_set_up", "not_sent", "not_read"];
 
-/// Which domain: namespace, MailCluster and name of the domain.
+/// The labels that identify a domain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Labels {
-    /// Of the MailDomain.
+    /// The namespace of the MailDomain.
     pub namespace: String,
-    /// Whose mailnodes serve it.
+    /// The MailCluster that serves it.
     pub mailcluster: String,
-    /// In lower case.
+    /// The domain, in lower case.
     pub domain: String,
 }
 
@@ -27,7 +27,7 @@ impl Labels {
     }
 }
 
-/// All of them: as many series as there are MailDomains.
+/// The collectors. The number of series grows with the number of MailDomains.
 #[derive(Clone)]
 pub struct ProbeMetrics {
     results: IntCounterVec,
@@ -37,7 +37,7 @@ pub struct ProbeMetrics {
 }
 
 impl ProbeMetrics {
-    /// Makes and registers them.
+    /// Creates and registers the collectors.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let all = Self {
             results: IntCounterVec::new(
@@ -74,7 +74,7 @@ impl ProbeMetrics {
         Ok(all)
     }
 
-    /// Shows a domain before its first probe, so that an increase is seen from the first one on.
+    /// Creates the series of a domain at zero, so that its first probe shows as an increase.
     pub fn expect(&self, labels: &Labels) {
         let [namespace, mailcluster, domain] = labels.values();
         for result in RESULTS {
@@ -106,7 +106,7 @@ impl ProbeMetrics {
         }
     }
 
-    /// Takes a domain out that is not probed any more.
+    /// Removes the series of a domain that is no longer probed.
     pub fn forget(&self, labels: &Labels) {
         let [namespace, mailcluster, domain] = labels.values();
         for result in RESULTS {

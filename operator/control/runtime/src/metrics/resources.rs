@@ -2,7 +2,7 @@
 
 use prometheus::{IntGaugeVec, Opts, Registry};
 
-/// All of them, and which are shown.
+/// The collectors.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ResourceMetrics {
@@ -23,7 +23,7 @@ pub struct ResourceMetrics {
 }
 
 impl ResourceMetrics {
-    /// Makes and registers them.
+    /// Creates and registers the collectors.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let gauge = |name: &str, help: &str, labels: &[&str]| IntGaugeVec::new(Opts::new(name, help), labels);
         let all = Self {

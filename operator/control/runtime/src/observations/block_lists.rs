@@ -17,21 +17,21 @@ use quorumail_crds::{
     mailcluster::BlockLists,
 };
 
-/// Entries that are named in a condition.
-const NAMED: usize = 3;
+/// The most listings that a condition names.
+const MAX_NAMED: usize = 3;
 
-/// What a list says of an address.
+/// A block list's answer for an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is not there.
+    /// The address is not listed.
     Clear,
-    /// It is, for this reason; may be empty.
+    /// The address is listed, with the list's reason, which may be empty.
     Listed(String),
-    /// Nothing that could be believed, and why.
+    /// There is no reliable answer, for this reason.
     Unknown(String),
 }
 
-/// What is known of a cluster.
+/// The latest lookup for one cluster.
 #[derive(Debug, Clone)]
 pub struct BlockListLookup {
     /// The lists and addresses that the spec named.
@@ -40,7 +40,7 @@ pub struct BlockListLookup {
     pub host: String,
     /// By list and address.
     pub verdicts: BTreeMap<(String, IpAddr), Verdict>,
-    /// Why there are no addresses; empty: there are.
+    /// Why no address could be determined; empty otherwise.
     pub problem: String,
     /// When the next lookup is due.
     pub next: Instant,
@@ -54,9 +54,9 @@ impl BlockListLookup {
         }
         let listed: Vec<String> = self.verdicts.iter().filter_map(listed).collect();
         if !listed.is_empty() {
-            let more = listed.len().saturating_sub(NAMED);
+            let more = listed.len().saturating_sub(MAX_NAMED);
             let more = if more > 0 { format!(", and {more} more") } else { String::new() };
-            let named = listed.into_iter().take(NAMED).collect::<Vec<_>>().join(", ");
+            let named = listed.into_iter().take(MAX_NAMED).collect::<Vec<_>>().join(", ");
             return Observed::yes(kind::BLOCK_LISTED, reason::LISTED, format!("{named}{more}"));
         }
         let unknown: std::collections::BTreeSet<&String> = self
@@ -72,7 +72,7 @@ impl BlockListLookup {
             );
             return Observed::no(kind::BLOCK_LISTED, reason::NOT_LISTED, text);
         }
-        // Why they do not answer may differ from time to time, and would be a write each time.
+        // The reasons are left out: they vary between lookups, and each change would write the status.
         let names = unknown.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let text = format!("no reliable answer from {names}");
         Observed::unknown(kind::BLOCK_LISTED, reason::NOT_LOOKED_UP, text)
@@ -81,22 +81,22 @@ impl BlockListLookup {
 
 fn listed(((list, address), verdict): (&(String, IpAddr), &Verdict)) -> Option<String> {
     match verdict {
-        Verdict::Listed(said) if said.is_empty() => Some(format!("{address} is listed by {list}")),
-        Verdict::Listed(said) => Some(format!("{address} is listed by {list} ({said})")),
+        Verdict::Listed(why) if why.is_empty() => Some(format!("{address} is listed by {list}")),
+        Verdict::Listed(why) => Some(format!("{address} is listed by {list} ({why})")),
         _ => None,
     }
 }
 
-/// How many addresses of a cluster a list has an answer of each kind for.
+/// The number of a cluster's addresses, by block list and state.
 pub type Figures = BTreeMap<(String, &'static str), i64>;
 
-/// What was found, by the uid of the MailCluster.
+/// The latest lookups, by the uid of the MailCluster.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Listings(pub Mutex<HashMap<String, BlockListLookup>>);
 
 impl Listings {
-    /// What is known of a cluster that names block lists; none while nothing is.
+    /// The condition `BlockListed` of a cluster that names block lists; `None` before its first lookup.
     pub fn condition(&self, cluster: &MailCluster) -> Option<Observed> {
         asked(cluster)?;
         self.0.lock().get(cluster.uid()?.as_str()).map(BlockListLookup::condition)
@@ -119,7 +119,7 @@ impl Listings {
         figures
     }
 
-    /// Clusters to look at now. Forgets those that are gone, or name no lists any more.
+    /// The clusters whose lookup is due. Forgets those that are deleted or no longer name a list.
     pub fn due(&self, clusters: &[Arc<MailCluster>]) -> Vec<Arc<MailCluster>> {
         let mut seen = self.0.lock();
         let wanted: HashSet<String> =

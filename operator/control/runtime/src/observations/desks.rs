@@ -8,11 +8,11 @@ use quorumail_crds::SupportDesk;
 use quorumail_desk::{Desk, Desks, Resources, assessment::Assessment, platform::ProbeResult};
 use tokio::sync::watch;
 
-/// What follows from the watches at one moment.
+/// The desks as derived from the watches at one moment.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct DeskSnapshot {
-    /// Those in service, the clusters' own first.
+    /// The desks in service, the clusters' own first.
     pub desks: Vec<Desk>,
     /// The resources of each, by the uid of the SupportDesk.
     pub resources: HashMap<String, Arc<Resources>>,
@@ -20,7 +20,7 @@ pub struct DeskSnapshot {
     pub assessments: Vec<(Arc<SupportDesk>, Assessment)>,
 }
 
-/// Kept up to date in every replica of the operator.
+/// The desks of this process. Every replica of the operator keeps it up to date.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct DeskRegistry {

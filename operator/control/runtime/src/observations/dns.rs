@@ -18,24 +18,24 @@ use quorumail_crds::{
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-/// What was found of one domain, and when to look again.
+/// The latest lookup for one domain.
 pub struct DnsLookup {
     /// The required records, with their states.
     pub records: Vec<DnsRecord>,
-    /// Of the host that they lead to: whether it has any.
+    /// Whether the host that the records point to has an address.
     pub address: DnsState,
-    /// What is wrong with the MTA-STS policy that others get.
+    /// The problem with the MTA-STS policy as other servers fetch it, if there is one.
     pub policy: Option<String>,
     /// When the next lookup is due.
     pub next: Instant,
 }
 
-/// What was found, by the uid of the MailDomain.
+/// The DNS and HTTPS clients, and their latest results.
 #[non_exhaustive]
 pub struct Lookups {
     /// `None` if DNS could not be set up.
     pub resolver: Option<TokioResolver>,
-    /// Trusts whom this system trusts.
+    /// Trusts the system's certificate authorities.
     pub https: Option<TlsConnector>,
     /// The latest lookup, by the uid of the MailDomain.
     pub seen: Mutex<HashMap<String, DnsLookup>>,
@@ -46,9 +46,10 @@ pub struct Lookups {
 }
 
 impl Lookups {
-    /// Asks `servers`, or those of /etc/resolv.conf when there are none. Where DNS cannot be set up, nothing is ever known.
+    /// Uses `servers`, or those of /etc/resolv.conf if it is empty. If no resolver can be set up, all states stay
+    /// unknown.
     pub fn new(servers: &[SocketAddr]) -> Self {
-        // Not cached: a record that was just made is to be seen.
+        // No cache, so that a new record is noticed at once.
         let resolver = names::resolver(servers, false)
             .inspect_err(|error| tracing::warn!(%error, "cannot look up DNS records of domains"))
             .ok();
@@ -61,39 +62,40 @@ impl Lookups {
         }
     }
 
-    /// The resolver, where there is one. It keeps nothing.
+    /// The resolver, if there is one. It has no cache.
     pub fn resolver(&self) -> Option<TokioResolver> {
         self.resolver.clone()
     }
 
-    /// The records that are wanted with what is known of them: from the last look, else from the status as it was.
+    /// The required records with their states: from the latest lookup, or else from the `old` status.
     pub fn with_states(&self, uid: &str, wanted: Vec<DnsRecord>, old: &[DnsRecord]) -> Vec<DnsRecord> {
         let seen = self.seen.lock();
         let fresh = seen.get(uid).map_or(&[][..], |seen| &seen.records);
         wanted.into_iter().map(|record| with_state(record, fresh, old)).collect()
     }
 
-    /// What is known of the addresses of the host that records lead to: from the last look, else as it was told `before`.
+    /// Whether the host that the records point to has an address: from the latest lookup, or else from the conditions
+    /// `before`.
     pub fn address(&self, uid: &str, records: &[DnsRecord], before: &[Condition]) -> DnsState {
         if let Some(seen) = self.seen.lock().get(uid) {
             let is_same = dns::host_of(records) == dns::host_of(&seen.records);
             return if is_same { seen.address } else { DnsState::Unknown };
         }
-        match find(before, kind::DNS_VERIFIED).map(|told| told.reason.as_str()) {
+        match find(before, kind::DNS_VERIFIED).map(|reported| reported.reason.as_str()) {
             None | Some(reason::DNS_UNKNOWN | reason::HOSTNAME_NOT_SET) => DnsState::Unknown,
             Some(reason::HOST_NOT_FOUND) => DnsState::Missing,
             Some(_) => DnsState::Present,
         }
     }
 
-    /// What is to be said of a domain whose records are all there, when others do not get the policy that they lead to. From the last
-    /// look, else as it was told `before`.
+    /// The condition of a domain whose records are all published, but whose MTA-STS policy cannot be fetched: from the
+    /// latest lookup, or else from the conditions `before`.
     pub fn policy_problem(&self, uid: &str, before: &[Condition]) -> Option<Observed> {
         let message = match self.seen.lock().get(uid) {
             Some(seen) => seen.policy.clone()?,
             None => {
-                let told = find(before, kind::DNS_VERIFIED);
-                told.filter(|told| told.reason == reason::POLICY_NOT_SERVED)?.message.clone()
+                let reported = find(before, kind::DNS_VERIFIED);
+                reported.filter(|reported| reported.reason == reason::POLICY_NOT_SERVED)?.message.clone()
             }
         };
         Some(Observed::no(kind::DNS_VERIFIED, reason::POLICY_NOT_SERVED, message))
@@ -110,7 +112,7 @@ impl Lookups {
         }
     }
 
-    /// Domains to look at now. Forgets those that are gone.
+    /// The domains whose lookup is due. Forgets deleted ones.
     pub fn due(&self, domains: &[Arc<MailDomain>]) -> Vec<Arc<MailDomain>> {
         let mut seen = self.seen.lock();
         let alive: std::collections::HashSet<String> = domains.iter().filter_map(|d| d.uid()).collect();
@@ -135,17 +137,18 @@ fn is_same(a: &DnsRecord, b: &DnsRecord) -> bool {
     a.name == b.name && a.type_ == b.type_ && a.value == b.value
 }
 
-/// While DNS does not answer, why it does not may differ from time to time.
+/// Whether two lookups of a record agree. The error text of a failed lookup varies, and is ignored.
 pub fn says_the_same(a: &DnsRecord, b: &DnsRecord) -> bool {
     a.state == b.state && (a.found == b.found || a.state == DnsState::Unknown)
 }
 
 fn with_state(record: DnsRecord, fresh: &[DnsRecord], old: &[DnsRecord]) -> DnsRecord {
-    let told = old.iter().find(|other| is_same(other, &record));
+    let reported = old.iter().find(|other| is_same(other, &record));
     let Some(found) = fresh.iter().find(|other| is_same(other, &record)) else {
-        return told.cloned().unwrap_or(record);
+        return reported.cloned().unwrap_or(record);
     };
-    let unchanged = told.filter(|told| told.checked_at.is_some() && says_the_same(told, found));
+    let unchanged =
+        reported.filter(|reported| reported.checked_at.is_some() && says_the_same(reported, found));
     unchanged.unwrap_or(found).clone()
 }
 
@@ -154,7 +157,7 @@ pub fn records_of(domain: &MailDomain) -> &[DnsRecord] {
     domain.status.as_ref().map_or(&[], |status| &status.dns_records)
 }
 
-/// Trusts the authorities that this system trusts; none when it trusts nobody.
+/// A TLS client that trusts the system's certificate authorities; `None` if there are none.
 pub fn connector() -> Option<TlsConnector> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use quorumail_crds::condition::{Observed, find, kind, reason};
 use quorumail_probe::{Failed, Passed, ProbeError, Way};
 
-/// Failures in a row from which a domain's condition tells of them: one may be a node that was just lost.
-const TOLD_FROM: u32 = 3;
+/// Consecutive failures after which a domain's condition reports them. A single one may be due to a node that just
+/// failed.
+const FAILURE_THRESHOLD: u32 = 3;
 
 /// What came of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,25 +50,27 @@ impl Outcome {
     }
 }
 
-/// Failures in a row.
+/// The consecutive failures of one domain.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Row {
+pub struct FailureStreak {
     failures: u32,
-    /// The ways of the last one, and how many up to it had just these.
+    /// The ways that failed last, and how many consecutive probes failed in exactly these ways.
     ways: Vec<Way>,
     alike: u32,
-    /// Of the one that is told, and its ways: told anew each minute it would be a write each minute.
+    /// The message and the ways of the reported failure. Updating them with each probe would write the status every
+    /// minute.
     words: String,
-    told: Vec<Way>,
+    reported_ways: Vec<Way>,
 }
 
-/// What is known, for conditions, by the uid of the MailDomain.
+/// The input of the condition `Probed`, by the uid of the MailDomain.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Probing(pub Mutex<HashMap<String, Row>>);
+pub struct Probing(pub Mutex<HashMap<String, FailureStreak>>);
 
 impl Probing {
-    /// The condition `Probed` of a domain. Before its first probe here it stays as it was. `incoming`: port 25 is probed as well.
+    /// The condition `Probed` of a domain, unchanged until this process has probed it. `incoming`: port 25 is probed as
+    /// well.
     pub fn observed(&self, uid: &str, old: &[Condition], incoming: bool) -> Observed {
         let kind = kind::PROBED;
         let failed = |words: &str| {
@@ -75,8 +78,8 @@ impl Probing {
             Observed::no(kind, reason::PROBE_FAILED, text)
         };
         match (self.0.lock().get(uid), find(old, kind)) {
-            (Some(row), _) if row.failures >= TOLD_FROM => failed(&row.words),
-            (Some(Row { failures: 0, .. }), _) => passed(incoming),
+            (Some(row), _) if row.failures >= FAILURE_THRESHOLD => failed(&row.words),
+            (Some(FailureStreak { failures: 0, .. }), _) => passed(incoming),
             (_, Some(old)) if old.status == "True" => passed(incoming),
             (_, Some(old)) if old.status == "False" => {
                 Observed::no(kind, reason::PROBE_FAILED, old.message.clone())
@@ -85,7 +88,7 @@ impl Probing {
         }
     }
 
-    /// Takes in an outcome; whether the condition may be another now.
+    /// Records an outcome, and returns whether the condition may have changed.
     pub fn take(&self, uid: &str, outcome: &Outcome) -> bool {
         let mut rows = self.0.lock();
         let known = rows.contains_key(uid);
@@ -93,9 +96,9 @@ impl Probing {
             Outcome::Unknown(_) => return false,
             Outcome::Passed(_) => {
                 let row = rows.entry(uid.to_owned()).or_default();
-                let was_told = row.failures >= TOLD_FROM;
-                *row = Row::default();
-                return was_told || !known;
+                let was_reported = row.failures >= FAILURE_THRESHOLD;
+                *row = FailureStreak::default();
+                return was_reported || !known;
             }
             Outcome::NotSetUp(words) | Outcome::NotSent(_, words) | Outcome::NotRead(_, words) => words,
         };
@@ -107,13 +110,13 @@ impl Probing {
             (row.ways, row.alike) = (outcome.ways().to_vec(), 1);
         }
         // One way may recover while another goes on failing.
-        let is_other = row.alike >= TOLD_FROM && row.ways != row.told;
-        let tells = row.failures == TOLD_FROM || is_other;
-        if tells {
+        let is_other = row.alike >= FAILURE_THRESHOLD && row.ways != row.reported_ways;
+        let is_reported = row.failures == FAILURE_THRESHOLD || is_other;
+        if is_reported {
             row.words.clone_from(words);
-            row.told.clone_from(&row.ways);
+            row.reported_ways.clone_from(&row.ways);
         }
-        tells
+        is_reported
     }
 }
 
