@@ -10,30 +10,16 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PREFIX = "quorumail-"
 
-# The folders of mailnode/. A crate depends only on crates in its own folder or in an earlier one. Dependencies of tests
+# The layers, as folders. A crate depends only on crates in its own layer or in an earlier one. Dependencies of tests
 # are free.
-LAYERS = ["base", "formats", "storage", "protocols", "mail", "api", "server"]
-MAILNODE = [[path.parent.name for path in (ROOT / "mailnode" / layer).rglob("Cargo.toml")] for layer in LAYERS]
-# Each of these depends only on crates in earlier rows.
-OPERATOR = [
-    ["crds"],
-    ["client", "probe", "report"],
-    ["core"],
-    ["restore"],
-    ["transfer"],
-    ["desk"],
-    ["onboarding"],
-    ["console"],
-    ["dev", "mail-controller"],
-    ["backup-controller"],
-    ["controller", "cli"],
-    ["operator"],
-]
-TOOLS = [["bench", "fuzz", "sim"]]
-ROW = {crate: number for number, row in enumerate(MAILNODE + OPERATOR + TOOLS) for crate in row}
-OPERATOR_CRATES = {crate for row in OPERATOR for crate in row}
+MAILNODE = [f"mailnode/{name}" for name in ["base", "formats", "storage", "protocols", "mail", "api", "server"]]
+OPERATOR = ["crds", *(f"operator/{name}" for name in ["base", "data", "support", "control", "cli"])]
+LAYERS = [{path.parent.name for path in (ROOT / folder).rglob("Cargo.toml")} for folder in MAILNODE + OPERATOR]
+OPERATOR_CRATES = {"operator"}.union(*LAYERS[len(MAILNODE):])
+TOOLS = {"bench", "fuzz", "sim"}
+LAYER = {crate: number for number, crates in enumerate([*LAYERS, {"operator"}, TOOLS]) for crate in crates}
 # The operator's other crates use `types`, so that a change to `model` does not rebuild them.
-MODEL_USERS = {"restore", "transfer", "backup-controller", "controller", "cli", "operator"}
+MODEL_USERS = {"restore", "transfer", "migration", "backup-controller", "controller", "cli", "operator"}
 
 PROTOCOL_SERVERS = {"smtp", "imap", "pop3", "managesieve"}
 # Direct or indirect dependencies that a crate must not have.
@@ -44,6 +30,24 @@ FORBIDDEN = {
     "store": {"consensus"},
     "delivery": {"store"},
 }
+# More of those, which keep crates apart that lie in one layer or in neighbouring ones.
+CLIENTS = {"client", "probe", "report"}
+FORBIDDEN_NEIGHBOURS = {
+    **dict.fromkeys(CLIENTS, CLIENTS | {"core", "platform"}),
+    **dict.fromkeys(TOOLS, TOOLS),
+    "restore": {"onboarding"},
+    "transfer": {"onboarding"},
+    "onboarding": {"desk"},
+    "desk": {"onboarding"},
+    "reconcile": {"runtime"},
+    "runtime": {"dev"},
+    "dev": {"runtime", "mail-controller"},
+    "mail-controller": {"dev"},
+    "backup-controller": {"mail-controller"},
+    "cli": {"controller"},
+}
+# These need kube for its resource types, and Cargo unifies features, so their source is checked for a client.
+WITHOUT_KUBERNETES_CLIENT = ["operator/base/core", "operator/control/reconcile"]
 KUBERNETES_CLIENT = re.compile(r"\bkube::(?:\{[^;]*?\b)?(?:Api|Client|client|runtime)\b")
 
 Graph = dict[str, set[str]]
@@ -57,17 +61,17 @@ def reachable(graph: Graph, crate: str) -> set[str]:
 def violations(graph: Graph) -> Iterator[str]:
     """One message for each broken rule."""
     for crate, direct in sorted(graph.items()):
-        if crate not in ROW:
-            yield f"{crate} has no row; put it in a layer of mailnode/, or add it to tests/lint/layout.py"
+        if crate not in LAYER:
+            yield f"{crate} has no layer; put it in a folder of mailnode/ or operator/"
             continue
         everything = reachable(graph, crate)
         for dependency in sorted(direct):
-            row = ROW.get(dependency, -1)
-            if row > ROW[crate] or row == ROW[crate] >= len(LAYERS):
-                yield f"{crate} depends on {dependency}, which is not in an earlier row"
+            if LAYER.get(dependency, -1) > LAYER[crate]:
+                yield f"{crate} depends on {dependency}, which is in a later layer"
             if dependency in PROTOCOL_SERVERS and crate not in ("server", "fuzz"):
                 yield f"{crate} depends on {dependency}; only server may depend on a protocol server"
-        for dependency in sorted(everything & FORBIDDEN.get(crate, set())):
+        forbidden = FORBIDDEN.get(crate, set()) | FORBIDDEN_NEIGHBOURS.get(crate, set())
+        for dependency in sorted(everything & forbidden):
             yield f"{crate} must not depend on {dependency}, even indirectly"
         if crate in OPERATOR_CRATES - MODEL_USERS and "model" in everything:
             yield f"{crate} must not depend on model, even indirectly; move what it needs to types"
@@ -91,10 +95,10 @@ def workspace() -> Graph:
 
 def main() -> int:
     problems = list(violations(workspace()))
-    # core needs kube for its resource types, and Cargo unifies features, so this rule is checked in the source.
-    for path in sorted((ROOT / "operator/base/core/src").rglob("*.rs")):
-        if KUBERNETES_CLIENT.search(path.read_text()):
-            problems.append(f"{path.relative_to(ROOT)} uses a Kubernetes client; core must not")
+    for crate in WITHOUT_KUBERNETES_CLIENT:
+        for path in sorted((ROOT / crate / "src").rglob("*.rs")):
+            if KUBERNETES_CLIENT.search(path.read_text()):
+                problems.append(f"{path.relative_to(ROOT)} uses a Kubernetes client; {crate} must not")
     print("\n".join(problems) or "layout: ok")
     return 1 if problems else 0
 

@@ -6,14 +6,20 @@ import layout
 
 
 @pytest.mark.parametrize(("crate", "dependency", "message"), [
-    ("cli", "controller", "cli depends on controller, which is not in an earlier row"),
+    ("cli", "controller", "cli must not depend on controller"),
+    ("restore", "desk", "restore depends on desk, which is in a later layer"),
     ("consensus", "model", "consensus must not depend on model"),
-    ("config", "text", "config depends on text, which is not in an earlier row"),
+    ("config", "text", "config depends on text, which is in a later layer"),
     ("pipeline", "smtp", "pipeline depends on smtp; only server may"),
     ("client", "replica", "client must not depend on consensus"),
     ("core", "backup", "core depends on store"),
     ("delivery", "store", "delivery must not depend on store"),
-    ("unlisted", "access", "unlisted has no row"),
+    ("probe", "client", "probe must not depend on client"),
+    ("onboarding", "desk", "onboarding must not depend on desk"),
+    ("onboarding", "transfer", "console must not depend on model"),
+    ("dev", "runtime", "dev must not depend on runtime"),
+    ("backup-controller", "mail-controller", "backup-controller must not depend on mail-controller"),
+    ("unlisted", "access", "unlisted has no layer"),
 ])
 def test_a_forbidden_dependency_is_reported(crate, dependency, message):
     graph = layout.workspace()

@@ -1,7 +1,7 @@
 //! The environment that the support desk and onboarding run in: Kubernetes, or the files of `quorumail dev`.
 //!
-//! It holds the [`Platform`] trait with the [`Resources`] that it returns, the [`records`] in the mail cluster, and their
-//! common error. The implementations of the traits are in `quorumail-desk` and `quorumail-dev`.
+//! It holds the [`Platform`] trait with the [`Resources`] that it returns, the [`records`] in the mail cluster, and
+//! their common error. The implementations of the traits are in `quorumail-desk` and `quorumail-dev`.
 
 mod error;
 mod incidents;

@@ -1,5 +1,5 @@
-//! Records: ordered, linearizable key-value spaces that the mail cluster replicates and backs up. Each desk has one space,
-//! and onboarding has one.
+//! Records: ordered, linearizable key-value spaces that the mail cluster replicates and backs up. Each desk has one
+//! space, and onboarding has one.
 //!
 //! Keys are strings of up to 512 bytes, and values are JSON of up to 256 KiB. Every call needs a quorum.
 

@@ -1,5 +1,5 @@
-//! What the Kubernetes controllers share: the [`context::Context`], watches, leader election, status updates, events and
-//! metrics.
+//! What the Kubernetes controllers share: the [`context::Context`], watches, leader election, status updates, events
+//! and metrics.
 //!
 //! It reconciles nothing itself. [`accounts`], [`mailcluster`] and [`repositories`] describe the objects that both the
 //! mail controller and the backup controller read or write.
