@@ -6,12 +6,10 @@
 //! they are deleted.
 
 mod approvals;
-pub mod dkim_secrets;
 mod finalizers;
 mod host;
 mod in_flight;
 mod inherited;
-pub mod secrets;
 mod statuses;
 mod tombstones;
 pub mod worker;
@@ -41,16 +39,13 @@ use quorumail_crds::{
 use tokio::{sync::Notify, task::JoinHandle};
 
 use self::{secrets::Secrets, tombstones::Departed, worker::Worker};
+pub use crate::runtime::accounts::{CONCURRENCY, DEBOUNCE, dkim_secrets, secrets};
 use crate::runtime::{
     context::Context,
     status::{Ours, has_finalizer, set_finalizer, write},
     stores::Changed,
 };
 
-/// Changes that arrive within this time are handled together.
-pub const DEBOUNCE: Duration = Duration::from_millis(200);
-/// Concurrent requests to the API server, for one MailCluster.
-pub const CONCURRENCY: usize = 16;
 /// How often resources without a MailCluster are checked when nothing changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 

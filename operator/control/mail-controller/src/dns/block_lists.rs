@@ -89,8 +89,7 @@ async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> 
     }
 }
 
-impl BlockListLookup {
-    async fn check(resolver: &TokioResolver, asked: BlockLists, host: String) -> Self {
+async fn look_up_all(resolver: &TokioResolver, asked: BlockLists, host: String) -> BlockListLookup {
         let (addresses, problem) = match addresses(resolver, &asked, &host).await {
             Ok(addresses) => (addresses, String::new()),
             Err(problem) => (Vec::new(), problem),
@@ -112,8 +111,7 @@ impl BlockListLookup {
         // Jitter, so that the lookups of many clusters do not stay synchronized.
         let wait =
             if is_clear { LOOKUP_INTERVAL } else { RECHECK_INTERVAL }.mul_f64(rand::random_range(0.9..1.1));
-        Self { asked, host, verdicts, problem, next: Instant::now() + wait }
-    }
+        BlockListLookup { asked, host, verdicts, problem, next: Instant::now() + wait }
 }
 
 /// Runs until it is dropped. The cluster's next status has the result.
@@ -123,7 +121,7 @@ pub async fn run(context: Arc<Context>) {
         let due = context.listings.due(&context.stores.clusters.state());
         let one = async |cluster: Arc<MailCluster>| {
             let (Some(asked), Some(uid)) = (asked(&cluster), cluster.uid()) else { return };
-            let lookup = BlockListLookup::check(&resolver, asked.clone(), hostname(&cluster)).await;
+            let lookup = look_up_all(&resolver, asked.clone(), hostname(&cluster)).await;
             context.listings.0.lock().insert(uid, lookup);
         };
         futures::stream::iter(due).for_each_concurrent(CONCURRENT_CLUSTERS, one).await;
@@ -157,7 +155,7 @@ mod tests {
             lists: vec!["bad.example".to_owned(), "good.example".to_owned(), "mad.example".to_owned()],
             addresses: Vec::new(),
         };
-        let check = || BlockListLookup::check(&resolver, asked.clone(), "mail.example.org".to_owned());
+        let check = || look_up_all(&resolver, asked.clone(), "mail.example.org".to_owned());
         let nowhere = check().await.condition();
         assert_eq!(nowhere.status, None);
         assert!(nowhere.message.contains("spec.monitoring.blockLists.addresses"), "{}", nowhere.message);

@@ -1,0 +1,75 @@
+//! Gauges that mirror the status of resources.
+
+use prometheus::{IntGaugeVec, Opts, Registry};
+
+/// The collectors.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct ResourceMetrics {
+    /// Required DNS records, by purpose and lookup result.
+    pub records: IntGaugeVec,
+    /// Mailboxes that use more than 90 % of their quota.
+    pub near_quota: IntGaugeVec,
+    /// 1 while a MailCluster is Ready.
+    pub ready: IntGaugeVec,
+    /// 1 while no Kubernetes node holds a majority of a partition's replicas.
+    pub apart: IntGaugeVec,
+    /// Mailnodes, by state.
+    pub nodes: IntGaugeVec,
+    /// Outbound IP addresses, by block list and listing state.
+    pub listings: IntGaugeVec,
+    /// Age in seconds of the oldest change that is not reconciled yet, by kind.
+    pub waiting: IntGaugeVec,
+}
+
+impl ResourceMetrics {
+    /// Creates and registers the collectors.
+    pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let gauge = |name: &str, help: &str, labels: &[&str]| IntGaugeVec::new(Opts::new(name, help), labels);
+        let all = Self {
+            records: gauge(
+                "quorumail_domain_dns_records",
+                "DNS records that a domain requires, by purpose and lookup result.",
+                &["namespace", "mailcluster", "domain", "purpose", "state"],
+            )?,
+            near_quota: gauge(
+                "quorumail_mailboxes_near_quota",
+                "Mailboxes that use more than 90 % of their quota.",
+                &["namespace", "mailcluster"],
+            )?,
+            ready: gauge(
+                "quorumail_mailcluster_ready",
+                "1 while the MailCluster is Ready.",
+                &["namespace", "mailcluster"],
+            )?,
+            apart: gauge(
+                "quorumail_mailcluster_replicas_apart",
+                "1 while no Kubernetes node holds a majority of any partition's replicas.",
+                &["namespace", "mailcluster"],
+            )?,
+            nodes: gauge(
+                "quorumail_mailcluster_nodes",
+                "Number of mailnodes, by state (wanted, ready).",
+                &["namespace", "mailcluster", "state"],
+            )?,
+            listings: gauge(
+                "quorumail_block_list_addresses",
+                "Outbound IP addresses, by block list and listing state.",
+                &["namespace", "mailcluster", "list", "state"],
+            )?,
+            waiting: gauge(
+                "quorumail_operator_change_waiting_seconds",
+                "Age of the oldest resource change that is not reconciled yet, by kind.",
+                &["kind"],
+            )?,
+        };
+        registry.register(Box::new(all.waiting.clone()))?;
+        registry.register(Box::new(all.listings.clone()))?;
+        registry.register(Box::new(all.records.clone()))?;
+        registry.register(Box::new(all.ready.clone()))?;
+        registry.register(Box::new(all.apart.clone()))?;
+        registry.register(Box::new(all.nodes.clone()))?;
+        registry.register(Box::new(all.near_quota.clone()))?;
+        Ok(all)
+    }
+}
