@@ -24,17 +24,22 @@ use tokio::sync::broadcast;
 
 use crate::{
     Bodies, BodyRef, Digests, Directory, FolderId, KNOWN_LEVELS, MailboxId, Query, Repair, Reply, StoreError,
-    Timestamp, accounts,
-    answers::{self, FromIndex},
-    apply,
-    body_table::BodyState,
-    digests::{Fresh, NoDigests},
-    index::{Batch, Index},
+    Timestamp,
+    body_store::{
+        body_table::BodyState,
+        live::{LiveBytes, Pins, Readers},
+    },
+    commands::apply,
+    database::{
+        index::{Batch, Index},
+        records::{self, Queued},
+        txn::{SnapshotView, Txn, View},
+    },
+    delivery::queue::{QueueFacts, QueueIndex},
+    derived::digests::{Fresh, NoDigests},
+    directory::accounts,
     keys,
-    live::{LiveBytes, Pins, Readers},
-    queue::{QueueFacts, QueueIndex},
-    records::{self, Queued},
-    txn::{SnapshotView, Txn, View},
+    queries::answers::{self, FromIndex},
 };
 
 /// Format of the index; a later one is refused at start. Backups hold records of the index as they are: a new format of these is one
@@ -112,10 +117,10 @@ pub(crate) struct Inner {
     pub(crate) live: LiveBytes,
     pub(crate) readers: Readers,
     pub(crate) pins: Pins,
-    pub(crate) remote: crate::remote::RemoteState,
+    pub(crate) remote: crate::cold_storage::remote::RemoteState,
     pub(crate) search: crate::search::SearchState,
     pub(crate) emails: crate::emails::EmailLocks,
-    pub(crate) marks: crate::capture::Watches,
+    pub(crate) marks: crate::verification::capture::Watches,
     /// See [`Store::take_dropped_early`].
     pub(crate) dropped_early: Mutex<BTreeMap<(u32, MailboxId), u64>>,
     groups: RwLock<HashMap<u32, Arc<Group>>>,
@@ -128,7 +133,7 @@ pub(crate) struct Inner {
 
 /// The replicated state of all groups of a node. Cheap to clone; all calls may block on disk.
 #[derive(Clone)]
-pub struct Store(pub(crate) Opaque<Inner>, pub(crate) Option<Opaque<crate::remote::OnMiss>>);
+pub struct Store(pub(crate) Opaque<Inner>, pub(crate) Option<Opaque<crate::cold_storage::remote::OnMiss>>);
 
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -324,10 +329,14 @@ impl Store {
         let unchanged = self.0.index.get(&keys::in_space(*space, &record))? == seen.get(&record)?;
         let has_base = seen.get(&[keys::BASE])?.is_some();
         for Fresh { uid, family, value } in fresh {
-            let key = keys::in_space(*space, &crate::digests::key(mailbox, folder, family, uid));
+            let key = keys::in_space(*space, &crate::derived::digests::key(mailbox, folder, family, uid));
             // All kinds may have been computed since `seen`, for a body that is about to become remote.
             if has_base
-                && self.0.index.get(&key)?.is_some_and(|stored| !crate::digests::supersedes(&value, &stored))
+                && self
+                    .0
+                    .index
+                    .get(&key)?
+                    .is_some_and(|stored| !crate::derived::digests::supersedes(&value, &stored))
             {
                 continue;
             }
@@ -643,7 +652,7 @@ impl LogCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bodies::NoBodies;
+    use crate::body_store::bodies::NoBodies;
 
     #[test]
     fn an_index_of_the_next_version_is_refused_with_both_and_nothing_in_it_changes() {

@@ -7,11 +7,15 @@ use super::{
     mailbox_of,
 };
 use crate::{
-    FolderId, MailboxId, StoreError, UidValidity, emails, folders,
-    index::Iter,
-    keys, moves,
+    FolderId, MailboxId, StoreError, UidValidity,
+    database::{
+        index::Iter,
+        txn::{SnapshotView, View},
+    },
+    emails, keys,
+    mailboxes::folders,
+    moves,
     search::PortableSegment,
-    txn::{SnapshotView, View},
 };
 
 /// The records of one view of a group. At most one text segment is in memory.

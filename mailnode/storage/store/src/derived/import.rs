@@ -8,12 +8,14 @@ use super::{
 };
 use crate::{
     FolderAddress, Store, StoreError,
+    database::{
+        index::Batch,
+        txn::{SnapshotView, View},
+    },
     emails::IndexImport,
-    index::Batch,
     keys,
-    message_reader::uid_of,
+    mailboxes::message_reader::uid_of,
     search::{PortableSegment, SegmentImport},
-    txn::{SnapshotView, View},
 };
 
 /// Records in one batch. The group's commands wait while it is checked and committed.
@@ -170,7 +172,7 @@ impl DerivedImport {
                 let Some(value) = value.strip_prefix(&uid_validity.0.to_be_bytes()[..]) else { continue };
                 if self.is_staged
                     || (view.get(&keys::message(mailbox, folder, uid_of(key)?))?.is_some()
-                        && view.get(key)?.is_none_or(|own| crate::digests::supersedes(value, &own)))
+                        && view.get(key)?.is_none_or(|own| crate::derived::digests::supersedes(value, &own)))
                 {
                     batch.put(keys::in_space(self.space, key), value);
                 }

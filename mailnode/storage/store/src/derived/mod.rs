@@ -4,8 +4,11 @@
 //! base passes it on. It remains a cache: the receiver checks it against its own state, which may be newer, and drops
 //! what no longer applies.
 
+pub(crate) mod digest_rows;
+pub(crate) mod digests;
 mod export;
 mod import;
+pub(crate) mod index_ahead;
 
 pub(crate) use self::export::DerivedExport;
 pub use self::import::DerivedImport;

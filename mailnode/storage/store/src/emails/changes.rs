@@ -15,7 +15,12 @@ use super::{
     reader::Reader,
     state::{Point, State},
 };
-use crate::{BodyId, FolderId, StoreError, Uid, answers, email_history::EventKey, folders, records};
+use crate::{
+    BodyId, FolderId, StoreError, Uid,
+    database::records,
+    mailboxes::{email_history::EventKey, folders},
+    queries::answers,
+};
 
 /// Changed messages that are read at a time.
 const PAGE: usize = 4096;

@@ -2,10 +2,14 @@
 
 use super::layout::{Keys, Meta};
 use crate::{
-    MailboxId, Store, StoreError, email_history,
-    index::Batch,
-    keys, records,
-    txn::{SnapshotView, View},
+    MailboxId, Store, StoreError,
+    database::{
+        index::Batch,
+        records,
+        txn::{SnapshotView, View},
+    },
+    keys,
+    mailboxes::email_history,
 };
 
 /// Keys of the old index that one batch removes.

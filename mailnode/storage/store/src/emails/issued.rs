@@ -9,11 +9,16 @@ use super::{
 };
 use crate::{
     FolderId, MailboxId, MessageKey, StoreError,
-    email_history::{self, Event, EventKey},
-    folders, keys,
-    message_reader::MessageReader,
-    records,
-    txn::{Txn, View},
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    keys,
+    mailboxes::{
+        email_history::{self, Event, EventKey},
+        folders,
+        message_reader::MessageReader,
+    },
 };
 
 /// A state since which the history is complete.

@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{ObjectId, UidSet};
 use crate::{
     BodyId, Flag, FolderId, MailboxId, ModSeq, StoreError, Timestamp, Uid, UidValidity,
-    email_history::{EventKey, HistoryHead},
-    flags::FlagSet,
-    keys, records,
-    txn::View,
+    database::{records, txn::View},
+    keys,
+    mailboxes::{
+        email_history::{EventKey, HistoryHead},
+        flags::FlagSet,
+    },
 };
 
 /// An index of another version is removed and built again.
@@ -52,7 +54,7 @@ pub(super) enum Table {
     /// Folder: [`Counts`](super::Counts).
     Counts = 3,
     /// Email id: [`Email`].
-    Email = crate::index_cache::EMAIL_TABLE as isize,
+    Email = crate::database::index_cache::EMAIL_TABLE as isize,
     /// Folder and UID: the email id.
     Place = 5,
     /// Body and internal date of a message: the email id, so that a copy or a move need not read the message.
@@ -168,7 +170,7 @@ impl Meta {
     }
 }
 
-/// How far the [joins](crate::threads) have been applied to emails that were indexed before them.
+/// How far the [joins](crate::mailboxes::threads) have been applied to emails that were indexed before them.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct JoinProgress {
     pub(super) applied: u32,

@@ -11,8 +11,11 @@ use super::{
     list,
 };
 use crate::{
-    FolderId, StoreError, records,
-    txn::{Txn, View},
+    FolderId, StoreError,
+    database::{
+        records,
+        txn::{Txn, View},
+    },
 };
 
 /// What an email contributes to one folder.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     StoreError,
-    txn::{Txn, View},
+    database::txn::{Txn, View},
 };
 
 const ENTRY_BYTES: usize = size_of::<Entry>();

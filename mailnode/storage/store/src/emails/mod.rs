@@ -43,12 +43,16 @@ use self::{
     reader::Reader,
     update::Update,
 };
-pub use crate::email_history::MAX_EMAIL_EVENTS;
+pub use crate::mailboxes::email_history::MAX_EMAIL_EVENTS;
 use crate::{
-    MailboxId, Store, StoreError, email_history, folders,
-    index::Batch,
-    keys, records,
-    txn::{SnapshotView, Txn, View},
+    MailboxId, Store, StoreError,
+    database::{
+        index::Batch,
+        records,
+        txn::{SnapshotView, Txn, View},
+    },
+    keys,
+    mailboxes::{email_history, folders},
 };
 
 /// Locks for updates, each shared by the mailboxes whose ids have the same remainder. Also bounds their memory.
@@ -244,5 +248,6 @@ fn is_current(view: &SnapshotView<'_>, mailbox: MailboxId, meta: &Meta) -> Resul
     let mod_seq = folders::mailbox_head(view, mailbox)?.unwrap_or_default().mod_seq;
     Ok(meta.belongs_to(&history)
         && meta.current == Some(mod_seq)
-        && JoinProgress::load(view, Keys(mailbox))?.applied >= crate::threads::join_count(view, mailbox)?)
+        && JoinProgress::load(view, Keys(mailbox))?.applied
+            >= crate::mailboxes::threads::join_count(view, mailbox)?)
 }

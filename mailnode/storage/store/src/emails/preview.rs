@@ -21,12 +21,17 @@ use super::{
     update::identify,
 };
 use crate::{
-    FolderId, INBOX_NUMBER, MailboxId, Store, StoreError, Uid, UidRange, email_history,
-    folders::{self, Folder},
-    index::Value,
-    message_reader::MessageReader,
-    records::Message,
-    txn::{SnapshotView, Txn, View},
+    FolderId, INBOX_NUMBER, MailboxId, Store, StoreError, Uid, UidRange,
+    database::{
+        index::Value,
+        records::Message,
+        txn::{SnapshotView, Txn, View},
+    },
+    mailboxes::{
+        email_history,
+        folders::{self, Folder},
+        message_reader::MessageReader,
+    },
 };
 
 /// With fewer unindexed messages, a query just indexes them.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Search, UidSet};
-use crate::{Flags, FolderId, MailboxId, Timestamp, Uid, records};
+use crate::{Flags, FolderId, MailboxId, Timestamp, Uid, database::records};
 
 /// First byte of a query and of its reply.
 const FORMAT: u8 = 160;

@@ -11,9 +11,9 @@ use super::{
     state::{Point, Signer, State},
 };
 use crate::{
-    FolderId, MailboxId, ModSeq, Store, StoreError, Uid, email_history, folders,
-    message_reader::lookup,
-    txn::{SnapshotView, View},
+    FolderId, MailboxId, ModSeq, Store, StoreError, Uid,
+    database::txn::{SnapshotView, View},
+    mailboxes::{email_history, folders, message_reader::lookup},
 };
 
 pub(super) struct Reader<'a> {

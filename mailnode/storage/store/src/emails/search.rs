@@ -15,7 +15,11 @@ use super::{
     list,
     reader::Reader,
 };
-use crate::{FolderId, StoreError, Uid, columns, keys::in_space, records, txn::View};
+use crate::{
+    FolderId, StoreError, Uid,
+    database::{columns, records, txn::View},
+    keys::in_space,
+};
 
 /// Reading an email by its id costs about as much as scanning this many.
 const LOOKUP_COST: u64 = 4;

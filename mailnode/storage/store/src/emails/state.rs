@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 
 use super::{Kind, ObjectId};
-use crate::{FolderId, MailboxId, ModSeq, records};
+use crate::{FolderId, MailboxId, ModSeq, database::records};
 
 const MAC_BYTES: usize = 8;
 /// No state is longer, even with every second of 10,000 folders shared.

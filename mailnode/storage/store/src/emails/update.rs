@@ -21,18 +21,25 @@ use super::{
     links,
 };
 use crate::{
-    BodyId, FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid, answers,
-    body_table::{self, Body},
-    digests::{LARGE_READ, LARGE_READS},
-    email_history::{self, Event, EventKey, HistoryHead},
-    folders::{self, Folder},
+    BodyId, FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid,
+    body_store::{
+        body_table::{self, Body},
+        repair::Reads,
+    },
+    cold_storage::remote::AHEAD_INDEX_BYTES,
+    database::{
+        records::{self, Message},
+        txn::{SnapshotView, Txn, View},
+    },
+    derived::digests::{LARGE_READ, LARGE_READS},
     keys,
-    message_reader::MessageReader,
-    records::{self, Message},
-    remote::AHEAD_INDEX_BYTES,
-    repair::Reads,
-    threads,
-    txn::{SnapshotView, Txn, View},
+    mailboxes::{
+        email_history::{self, Event, EventKey, HistoryHead},
+        folders::{self, Folder},
+        message_reader::MessageReader,
+        threads,
+    },
+    queries::answers,
 };
 
 /// Messages and events after which a step ends. Commands of the partition wait while its batch is committed.

@@ -8,9 +8,12 @@ use quorumail_journal::mutation::{self, Mutation};
 
 use super::{MAX_LOGGED_CHANGES, layout, residence, save};
 use crate::{
-    Applied, CommandId, MailboxId, REMEMBERED_COMMANDS, Refusal, Residence, ResidenceState, StoreError, keys,
-    records,
-    txn::{Txn, View},
+    Applied, CommandId, MailboxId, REMEMBERED_COMMANDS, Refusal, Residence, ResidenceState, StoreError,
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    keys,
 };
 
 /// Outcomes that one command removes.

@@ -7,13 +7,19 @@ use std::{
 
 use crate::{
     Applied, Change, MAX_MOVE_REASON_BYTES, MAX_UNFINISHED_MOVES, MailboxId, MoveChange, MoveId, MovePhase,
-    MoveRecord, PartitionId, Refusal, StoreError, Timestamp, accounts,
-    credentials::{decode, live, read},
-    directory::DirectoryChange,
+    MoveRecord, PartitionId, Refusal, StoreError, Timestamp,
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    directory::{
+        accounts,
+        credentials::{decode, live, read},
+        view::DirectoryChange,
+    },
     error::Stop,
-    keys, records,
+    keys,
     tagged::Message,
-    txn::{Txn, View},
 };
 
 /// The records in memory.

@@ -4,14 +4,13 @@ use std::ops::ControlFlow;
 
 use crate::{
     BodyId, CommandId, MailboxId, StoreError,
-    body_table::Body,
-    desk,
-    email_history::Event,
+    body_store::body_table::Body,
+    database::{
+        records::{self, Message},
+        txn::{View, Visit},
+    },
     keys, mailbox_data,
-    quarantine::Quarantined,
-    records::{self, Message},
-    txn::{View, Visit},
-    vault::Kept,
+    mailboxes::{desk, email_history::Event, quarantine::Quarantined, vault::Kept},
 };
 
 /// The replicated tags whose keys start with a mailbox's id and move with it. Its record space moves as well.

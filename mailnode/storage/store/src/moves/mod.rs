@@ -24,9 +24,12 @@ pub(crate) use self::{
 };
 use crate::{
     MailboxId, Reply, Residence, Store, StoreError,
-    index::Value,
-    keys, records,
-    txn::{Txn, View, Visit},
+    database::{
+        index::Value,
+        records,
+        txn::{Txn, View, Visit},
+    },
+    keys,
 };
 
 /// Changed keys that a source logs for one move. Beyond them the move can only be undone.

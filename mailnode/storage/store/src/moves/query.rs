@@ -20,8 +20,11 @@ use super::{
     residence,
 };
 use crate::{
-    BodyId, MailboxId, MoveId, MovedRecord, Residence, ResidenceState, Store, StoreError, apply, body_table,
-    keys, records, txn::View,
+    BodyId, MailboxId, MoveId, MovedRecord, Residence, ResidenceState, Store, StoreError,
+    body_store::body_table,
+    commands::apply,
+    database::{records, txn::View},
+    keys,
 };
 
 /// First byte of a query and of its reply.

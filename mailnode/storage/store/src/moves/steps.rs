@@ -10,11 +10,12 @@ use crate::{
     Applied, Change, MailboxId, MoveId, MoveStep, PartitionId, Refusal, Residence,
     ResidenceState::{Arriving, Away, Leaving, Resident},
     StoreError,
-    body_table::Arrived,
+    body_store::body_table::Arrived,
+    database::txn::Txn,
     emails,
     error::Stop,
-    folders, keys,
-    txn::Txn,
+    keys,
+    mailboxes::folders,
 };
 
 /// Applies [`Op::StepMove`](crate::Op::StepMove).

@@ -8,12 +8,18 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use super::layout::{self, BodyUser};
 use crate::{
     Applied, BodyId, FolderId, MailboxId, MovedRecord, Refusal, Uid,
-    body_table::{self, Arrived, Body},
-    digests,
+    body_store::body_table::{self, Arrived, Body},
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    derived::digests,
     error::Stop,
-    folders, keys, records,
-    txn::{Txn, View},
-    vault::{self, VaultHead},
+    keys,
+    mailboxes::{
+        folders,
+        vault::{self, VaultHead},
+    },
 };
 
 /// Set in the id of a body that was gone before its mailbox moved, so that it names no body of the target.

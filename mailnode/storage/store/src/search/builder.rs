@@ -10,7 +10,10 @@ use super::{
     segment::{self, BODY_WORDS, FIRST_FIELD, HEADER_WORDS, Head, MAX_MESSAGES, Page, SECTIONS},
     signature,
 };
-use crate::{UidValidity, index::Batch, records};
+use crate::{
+    UidValidity,
+    database::{index::Batch, records},
+};
 
 /// A segment ends when it has this much text, was built from this much mail, or has this many terms.
 const MAX_TEXT: usize = 12 << 20;

@@ -11,15 +11,20 @@ use super::{
     segment::{self, Head, MAX_MESSAGES},
 };
 use crate::{
-    Store, StoreError, Uid, UidValidity, answers,
-    body_table::{self, Body},
-    folders,
-    index::Batch,
+    Store, StoreError, Uid, UidValidity,
+    body_store::{
+        body_table::{self, Body},
+        repair::Reads,
+    },
+    cold_storage::remote::AHEAD_INDEX_BYTES,
+    database::{
+        index::Batch,
+        records::{self, Message},
+        txn::{SnapshotView, View},
+    },
     keys,
-    records::{self, Message},
-    remote::AHEAD_INDEX_BYTES,
-    repair::Reads,
-    txn::{SnapshotView, View},
+    mailboxes::folders,
+    queries::answers,
 };
 
 pub(super) struct FolderIndex<'a> {
@@ -89,7 +94,7 @@ impl<'a> FolderIndex<'a> {
 
     /// Whether this replica lacks a part of the first segment's worth of these messages.
     pub(super) fn has_remote(&self, uids: &RoaringBitmap) -> Result<bool, StoreError> {
-        if crate::base::get(&self.view)?.is_none() {
+        if crate::cold_storage::base::get(&self.view)?.is_none() {
             return Ok(false);
         }
         for uid in (uids & &self.live).iter().take(MAX_MESSAGES) {

@@ -24,7 +24,9 @@ pub(crate) use self::{
     portable::{PortableSegment, SegmentImport},
     query::bitmap,
 };
-use crate::{FolderId, IndexStep, MailboxId, Store, StoreError, index::Batch, index_ahead, keys};
+use crate::{
+    FolderId, IndexStep, MailboxId, Store, StoreError, database::index::Batch, derived::index_ahead, keys,
+};
 
 /// Unindexed messages from which a folder is indexed without anybody searching it.
 const BACKGROUND_FROM: u64 = 512;

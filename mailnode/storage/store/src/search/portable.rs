@@ -4,7 +4,11 @@ use super::{
     FolderAddress,
     segment::{self, Head},
 };
-use crate::{Store, StoreError, UidValidity, index::Batch, keys, txn::SnapshotView};
+use crate::{
+    Store, StoreError, UidValidity,
+    database::{index::Batch, txn::SnapshotView},
+    keys,
+};
 
 /// The end of a page's key: its kind, section and number.
 type PageName = [u8; 6];

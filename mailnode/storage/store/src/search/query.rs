@@ -33,7 +33,7 @@ struct Uids(#[serde(with = "bitmap")] RoaringBitmap);
 impl SearchQuery {
     /// The bytes for [`Store::query_bytes`](crate::Store::query_bytes).
     pub fn encode(&self) -> Bytes {
-        crate::records::encode(&(FORMAT, self)).into()
+        crate::database::records::encode(&(FORMAT, self)).into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -42,7 +42,7 @@ impl SearchQuery {
 
     pub(crate) fn encode_reply(TextHits { matching, undecided, remaining }: TextHits) -> Bytes {
         let matching: Vec<Uids> = matching.into_iter().map(Uids).collect();
-        crate::records::encode(&(FORMAT, matching, Uids(undecided), Uids(remaining))).into()
+        crate::database::records::encode(&(FORMAT, matching, Uids(undecided), Uids(remaining))).into()
     }
 
     /// Reads the reply. If the node that replied does not support the query, all messages are undecided.

@@ -15,8 +15,11 @@ use serde::{Deserialize, Serialize};
 use super::{FolderAddress, pairs, signature};
 use crate::{
     StoreError, UidValidity,
-    index::{Snapshot, Value},
-    keys, records,
+    database::{
+        index::{Snapshot, Value},
+        records,
+    },
+    keys,
 };
 
 /// Raise it when this format or [`quorumail_text::Searchable`] changes; segments of other versions are rebuilt.

@@ -1,0 +1,155 @@
+//! Dispatches an [`Operation`] to the module that applies it.
+
+use bytes::Bytes;
+
+use crate::{
+    Applied, HistoryStep, Operation, Refusal, Timestamp,
+    body_store::{body_table::Arrived, chunks},
+    commands::apply,
+    database::txn::Txn,
+    error::Stop,
+};
+
+/// Applies the operation of the command `encoded`. The caller rolls a refused one back.
+pub(crate) fn execute(
+    txn: &mut Txn<'_>,
+    group: u32,
+    at: Timestamp,
+    encoded: &Bytes,
+    operation: Operation,
+    arrived: Arrived,
+) -> Result<Applied, Stop> {
+    let suits_any_group = matches!(
+        operation,
+        Operation::SetBase { .. }
+            | Operation::TakeOver { .. }
+            | Operation::Demote { .. }
+            | Operation::History(HistoryStep::Begin { .. } | HistoryStep::HashBodies { .. })
+    );
+    if !suits_any_group {
+        apply::require_group(group, operation.is_directory())?;
+    }
+    match operation {
+        Operation::Base(op) => apply::execute(txn, group, at, encoded, op, arrived),
+        Operation::SealTotp { mailbox, after, replaces, placeholder, sealed } => {
+            if let Some(op) = after {
+                execute(txn, group, at, encoded, Operation::Base(*op), arrived)?;
+            }
+            crate::directory::security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
+        }
+        Operation::BindSignOn { mailbox, binding } => crate::directory::sign_on::bind(txn, mailbox, binding),
+        Operation::Guarded { conditions, operation } => {
+            crate::commands::preconditions::check(txn, operation.mailbox(), &conditions)?;
+            execute(txn, group, at, encoded, *operation, arrived)
+        }
+        Operation::EditMessages { mailbox, edits, quota } => {
+            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?
+                .edit_messages(edits, quota, arrived)
+        }
+        Operation::RemoveMessages { mailbox, folder, uid_validity, uids } => {
+            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?.remove_messages(
+                folder,
+                uid_validity,
+                uids,
+            )
+        }
+        Operation::SetSpecialUse { mailbox, folder, special_use } => {
+            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?
+                .set_special_use(folder, special_use)
+        }
+        Operation::RestoreReferences { mailbox, previous } => {
+            crate::directory::references::restore(txn, mailbox, previous)
+        }
+        Operation::LapseReference { setting, address, vacated } => {
+            crate::directory::references::lapse(txn, setting, &address, vacated)
+        }
+        Operation::SetBase { repository, backup, index, at } => crate::cold_storage::base::set(
+            txn,
+            arrived.id.0,
+            crate::Base::new(&repository, &backup, index, at),
+        ),
+        Operation::TakeOver { successor, step } => {
+            crate::lineage::takeover::step(txn, group, (at, arrived.id.0), successor, step)
+        }
+        Operation::Demote { version, is_sealed, successor } => {
+            crate::lineage::demotion::apply(txn, group, crate::Demotion { version, is_sealed, successor, at })
+        }
+        Operation::SetLegalHold { mailbox, is_held } => {
+            crate::directory::legal_hold::set(txn, mailbox, is_held, at)
+        }
+        Operation::RestoreDeletedMailbox {
+            identity,
+            record,
+            extension,
+            partitions,
+            deleted_at,
+            purge_at,
+        } => {
+            let record = crate::tagged::Lossless::extended(record, &extension);
+            crate::directory::lifecycle::restore_deleted(
+                txn,
+                identity,
+                record,
+                partitions,
+                (deleted_at, purge_at),
+            )
+        }
+        Operation::RestoreDeletedMessage {
+            identity,
+            mailbox,
+            number,
+            deleted_at,
+            folder,
+            uid,
+            internal_date,
+            flags,
+        } => {
+            let kept = crate::mailboxes::vault::Kept {
+                deleted_at,
+                folder: crate::mailboxes::folder_name::normalize(&folder)?,
+                uid,
+                internal_date,
+                flags: crate::mailboxes::flags::FlagSet::at_level(&flags, txn.level)?,
+                body: crate::body_store::body_table::Body { id: arrived.id, len: arrived.len },
+            };
+            crate::mailboxes::restore::bring_back_once(txn, crate::QueueId(identity))?;
+            crate::body_store::body_table::add(txn, &arrived);
+            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?.restore_deleted(number, kept)
+        }
+        Operation::SetStaff { desk, staff } => crate::directory::references::set_staff(txn, desk, staff),
+        Operation::WithUpload { upload, chunks, operation } => {
+            if !operation.takes_body() {
+                return Err(Refusal::Invalid("the command takes no body".to_owned()).into());
+            }
+            let arrived = chunks::take(txn, arrived.id, upload, chunks)?;
+            execute(txn, group, at, encoded, *operation, arrived)
+        }
+        Operation::WithOrigin { origin, op } => {
+            let id = crate::delivery::queue_origin::entry_of(&op)?;
+            let applied = apply::execute(txn, group, at, encoded, op, arrived)?;
+            crate::delivery::queue_origin::set(txn, id, origin)?;
+            Ok(applied)
+        }
+        Operation::CountRedirects { mailbox, recipients, limit } => {
+            crate::delivery::sending::count_in(txn, crate::keys::REDIRECTED, mailbox, recipients, limit, at)
+        }
+        Operation::ForwardFromQuarantine { mailbox, change, entry, origin } => {
+            let mut mailbox = crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?;
+            let applied = mailbox.forward_from_quarantine(change, entry, origin, arrived)?;
+            mailbox.save();
+            Ok(applied)
+        }
+        Operation::RenameMailbox { from, to } => {
+            crate::directory::renames::rename_mailbox(txn, &from, &to, at)
+        }
+        Operation::RenameDomain { from, to } => crate::directory::renames::rename_domain(txn, &from, &to, at),
+        Operation::History(HistoryStep::HashBodies { bodies }) => {
+            crate::body_store::body_hashes::record(txn, bodies)
+        }
+        Operation::History(HistoryStep::ReserveIds { accounts }) => {
+            crate::directory::reserved_ids::reserve(txn, accounts)
+        }
+        Operation::History(step) => crate::lineage::generations::step(txn, group, at, step),
+        _ => unreachable!("the store applies every operation that the model decodes"),
+    }
+}

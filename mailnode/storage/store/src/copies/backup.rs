@@ -1,0 +1,287 @@
+//! A group's state for backups: read pair by pair and body by body, and loaded again with bodies that lie elsewhere.
+//!
+//! A backup keeps bodies apart from the state that refers to them, so that it can tell which of them it has already. To
+//! read a backup, its pairs are loaded into a store whose [`Bodies`](crate::Bodies) read from wherever the backup lies.
+
+use bytes::Bytes;
+
+use crate::{
+    Base, BodyHash, BodyId, BodyRef, Store, StoreError,
+    body_store::body_table::{BodyEntry, BodyState},
+    database::{
+        index::{Batch, Iter},
+        txn::{Pairs, View},
+    },
+    derived::{DerivedExport, DerivedRecord},
+    keys,
+};
+
+/// Pairs that reach the index at once while a backup is loaded.
+const LOAD_BATCH: usize = 4096;
+
+/// What a pair of a group's state is, as far as a backup cares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PairKind {
+    /// The head of a mailbox: one for each that has mail.
+    Mailbox,
+    /// A message in a folder.
+    Message,
+    /// An entry in the table of bodies whose body, of so many bytes, lies in a record of its own. The value tells nothing of where.
+    Body(BodyId, u32),
+    /// Anything else.
+    Other,
+}
+
+/// A pair of a group's replicated state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StatePair {
+    /// Without its space; ascending.
+    pub key: Vec<u8>,
+    /// What replicas agree on.
+    pub value: Vec<u8>,
+    /// What it is.
+    pub kind: PairKind,
+}
+
+/// A body that has no parts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredBody {
+    /// Which one.
+    pub id: BodyId,
+    /// Length in bytes.
+    pub len: u32,
+    place: Option<BodyRef>,
+    hash: Option<BodyHash>,
+}
+
+impl StoredBody {
+    /// The hash that it was accepted with, if it has one.
+    pub fn hash(&self) -> Option<BodyHash> {
+        self.hash
+    }
+
+    /// Whether it must be read from the [base](BackupReader::base).
+    pub fn is_remote(&self) -> bool {
+        self.place.is_none()
+    }
+}
+
+/// Reads a group's state as it was when asked for. Blocks on disk.
+pub struct BackupReader {
+    store: Store,
+    group: u32,
+    /// Of the readers: bodies stay where they are until it is given back.
+    ticket: u64,
+    position: Vec<u8>,
+    /// None when the group holds nothing.
+    pairs: Option<Pairs>,
+    bodies: Option<Iter>,
+    base: Option<Base>,
+    derived: Option<DerivedExport>,
+}
+
+/// Puts a group's state into a store. Dropped before [`StateLoader::finish`], it leaves the group as it was.
+pub struct StateLoader {
+    store: Store,
+    group: u32,
+    space: u32,
+    batch: Batch,
+    finished: bool,
+}
+
+impl Store {
+    /// The group's state at this instant, for a backup.
+    pub fn backup(&self, group: u32) -> Result<BackupReader, StoreError> {
+        let ticket = self.0.readers.take();
+        let mut reader = BackupReader {
+            store: self.clone(),
+            group,
+            ticket,
+            position: Vec::new(),
+            pairs: None,
+            bodies: None,
+            base: None,
+            derived: None,
+        };
+        if let Some(view) = self.view(group)? {
+            reader.position = view.get(&[keys::POSITION])?.map(|value| value.to_vec()).unwrap_or_default();
+            let range = |prefix: &[u8]| {
+                let start = keys::in_space(view.space, prefix);
+                view.snapshot.range(start.clone()..keys::after(&start))
+            };
+            reader.base = crate::cold_storage::base::get(&view)?;
+            reader.pairs = Some(view.replicated());
+            reader.bodies = Some(range(&[keys::BODY]));
+            reader.derived = DerivedExport::open(view, group)?;
+        }
+        Ok(reader)
+    }
+
+    /// Starts to replace the group's state with one from a backup.
+    pub fn load(&self, group: u32) -> StateLoader {
+        let space = self.new_space();
+        StateLoader { store: self.clone(), group, space, batch: Batch::default(), finished: false }
+    }
+}
+
+impl Drop for BackupReader {
+    fn drop(&mut self) {
+        self.store.0.readers.give_back(self.ticket);
+    }
+}
+
+impl BackupReader {
+    /// What was given as `position` when the state was applied; empty when the group holds nothing.
+    pub fn position(&self) -> &[u8] {
+        &self.position
+    }
+
+    /// The group's base in this state.
+    pub fn base(&self) -> Option<&Base> {
+        self.base.as_ref()
+    }
+
+    /// The next pair of the state, in ascending order of keys.
+    pub fn next_pair(&mut self) -> Result<Option<StatePair>, StoreError> {
+        let Some(pair) = self.pairs.as_mut().and_then(Iterator::next) else { return Ok(None) };
+        let (key, value) = pair?;
+        let (key, value) = (&key[4..], &value[..]);
+        let (kind, value) = match key.first() {
+            Some(&keys::HEAD) => (PairKind::Mailbox, value),
+            Some(&keys::MESSAGE) => (PairKind::Message, value),
+            Some(&keys::BODY) => {
+                let (state, place) = BodyState::split(value)?;
+                let kind = body_kind(key, &state)?;
+                (kind, &value[..value.len() - place.len()])
+            }
+            _ => (PairKind::Other, value),
+        };
+        Ok(Some(StatePair { key: key.to_vec(), value: value.to_vec(), kind }))
+    }
+
+    /// The next record of this replica's digests and indexes, if the group has a base. Keys start with byte 255.
+    pub fn next_derived(&mut self) -> Result<Option<DerivedRecord>, StoreError> {
+        self.derived.as_mut().map_or(Ok(None), DerivedExport::next_record)
+    }
+
+    /// The next body that has no parts, local or remote, in ascending order of ids.
+    pub fn next_body(&mut self) -> Result<Option<StoredBody>, StoreError> {
+        let Some(bodies) = &mut self.bodies else { return Ok(None) };
+        for pair in bodies {
+            let (key, value) = pair?;
+            let BodyEntry { state, place } = BodyEntry::decode(&value)?;
+            if state.parts.is_empty() {
+                return Ok(Some(StoredBody {
+                    id: body_of(&key[4..])?,
+                    len: state.len,
+                    place,
+                    hash: state.hash,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The bytes of a body that this reader answered; gets it back from another replica when this one has lost it.
+    pub fn read(&self, body: &StoredBody) -> Result<Bytes, StoreError> {
+        let place = body.place.ok_or_else(|| StoreError::remote_miss("it has no local place"))?;
+        let read = self.store.checked_reads(self.group).read_hashed(body.id, place, body.hash, None);
+        let bytes = read.map_err(StoreError::Bodies)?;
+        if bytes.len() != body.len as usize {
+            let reason = format!("a body has {} bytes instead of {}", bytes.len(), body.len);
+            return Err(StoreError::Bodies(reason));
+        }
+        Ok(bytes)
+    }
+}
+
+impl StateLoader {
+    /// What a pair that a [`BackupReader`] answered is; of any other bytes an error or one of these.
+    ///
+    /// # Errors
+    /// [`StoreError::UnknownKind`] for a record of a later version, and damage.
+    pub fn kind(key: &[u8], value: &[u8]) -> Result<PairKind, StoreError> {
+        match key.first() {
+            Some(&keys::HEAD) => Ok(PairKind::Mailbox),
+            Some(&keys::MESSAGE) => Ok(PairKind::Message),
+            Some(&keys::BODY) => match BodyState::split(value)? {
+                (state, []) => body_kind(key, &state),
+                _ => Err(StoreError::Damaged("a body entry in a backup is not valid replicated state")),
+            },
+            Some(tag) if !keys::is_known(*tag) => Err(StoreError::UnknownKind(*tag)),
+            _ => Ok(PairKind::Other),
+        }
+    }
+
+    /// The hash in the value of a pair of kind [`PairKind::Body`].
+    pub fn body_hash(value: &[u8]) -> Result<Option<BodyHash>, StoreError> {
+        Ok(BodyState::split(value)?.0.hash)
+    }
+
+    /// Puts a pair, of any kind but [`PairKind::Body`].
+    pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        if key.is_empty() || keys::is_local(key) {
+            return Err(StoreError::Damaged("a backup contains replica-local data"));
+        }
+        if matches!(Self::kind(key, value)?, PairKind::Body(..)) {
+            return Err(StoreError::Damaged("a body in a backup has no location"));
+        }
+        self.stage(key, value.to_vec())
+    }
+
+    /// Puts a pair of kind [`PairKind::Body`], and where the store's [`Bodies`](crate::Bodies) find it.
+    pub fn put_body(&mut self, key: &[u8], value: &[u8], place: BodyRef) -> Result<(), StoreError> {
+        let PairKind::Body(_, len) = Self::kind(key, value)? else {
+            return Err(StoreError::Damaged("an entry that is not a body has a location"));
+        };
+        if place.len != len {
+            return Err(StoreError::Damaged(
+                "the length of a body in a backup does not match the recorded length",
+            ));
+        }
+        let (state, _) = BodyState::split(value)?;
+        self.stage(key, BodyEntry { state, place: Some(place) }.encode())
+    }
+
+    /// Puts a pair of kind [`PairKind::Body`] as a remote body. To read it, [adopt](Store::adopt_base) a base.
+    pub fn put_remote(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        if !matches!(Self::kind(key, value)?, PairKind::Body(..)) {
+            return Err(StoreError::Damaged("an entry that is not a body cannot be remote"));
+        }
+        self.stage(key, value.to_vec())
+    }
+
+    fn stage(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), StoreError> {
+        self.batch.put(keys::in_space(self.space, key), value);
+        if self.batch.0.len() < LOAD_BATCH {
+            return Ok(());
+        }
+        self.store.0.index.commit(std::mem::take(&mut self.batch))
+    }
+
+    /// Replaces the group's state, durably, together with `position`.
+    pub fn finish(mut self, position: &[u8]) -> Result<(), StoreError> {
+        self.store.0.index.commit(std::mem::take(&mut self.batch))?;
+        self.store.take_over(self.group, self.space, position, || self.finished = true)
+    }
+}
+
+impl Drop for StateLoader {
+    fn drop(&mut self) {
+        if !self.finished
+            && let Err(error) = self.store.clear_space(self.space)
+        {
+            // The next start clears it.
+            tracing::warn!(group = self.group, %error, "an unfinished load could not be removed");
+        }
+    }
+}
+
+fn body_kind(key: &[u8], state: &BodyState) -> Result<PairKind, StoreError> {
+    let id = body_of(key)?;
+    Ok(if state.parts.is_empty() { PairKind::Body(id, state.len) } else { PairKind::Other })
+}
+
+fn body_of(key: &[u8]) -> Result<BodyId, StoreError> {
+    keys::body_of(key).ok_or(StoreError::Damaged("a body key is invalid"))
+}

@@ -1,0 +1,333 @@
+//! The ordered map below the state machine, with atomic batches, snapshots and a point up to which it is durable.
+//!
+//! It has two forms with the same promises: fjall on disk, and, for simulation, maps in memory (`memory.rs`). Batches
+//! take effect wholly or not at all and in order. What was committed is durable after the next [`Index::checkpoint`];
+//! a crash keeps everything up to the last one and some prefix of the batches after it.
+
+use std::{
+    borrow::Cow,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use fjall::{Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
+use parking_lot::{Mutex, RwLock};
+
+#[cfg(feature = "simulation")]
+use crate::database::memory::{self, MemoryIndex};
+use crate::{
+    StoreError,
+    database::{
+        index_cache::{self, Column, IndexCache},
+        recovery,
+        write_back::WriteBack,
+    },
+    keys,
+};
+
+/// A value of the index: bytes that are cheap to clone.
+pub(crate) type Value = UserValue;
+
+/// The index of a node.
+pub(crate) struct Index(Form);
+
+enum Form {
+    Disk(Disk),
+    #[cfg(feature = "simulation")]
+    Memory(memory::Opened),
+}
+
+struct Disk {
+    database: Database,
+    keyspace: Keyspace,
+    dir: PathBuf,
+    /// Number of the last checkpoint.
+    checkpoint: Mutex<u64>,
+    /// Held by who commits a batch.
+    committing: Mutex<()>,
+    /// The index after the last batch: what everybody reads who reads more than one key.
+    ///
+    /// A snapshot that fjall takes while a batch is committed may hold a part of it, and get the rest while it is read: the end of a
+    /// flush or a compaction makes all sequence numbers before its own visible, also that of a batch which is still being inserted.
+    /// With the number of that batch.
+    latest: RwLock<(fjall::Snapshot, u64)>,
+    cache: Arc<IndexCache>,
+    write_back: WriteBack,
+}
+
+/// Writes that take effect together.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Batch(pub(crate) Vec<(Vec<u8>, Option<Value>)>);
+
+/// The index as it was at one instant.
+#[derive(Clone)]
+pub(crate) struct Snapshot<'a>(SnapshotForm<'a>);
+
+#[derive(Clone)]
+enum SnapshotForm<'a> {
+    Disk(Cow<'a, Keyspace>, (fjall::Snapshot, u64), Arc<IndexCache>),
+    #[cfg(feature = "simulation")]
+    Memory(memory::Snapshot),
+}
+
+/// Pairs of a range in ascending order, as they were when the range was asked for.
+pub(crate) struct Iter(IterForm);
+
+enum IterForm {
+    Disk(fjall::Iter),
+    #[cfg(feature = "simulation")]
+    Memory(memory::Iter),
+}
+
+impl Batch {
+    pub(crate) fn put(&mut self, key: Vec<u8>, value: impl Into<Value>) {
+        self.0.push((key, Some(value.into())));
+    }
+
+    pub(crate) fn remove(&mut self, key: Vec<u8>) {
+        self.0.push((key, None));
+    }
+}
+
+impl Index {
+    /// Opens or creates the form on disk.
+    pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
+        let cache = Arc::new(IndexCache::new(cache_bytes / 2));
+        let recovery::Opened { database, keyspace, checkpoint } = recovery::open(dir, cache_bytes / 2)?;
+        let checkpoint = Mutex::new(checkpoint);
+        let write_back = WriteBack::start(dir.to_owned()).map_err(fjall::Error::from)?;
+        let (committing, latest) = (Mutex::default(), RwLock::new((database.snapshot(), 0)));
+        let dir = dir.to_owned();
+        Ok(Self(Form::Disk(Disk {
+            database,
+            keyspace,
+            dir,
+            checkpoint,
+            committing,
+            latest,
+            cache,
+            write_back,
+        })))
+    }
+
+    /// Opens the form in memory as the last crash left it.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn in_memory(index: &MemoryIndex) -> Self {
+        Self(Form::Memory(index.open()))
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
+        match &self.0 {
+            Form::Disk(disk) => disk.cache.record(key, || disk.keyspace.get(key)),
+            #[cfg(feature = "simulation")]
+            Form::Memory(memory) => Ok(memory.get(key)),
+        }
+    }
+
+    pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
+        match &self.0 {
+            Form::Disk(disk) => Iter(IterForm::Disk(disk.latest().0.range(&disk.keyspace, range))),
+            #[cfg(feature = "simulation")]
+            Form::Memory(memory) => Iter(IterForm::Memory(memory.snapshot().range(range))),
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot<'_> {
+        match &self.0 {
+            Form::Disk(disk) => Snapshot(SnapshotForm::Disk(
+                Cow::Borrowed(&disk.keyspace),
+                disk.latest(),
+                Arc::clone(&disk.cache),
+            )),
+            #[cfg(feature = "simulation")]
+            Form::Memory(memory) => Snapshot(SnapshotForm::Memory(memory.snapshot())),
+        }
+    }
+
+    pub(crate) fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        match &self.0 {
+            Form::Disk(disk) => disk.commit(batch),
+            #[cfg(feature = "simulation")]
+            Form::Memory(memory) => memory.commit(batch),
+        }
+    }
+
+    /// Makes everything committed so far durable.
+    pub(crate) fn checkpoint(&self) -> Result<(), StoreError> {
+        match &self.0 {
+            Form::Disk(disk) => disk.checkpoint(),
+            #[cfg(feature = "simulation")]
+            Form::Memory(memory) => memory.persist(),
+        }
+    }
+}
+
+impl Disk {
+    fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        let mut writes = self.database.batch();
+        let (mut stamps, mut records) = (Vec::new(), Vec::new());
+        for (key, value) in batch.0 {
+            stamps.extend(self.cache.stamp_of(&key));
+            match &value {
+                Some(value) => writes.insert(&self.keyspace, key.as_slice(), value.clone()),
+                None => writes.remove(&self.keyspace, key.as_slice()),
+            }
+            if index_cache::is_cached_record(&key) {
+                records.push((key, value));
+            }
+        }
+        let number = {
+            let _turn = self.committing.lock();
+            let number = self.cache.write(&stamps, || writes.commit())?;
+            let latest = self.database.snapshot();
+            *self.latest.write() = (latest, number);
+            number
+        };
+        for (key, value) in records {
+            self.cache.keep_record(key, value.as_deref(), number);
+        }
+        self.write_back.committed();
+        Ok(())
+    }
+
+    fn latest(&self) -> (fjall::Snapshot, u64) {
+        self.latest.read().clone()
+    }
+
+    fn checkpoint(&self) -> Result<(), StoreError> {
+        let mut number = self.checkpoint.lock();
+        let next = *number + 1;
+        self.keyspace.insert(recovery::checkpoint_key(), next.to_be_bytes())?;
+        self.database.persist(PersistMode::SyncAll)?;
+        recovery::write_checkpoint(&self.dir, next)?;
+        *number = next;
+        Ok(())
+    }
+}
+
+impl Snapshot<'_> {
+    /// The values of the keys that start with `prefix`. Their kind must have columns.
+    pub(crate) fn column(&self, prefix: &[u8]) -> Result<Arc<Column>, StoreError> {
+        let read = || {
+            let mut column = Column::default();
+            for pair in self.range(prefix.to_vec()..keys::after(prefix)) {
+                let (key, value) = pair?;
+                let [byte, rest @ ..] = &key[prefix.len()..] else {
+                    return Err(StoreError::Damaged("a message key has the wrong length"));
+                };
+                if !column.push(*byte, rest, &value) {
+                    break;
+                }
+            }
+            Ok(column)
+        };
+        match &self.0 {
+            SnapshotForm::Disk(_, (_, seen), cache) => cache.column(prefix, *seen, read),
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(_) => read().map(Arc::new),
+        }
+    }
+
+    pub(crate) fn into_owned(self) -> Snapshot<'static> {
+        Snapshot(match self.0 {
+            SnapshotForm::Disk(keyspace, snapshot, cache) => {
+                SnapshotForm::Disk(Cow::Owned(keyspace.into_owned()), snapshot, cache)
+            }
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(snapshot) => SnapshotForm::Memory(snapshot),
+        })
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
+        match &self.0 {
+            SnapshotForm::Disk(keyspace, (snapshot, _), _) => Ok(snapshot.get(&**keyspace, key)?),
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(snapshot) => Ok(snapshot.get(key)),
+        }
+    }
+
+    pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
+        match &self.0 {
+            SnapshotForm::Disk(keyspace, (snapshot, _), _) => {
+                Iter(IterForm::Disk(snapshot.range(&**keyspace, range)))
+            }
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(snapshot) => Iter(IterForm::Memory(snapshot.range(range))),
+        }
+    }
+}
+
+impl Iterator for Iter {
+    type Item = Result<(UserKey, Value), StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match &mut self.0 {
+            IterForm::Disk(iter) => iter.next().map(|guard| Ok(guard.into_inner()?)),
+            #[cfg(feature = "simulation")]
+            IterForm::Memory(iter) => iter.next().map(Ok),
+        }
+    }
+}
+
+impl DoubleEndedIterator for Iter {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        match &mut self.0 {
+            IterForm::Disk(iter) => iter.next_back().map(|guard| Ok(guard.into_inner()?)),
+            #[cfg(feature = "simulation")]
+            IterForm::Memory(iter) => iter.next_back().map(Ok),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::atomic::{AtomicBool, Ordering},
+        thread,
+    };
+
+    use super::*;
+
+    /// So many keys have the same value in each batch, large enough for some flushes in the time of the test.
+    const KEYS: u8 = 50;
+    const BATCHES: u64 = 800;
+    const VALUE_BYTES: usize = 8 << 10;
+
+    #[test]
+    fn who_reads_while_batches_are_committed_and_tables_are_written_sees_whole_batches() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let (index, has_ended) = (&index, &AtomicBool::new(false));
+        let commit = |number: u64| {
+            let mut batch = Batch::default();
+            let value = Value::from([&number.to_be_bytes()[..], &[0; VALUE_BYTES]].concat());
+            (0..KEYS).for_each(|key| batch.put(vec![key], value.clone()));
+            index.commit(batch).unwrap();
+        };
+        let number = |value: &Value| u64::from_be_bytes(value[..8].try_into().unwrap());
+        let all = || vec![0]..vec![KEYS];
+        commit(0);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                (1..=BATCHES).for_each(commit);
+                has_ended.store(true, Ordering::Relaxed);
+            });
+            let mut last = 0;
+            while !has_ended.load(Ordering::Relaxed) {
+                let snapshot = index.snapshot();
+                let seen: Vec<u64> =
+                    (0..KEYS).map(|key| number(&snapshot.get(&[key]).unwrap().unwrap())).collect();
+                let again = snapshot.range(all()).map(|pair| number(&pair.unwrap().1));
+                assert!(again.eq(seen.iter().copied()), "a snapshot changed while it was read");
+                let ranged: Vec<u64> = index.range(all()).map(|pair| number(&pair.unwrap().1)).collect();
+                for seen in [seen, ranged] {
+                    assert!(seen.iter().all(|one| *one == seen[0]), "part of a batch: {seen:?}");
+                    assert!(seen[0] >= last, "{} after {last}", seen[0]);
+                    last = seen[0];
+                }
+            }
+        });
+        assert_eq!(number(&index.snapshot().get(&[0]).unwrap().unwrap()), BATCHES);
+    }
+}

@@ -1,0 +1,292 @@
+//! Reading and writing one group's keys. A [`Txn`] gathers the writes of a batch of commands: later commands see those
+//! of earlier ones, a refused command's are taken back, and all reach the index in one atomic batch.
+
+use std::{
+    collections::BTreeMap,
+    ops::{ControlFlow, RangeInclusive},
+};
+
+use bytes::Bytes;
+
+use crate::{
+    KNOWN_LEVELS, MailboxId, StoreError,
+    body_store::live::LiveChange,
+    database::{
+        columns::{self, VisitUid, uid_of},
+        index::{Batch, Index, Iter, Snapshot, Value},
+        index_cache::has_columns,
+    },
+    delivery::queue::QueueChange,
+    directory::view::DirectoryChange,
+    keys::{after, in_space, is_local},
+    store::Change,
+};
+
+/// Called with keys (without the space) and values.
+pub(crate) type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, StoreError> + 'v;
+
+/// From this many UIDs on, a scan reads columns.
+const COLUMNS_FROM: u32 = 48;
+
+/// What can be read from: a snapshot, or a batch under way.
+pub(crate) trait View {
+    /// The value of a key.
+    fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError>;
+
+    /// Visits the keys from `from` on that start with `prefix`, ascending.
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError>;
+
+    /// A snapshot and the space in it in which the keys with this prefix are the same as here.
+    fn snapshot_for(&self, _prefix: &[u8]) -> Option<(Snapshot<'_>, u32)> {
+        None
+    }
+
+    /// Visits the keys that consist of `prefix` and one of `uids`, ascending.
+    fn scan_uids(
+        &self,
+        prefix: &[u8],
+        uids: RangeInclusive<u32>,
+        visit: &mut VisitUid<'_>,
+    ) -> Result<(), StoreError> {
+        let (first, last) = (*uids.start(), *uids.end());
+        if last.saturating_sub(first) >= COLUMNS_FROM
+            && has_columns(prefix[0])
+            && let Some((snapshot, space)) = self.snapshot_for(prefix)
+        {
+            return columns::scan(&snapshot, &in_space(space, prefix), uids, visit);
+        }
+        self.scan(prefix, &[prefix, &first.to_be_bytes()].concat(), &mut |key, value| {
+            let uid = uid_of(key)?;
+            let ends = uid.0 > last || visit(uid, value)?.is_break() || uid.0 == last;
+            Ok(if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })
+    }
+
+    /// The keys that start with `prefix`.
+    fn keys(&self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
+        let mut found = Vec::new();
+        self.scan(prefix, prefix, &mut |key, _| {
+            found.push(key.to_vec());
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(found)
+    }
+}
+
+/// A group as it was at one instant.
+pub(crate) struct SnapshotView<'a> {
+    pub(crate) snapshot: Snapshot<'a>,
+    pub(crate) space: u32,
+}
+
+/// Pairs of several ranges, with the space in front of their keys.
+pub(crate) type Pairs = std::iter::Flatten<std::vec::IntoIter<Iter>>;
+
+impl SnapshotView<'_> {
+    /// The replicated state, ascending. It seeks past the local keys, which may be most of the space.
+    pub(crate) fn replicated(&self) -> Pairs {
+        let (mut ranges, mut start) = (Vec::new(), in_space(self.space, &[]));
+        let end = after(&start);
+        for tag in (0..u8::MAX).filter(|tag| is_local(&[*tag])) {
+            let local = in_space(self.space, &[tag]);
+            let next = after(&local);
+            if start < local {
+                ranges.push(self.snapshot.range(start..local));
+            }
+            start = next;
+        }
+        ranges.push(self.snapshot.range(start..end));
+        ranges.into_iter().flatten()
+    }
+}
+
+impl View for BTreeMap<Vec<u8>, Value> {
+    fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
+        Ok(BTreeMap::get(self, key).cloned())
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        for (key, value) in self.range(from.to_vec()..after(prefix)) {
+            if visit(key, value)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl View for SnapshotView<'_> {
+    fn snapshot_for(&self, _: &[u8]) -> Option<(Snapshot<'_>, u32)> {
+        Some((self.snapshot.clone(), self.space))
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
+        self.snapshot.get(&in_space(self.space, key))
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        let range = in_space(self.space, from)..after(&in_space(self.space, prefix));
+        for pair in self.snapshot.range(range) {
+            let (key, value) = pair?;
+            if visit(&key[4..], &value)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What the world outside the index learns once a batch is committed.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    pub(crate) changes: Vec<Change>,
+    pub(crate) directory: Vec<DirectoryChange>,
+    pub(crate) queue: Vec<QueueChange>,
+    /// Bodies that came to lie in a record of the journal, or left it.
+    pub(crate) bodies: Vec<LiveChange>,
+    /// Deleted messages of mailboxes that went before their time.
+    pub(crate) dropped_early: Vec<(MailboxId, u64)>,
+}
+
+/// Writes under way on top of the index.
+pub(crate) struct Txn<'a> {
+    index: &'a Index,
+    space: u32,
+    /// The format level at which the current command was committed.
+    pub(crate) level: u32,
+    /// The body of the current command, if its level has hashes.
+    pub(crate) body: Option<Bytes>,
+    /// Caches the proposers that have an [epoch](crate::lineage::history::Epoch).
+    pub(crate) proposers: Vec<u64>,
+    /// The id of the mark that the current command is.
+    pub(crate) mark_id: Option<u128>,
+    /// Caches [`is_sealed`](crate::lineage::demotion::is_sealed).
+    pub(crate) is_sealed: Option<bool>,
+    writes: BTreeMap<Vec<u8>, Option<Value>>,
+    pub(crate) effects: Effects,
+    undo: Vec<(Vec<u8>, Option<Option<Value>>)>,
+    marks: [usize; 5],
+}
+
+impl<'a> Txn<'a> {
+    pub(crate) fn new(index: &'a Index, space: u32) -> Self {
+        Self {
+            index,
+            space,
+            level: *KNOWN_LEVELS.start(),
+            body: None,
+            proposers: Vec::new(),
+            mark_id: None,
+            is_sealed: None,
+            writes: BTreeMap::new(),
+            effects: Effects::default(),
+            undo: Vec::new(),
+            marks: [0; 5],
+        }
+    }
+
+    /// Starts a command: [`Txn::roll_back`] comes back here.
+    pub(crate) fn mark(&mut self) {
+        self.undo.clear();
+        let Effects { changes, directory, queue, bodies, dropped_early } = &self.effects;
+        self.marks = [changes.len(), directory.len(), queue.len(), bodies.len(), dropped_early.len()];
+    }
+
+    /// Takes back everything since [`Txn::mark`].
+    pub(crate) fn roll_back(&mut self) {
+        while let Some((key, before)) = self.undo.pop() {
+            match before {
+                Some(value) => self.writes.insert(key, value),
+                None => self.writes.remove(&key),
+            };
+        }
+        self.effects.changes.truncate(self.marks[0]);
+        self.effects.directory.truncate(self.marks[1]);
+        self.effects.queue.truncate(self.marks[2]);
+        self.effects.bodies.truncate(self.marks[3]);
+        self.effects.dropped_early.truncate(self.marks[4]);
+    }
+
+    /// The keys written since [`Txn::mark`], possibly more than once each.
+    pub(crate) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.undo.iter().map(|(key, _)| key.as_slice())
+    }
+
+    pub(crate) fn put(&mut self, key: Vec<u8>, value: impl Into<Value>) {
+        self.write(key, Some(value.into()));
+    }
+
+    pub(crate) fn remove(&mut self, key: Vec<u8>) {
+        self.write(key, None);
+    }
+
+    fn write(&mut self, key: Vec<u8>, value: Option<Value>) {
+        let before = self.writes.insert(key.clone(), value);
+        self.undo.push((key, before));
+    }
+
+    /// The state as it is now, for a reader that outlives the batch.
+    pub(crate) fn freeze(&self) -> (SnapshotView<'static>, BTreeMap<Vec<u8>, Option<Value>>) {
+        (
+            SnapshotView { snapshot: self.index.snapshot().into_owned(), space: self.space },
+            self.writes.clone(),
+        )
+    }
+
+    /// The written values, instead of committing them.
+    pub(crate) fn into_map(self) -> BTreeMap<Vec<u8>, Value> {
+        self.writes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+    }
+
+    /// The writes as one batch of the index, and what the world learns once it is committed.
+    pub(crate) fn into_batch(self) -> (Batch, Effects) {
+        let writes = self.writes.into_iter().map(|(key, value)| (in_space(self.space, &key), value));
+        (Batch(writes.collect()), self.effects)
+    }
+}
+
+impl View for Txn<'_> {
+    fn snapshot_for(&self, prefix: &[u8]) -> Option<(Snapshot<'_>, u32)> {
+        let is_unchanged = self.writes.range(prefix.to_vec()..after(prefix)).next().is_none();
+        is_unchanged.then(|| (self.index.snapshot(), self.space))
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
+        match self.writes.get(key) {
+            Some(value) => Ok(value.clone()),
+            None => self.index.get(&in_space(self.space, key)),
+        }
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        let mut pending = self.writes.range(from.to_vec()..after(prefix)).peekable();
+        let range = in_space(self.space, from)..after(&in_space(self.space, prefix));
+        for pair in self.index.range(range) {
+            let (key, value) = pair?;
+            let key = &key[4..];
+            while let Some((newer, value)) = pending.next_if(|(newer, _)| newer.as_slice() < key) {
+                if let Some(value) = value
+                    && visit(newer, value)?.is_break()
+                {
+                    return Ok(());
+                }
+            }
+            let flow = match pending.next_if(|(newer, _)| newer.as_slice() == key) {
+                Some((_, None)) => continue,
+                Some((newer, Some(value))) => visit(newer, value)?,
+                None => visit(key, &value)?,
+            };
+            if flow.is_break() {
+                return Ok(());
+            }
+        }
+        for (key, value) in pending {
+            if let Some(value) = value
+                && visit(key, value)?.is_break()
+            {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! Has the index's journal written to the disk as it grows. Otherwise a checkpoint, or the system, writes many megabytes at once: every
+//! commit waits for the first, and every sync of the node's journal for both.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
+};
+
+use crate::{StoreError, database::recovery};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Writes back until it is dropped.
+pub(crate) struct WriteBack {
+    dirty: Arc<AtomicBool>,
+    _stop: mpsc::Sender<()>,
+}
+
+impl WriteBack {
+    /// For the index in `dir`.
+    pub(crate) fn start(dir: PathBuf) -> io::Result<Self> {
+        let (stop, stopped) = mpsc::channel::<()>();
+        let dirty = Arc::new(AtomicBool::new(false));
+        let noted = dirty.clone();
+        thread::Builder::new().name("write-back".to_owned()).spawn(move || {
+            while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                if noted.swap(false, Ordering::Relaxed)
+                    && let Err(error) = write_back(&dir)
+                {
+                    // The next checkpoint fails as well: each open file is told of what could not be written.
+                    tracing::warn!(%error, "the index's journal could not be written back");
+                }
+            }
+        })?;
+        Ok(Self { dirty, _stop: stop })
+    }
+
+    /// Notes that there is something to write.
+    pub(crate) fn committed(&self) {
+        self.dirty.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Through a file of its own, which keeps no commit waiting. What is in older journals was synced before this one was begun.
+fn write_back(dir: &Path) -> Result<(), StoreError> {
+    if let Some(journal) = recovery::newest_journal(dir)? {
+        File::open(journal).and_then(|file| file.sync_data()).map_err(fjall::Error::from)?;
+    }
+    Ok(())
+}

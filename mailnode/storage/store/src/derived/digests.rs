@@ -1,0 +1,335 @@
+//! Digests: what is computed from a message and asked for often, kept in the index so that the message need not be read
+//! for it again (ENVELOPE, BODYSTRUCTURE, the header). What they are is not this crate's business: it keeps bytes.
+//!
+//! They are this replica's own: computed on first use or ahead (`index_ahead.rs`), not replicated, and in no
+//! fingerprint. They go with their message. Kinds that are read together form a family, which has one value for each
+//! message and its own range of keys, so a read touches only the families that it asks for.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::{
+    FolderId, MailboxId, StoreError, Uid,
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    keys,
+    mailboxes::message_reader::lookup,
+};
+
+/// Longest value that is kept for a message and family, in bytes: digests of a message that is all header or all
+/// structure are computed each time.
+const MAX_KEPT: usize = 64 * 1024;
+/// Number of families.
+const FAMILIES: u8 = 4;
+/// Octets of messages that are read for the digests of one answer before it ends, unless it is empty.
+pub(crate) const READ_AT_ONCE: u64 = 8 * 1024 * 1024;
+/// Digests that take more bytes than this of a message are computed one at a time, to bound the memory.
+pub(crate) const LARGE_READ: u32 = 1024 * 1024;
+pub(crate) static LARGE_READS: Mutex<()> = Mutex::new(());
+
+/// Computes digests. Which kinds there are, and what the bytes mean, is between this and who asks.
+pub trait Digests: Send + Sync {
+    /// Goes up when a kind's bytes change: what an earlier version computed is computed again.
+    fn version(&self) -> u8;
+    /// How many octets from the start of a message are enough for most messages; none: it takes all.
+    fn prefix(&self, kind: u8) -> Option<u32>;
+    /// The digest of a message, or of its first octets when not `whole`. None: these octets are not enough, or there is
+    /// no such kind.
+    fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>>;
+    /// The family of a kind, 0 to 3. Only family 0 is copied and moved with a message, so it is the one for kinds that are
+    /// expensive to compute. Others must not be asked for below format level 3.
+    fn family(&self, _kind: u8) -> u8 {
+        0
+    }
+    /// Another kind of the same family to compute along with `kind`, while a message of `len` bytes is in memory.
+    fn companion(&self, _kind: u8, _len: u32) -> Option<u8> {
+        None
+    }
+    /// The kind that is the THREADID by the header alone. The store corrects it for replies that joined another thread.
+    fn thread_id(&self) -> Option<u8> {
+        None
+    }
+    /// The kind that is the message's header, which may be cut short.
+    fn header(&self) -> Option<u8> {
+        None
+    }
+    /// The kinds that are computed ahead for a large mailbox.
+    fn listing_kinds(&self) -> Vec<u8> {
+        Vec::new()
+    }
+    /// Every kind. They are computed before a message's body becomes remote.
+    fn all_kinds(&self) -> Vec<u8> {
+        Vec::new()
+    }
+}
+
+/// Reads a message, or so many of its first octets.
+pub(crate) type Read<'r> = dyn FnMut(Option<u32>) -> Result<Bytes, StoreError> + 'r;
+
+/// Digests that were computed and are to be kept.
+pub(crate) struct Fresh {
+    pub(crate) uid: Uid,
+    pub(crate) family: u8,
+    pub(crate) value: Vec<u8>,
+}
+
+/// The key of a message's digests is this, followed by its UID.
+pub(crate) fn prefix(mailbox: MailboxId, folder: FolderId, family: u8) -> Vec<u8> {
+    match family {
+        0 => keys::folder(keys::DIGESTS, mailbox, folder),
+        family => [keys::folder(keys::DIGEST_FAMILY, mailbox, folder), vec![family]].concat(),
+    }
+}
+
+pub(crate) fn key(mailbox: MailboxId, folder: FolderId, family: u8, uid: Uid) -> Vec<u8> {
+    let mut key = prefix(mailbox, folder, family);
+    key.extend_from_slice(&uid.0.to_be_bytes());
+    key
+}
+
+/// The kinds and digests in a value: a version, then a list. Nothing of another version.
+pub(crate) fn entries(value: &[u8], version: u8) -> impl Iterator<Item = (u8, &[u8])> {
+    let list =
+        postcard::take_from_bytes::<(u8, usize)>(value).ok().filter(|((found, _), _)| *found == version);
+    let mut rest = list.map(|(_, rest)| rest).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let (entry, after) = postcard::take_from_bytes::<(u8, &[u8])>(rest).ok()?;
+        rest = after;
+        Some(entry)
+    })
+}
+
+/// Whether a value should replace a stored one: it is of another version, or holds more.
+pub(crate) fn supersedes(new: &[u8], stored: &[u8]) -> bool {
+    new.first() != stored.first() || new.len() > stored.len()
+}
+
+/// Copies digests to the messages' new UIDs in another folder: family 0 or, if bodies may be remote, all families.
+/// `pairs` ascend.
+pub(crate) fn copy(
+    txn: &mut Txn<'_>,
+    mailbox: MailboxId,
+    (from, to): (FolderId, FolderId),
+    pairs: &[(Uid, Uid)],
+) -> Result<(), StoreError> {
+    let sources: Vec<Uid> = pairs.iter().map(|(source, _)| *source).collect();
+    let families = if txn.get(&[keys::BASE])?.is_some() { FAMILIES } else { 1 };
+    for family in 0..families {
+        let mut values = Vec::with_capacity(pairs.len());
+        lookup(&*txn, &prefix(mailbox, from, family), &sources, |_, value| {
+            values.push(value.map(crate::database::index::Value::from));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        for ((_, target), value) in pairs.iter().zip(values) {
+            if let Some(value) = value {
+                txn.put(key(mailbox, to, family, *target), value);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Removes all digests of messages.
+pub(crate) fn remove(
+    txn: &mut Txn<'_>,
+    mailbox: MailboxId,
+    folder: FolderId,
+    uids: &[Uid],
+) -> Result<(), StoreError> {
+    for family in 0..FAMILIES {
+        let mut kept = Vec::new();
+        lookup(&*txn, &prefix(mailbox, folder, family), uids, |uid, value| {
+            kept.extend(value.map(|_| uid));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        kept.into_iter().for_each(|uid| txn.remove(key(mailbox, folder, family, uid)));
+    }
+    Ok(())
+}
+
+/// Of a store that nobody told how.
+pub(crate) struct NoDigests;
+
+impl Digests for NoDigests {
+    fn version(&self) -> u8 {
+        0
+    }
+
+    fn prefix(&self, _: u8) -> Option<u32> {
+        Some(0)
+    }
+
+    fn digest(&self, _: u8, _: &[u8], _: bool) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+/// Answers the digests of messages.
+pub(crate) struct Answering<'a> {
+    digests: &'a dyn Digests,
+    kinds: &'a [u8],
+    /// The values of the loaded messages, one after the other.
+    loaded: Vec<u8>,
+    /// By family and position of the message: where its value lies in `loaded`.
+    values: [Vec<Range<usize>>; FAMILIES as usize],
+    /// Octets that may still be read.
+    pub(crate) left: u64,
+    pub(crate) fresh: Vec<Fresh>,
+}
+
+impl<'a> Answering<'a> {
+    pub(crate) fn new(digests: &'a dyn Digests, kinds: &'a [u8]) -> Self {
+        Self {
+            digests,
+            kinds,
+            loaded: Vec::new(),
+            values: Default::default(),
+            left: READ_AT_ONCE,
+            fresh: Vec::new(),
+        }
+    }
+
+    /// Whether any are wanted.
+    pub(crate) fn any(&self) -> bool {
+        !self.kinds.is_empty()
+    }
+
+    /// For each kind asked, whether it is the THREADID.
+    pub(crate) fn thread_ids(&self) -> impl Iterator<Item = bool> {
+        self.kinds.iter().map(|kind| self.digests.thread_id() == Some(*kind))
+    }
+
+    /// A message's header, if all of it is cached.
+    pub(crate) fn cached_header(
+        &self,
+        view: &impl View,
+        (mailbox, folder): (MailboxId, FolderId),
+        uid: Uid,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let Some(kind) = self.digests.header() else { return Ok(None) };
+        let Some(value) = view.get(&key(mailbox, folder, self.family(kind), uid))? else { return Ok(None) };
+        let header = entries(&value, self.digests.version())
+            .find(|(have, header)| *have == kind && quorumail_message::mime::header_end(header).is_some());
+        Ok(header.map(|(_, header)| Bytes::copy_from_slice(header)))
+    }
+
+    fn family(&self, kind: u8) -> u8 {
+        self.digests.family(kind).min(FAMILIES - 1)
+    }
+
+    /// Loads what is kept of the next messages.
+    pub(crate) fn load(
+        &mut self,
+        view: &impl View,
+        (mailbox, folder): (MailboxId, FolderId),
+        uids: &[Uid],
+    ) -> Result<(), StoreError> {
+        self.loaded.clear();
+        for family in 0..FAMILIES {
+            if !self.kinds.iter().any(|kind| self.family(*kind) == family) {
+                continue;
+            }
+            let (loaded, values) = (&mut self.loaded, &mut self.values[usize::from(family)]);
+            values.clear();
+            lookup(view, &prefix(mailbox, folder, family), uids, |_, value| {
+                let start = loaded.len();
+                loaded.extend_from_slice(value.unwrap_or_default());
+                values.push(start..loaded.len());
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn kept(&self, family: u8, position: usize) -> impl Iterator<Item = (u8, &[u8])> {
+        let range = self.values[usize::from(family)].get(position).cloned().unwrap_or_default();
+        entries(&self.loaded[range], self.digests.version())
+    }
+
+    fn find(&self, kind: u8, position: usize) -> Option<&[u8]> {
+        self.kept(self.family(kind), position).find(|(have, _)| *have == kind).map(|(_, digest)| digest)
+    }
+
+    /// The digests in the order asked, from what is kept or computed. `position`: of the message among those loaded;
+    /// `len`: its size; `octets`: its start, as far as it was read.
+    pub(crate) fn of(
+        &mut self,
+        uid: Uid,
+        position: usize,
+        len: u32,
+        octets: &Bytes,
+        read: &mut Read<'_>,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        if !self.any() {
+            return Ok(Vec::new());
+        }
+        let (mut octets, mut turn) = (octets.clone(), None);
+        let read = &mut |prefix: Option<u32>| {
+            if prefix.unwrap_or(len) > LARGE_READ {
+                turn.get_or_insert_with(|| LARGE_READS.lock());
+            }
+            read(prefix)
+        };
+        let mut found = Vec::with_capacity(self.kinds.len());
+        let mut computed: Vec<(u8, Bytes)> = Vec::new();
+        for &kind in self.kinds {
+            if let Some(digest) = self.find(kind, position) {
+                found.push(Bytes::copy_from_slice(digest));
+                continue;
+            }
+            for kind in std::iter::once(kind).chain(self.digests.companion(kind, len)) {
+                if self.find(kind, position).is_none() && computed.iter().all(|(have, _)| *have != kind) {
+                    computed.push((kind, self.compute(kind, len, &mut octets, read)?.into()));
+                }
+            }
+            found.extend(computed.iter().find(|(have, _)| *have == kind).map(|(_, digest)| digest.clone()));
+        }
+        if !computed.is_empty() {
+            self.keep(uid, position, &computed);
+        }
+        Ok(found)
+    }
+
+    /// Notes the new value of each family that has gained a digest.
+    fn keep(&mut self, uid: Uid, position: usize, computed: &[(u8, Bytes)]) {
+        for family in 0..FAMILIES {
+            let gained = computed.iter().filter(|(kind, _)| self.family(*kind) == family);
+            let mut all: Vec<(u8, Bytes)> = gained.cloned().collect();
+            if all.is_empty() {
+                continue;
+            }
+            all.extend(
+                self.kept(family, position).map(|(kind, digest)| (kind, Bytes::copy_from_slice(digest))),
+            );
+            let value = records::encode(&(self.digests.version(), all));
+            if value.len() <= MAX_KEPT {
+                self.fresh.push(Fresh { uid, family, value });
+            }
+        }
+    }
+
+    /// Computes one from as few octets as it takes.
+    fn compute(
+        &mut self,
+        kind: u8,
+        len: u32,
+        octets: &mut Bytes,
+        read: &mut Read<'_>,
+    ) -> Result<Vec<u8>, StoreError> {
+        let prefix = self.digests.prefix(kind).map_or(len, |prefix| prefix.min(len));
+        for enough in [prefix, len] {
+            if octets.len() < enough as usize {
+                *octets = read((enough < len).then_some(enough))?;
+                self.left = self.left.saturating_sub(octets.len() as u64);
+            }
+            if let Some(digest) = self.digests.digest(kind, octets, octets.len() == len as usize) {
+                return Ok(digest);
+            }
+        }
+        Err(StoreError::Bodies(format!("there is no digest of kind {kind}")))
+    }
+}

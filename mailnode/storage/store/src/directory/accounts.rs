@@ -1,0 +1,503 @@
+//! Commands of the directory (group 0): domains, lists, and who owns which name. Mailboxes are created and deleted in
+//! [`crate::directory::lifecycle`].
+//!
+//! Every name has one owner: a domain name is one domain's, its own or an alias; an address is one mailbox', its own
+//! or an alias. Mailboxes have their addresses at a domain's own name; at its aliases they are reached by rewriting.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    Address, Applied, DkimKey, Domain, DomainRecord, Forwarding, Founding, ListId, ListRecord, MAX_DKIM_KEYS,
+    MAX_LIST_BYTES, MAX_LIST_MEMBERS, MailboxId, MailboxRecord, PartitionId, Referrer, Refusal, StoreError,
+    StoredKeys, StoredMailbox, StoredRetiredList, StsMode, Timestamp,
+    database::{
+        records::{self, Counters},
+        txn::{Txn, View},
+    },
+    directory::{
+        credentials, entries, references, security, sharing,
+        view::{DeletedList, DirectoryChange, address_keys},
+    },
+    error::Stop,
+    keys,
+    store::Change,
+    tagged::Lossless,
+};
+
+/// Most partitions of a cluster.
+pub(crate) const MAX_PARTITIONS: u32 = 4096;
+/// Most aliases of one mailbox or domain.
+pub(crate) const MAX_ALIASES: usize = 1000;
+/// Longest private key, in bytes: RSA with 4096 bits takes 2.4 KiB.
+const MAX_KEY_BYTES: usize = 4096;
+/// Longest selector, in bytes.
+const MAX_SELECTOR: usize = 128;
+
+/// Without `service` the keys and the MTA-STS mode that are there stay.
+pub(crate) fn put_domain(
+    txn: &mut Txn<'_>,
+    record: Lossless<DomainRecord>,
+    service: Option<(StoredKeys, Option<StsMode>)>,
+) -> Result<Applied, Stop> {
+    let fits =
+        |key: &Lossless<DkimKey>| key.private.len() <= MAX_KEY_BYTES && key.selector.len() <= MAX_SELECTOR;
+    if let Some((StoredKeys { keys }, _)) = &service
+        && (keys.len() > MAX_DKIM_KEYS || !keys.iter().all(fits))
+    {
+        let text = format!(
+            "a domain may have at most {MAX_DKIM_KEYS} DKIM keys of at most {MAX_KEY_BYTES} bytes each"
+        );
+        return Err(Refusal::Invalid(text).into());
+    }
+    if record.aliases.len() > MAX_ALIASES {
+        return Err(Refusal::Invalid(format!("a domain may have at most {MAX_ALIASES} aliases")).into());
+    }
+    let names = domain_names(&record);
+    for name in &names {
+        if let Some(owner) = read::<Domain>(txn, &name_key(name))?
+            && owner != record.domain
+        {
+            let text = if *name == owner {
+                format!("{name} is a domain of its own")
+            } else {
+                format!("{name} is an alias of {owner}")
+            };
+            return Err(Refusal::Conflict(text).into());
+        }
+    }
+    let key = keys::text(keys::DOMAIN, record.domain.as_str());
+    if let Some(old) = entries::get::<Lossless<DomainRecord>>(txn, &key)? {
+        for name in domain_names(&old).difference(&names) {
+            txn.remove(name_key(name));
+        }
+    }
+    for name in &names {
+        write(txn, name_key(name), &record.domain);
+    }
+    entries::put(txn, key, &record);
+    if let Some((keys, sts)) = service {
+        put_keys(txn, &record.domain, keys);
+        put_sts(txn, &record.domain, sts);
+    }
+    let change = DirectoryChange::Domain(record.domain.clone(), Some(Box::new(record)));
+    tell(txn, change);
+    Ok(Applied::Done)
+}
+
+pub(crate) fn delete_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<Applied, Stop> {
+    let key = keys::text(keys::DOMAIN, domain.as_str());
+    let record = entries::get::<Lossless<DomainRecord>>(txn, &key)?;
+    let record = record.ok_or_else(|| Refusal::NotFound(format!("domain {domain}")))?;
+    let used = count(txn, &use_key(domain))?;
+    if used > 0 {
+        let text =
+            format!("domain {domain} still has {used} addresses of mailboxes and lists; delete those first");
+        return Err(Refusal::Conflict(text).into());
+    }
+    for name in domain_names(&record) {
+        txn.remove(name_key(&name));
+    }
+    entries::remove(txn, key);
+    put_keys(txn, domain, StoredKeys::default());
+    put_sts(txn, domain, None);
+    crate::directory::renames::forget_domain(txn, domain)?;
+    tell(txn, DirectoryChange::Domain(domain.clone(), None));
+    Ok(Applied::Done)
+}
+
+fn put_keys(txn: &mut Txn<'_>, domain: &Domain, stored: StoredKeys) {
+    let key = keys::text(keys::DKIM_KEYS, domain.as_str());
+    if stored.keys.is_empty() {
+        entries::remove(txn, key);
+    } else {
+        entries::put(txn, key, &stored);
+    }
+    tell(txn, keys_change(domain.clone(), stored));
+}
+
+fn keys_change(domain: Domain, stored: StoredKeys) -> DirectoryChange {
+    DirectoryChange::Keys(domain, stored.keys.into_iter().map(Lossless::into_inner).collect())
+}
+
+fn put_sts(txn: &mut Txn<'_>, domain: &Domain, mode: Option<StsMode>) {
+    let key = keys::text(keys::STS_MODE, domain.as_str());
+    match mode {
+        None => txn.remove(key),
+        Some(mode) => write(txn, key, &mode),
+    }
+    tell(txn, DirectoryChange::Sts(domain.clone(), mode));
+}
+
+/// The domain that a key of a value beside its record is of.
+pub(crate) fn domain_in(key: &[u8]) -> Result<Domain, StoreError> {
+    let domain = std::str::from_utf8(&key[1..]).ok().and_then(|text| text.parse().ok());
+    domain.ok_or(StoreError::Damaged("what a domain has is of no domain"))
+}
+
+/// Assigns a mailbox to the partition that it has been copied to.
+pub(crate) fn relocate(txn: &mut Txn<'_>, id: MailboxId, to: PartitionId) -> Result<(), Stop> {
+    let mut entry = mailbox_entry(txn, id)?;
+    add(txn, keys::partition(entry.record.partition.0), -1)?;
+    add(txn, keys::partition(to.0), 1)?;
+    entry.record.update(|record| record.partition = to);
+    put_entry(txn, entry);
+    Ok(())
+}
+
+/// Without `archive` it has one when it had one.
+pub(crate) fn put_list(
+    txn: &mut Txn<'_>,
+    mut record: Lossless<ListRecord>,
+    partitions: u32,
+    at: Timestamp,
+    archive: Option<bool>,
+) -> Result<Applied, Stop> {
+    if partitions == 0 || partitions > MAX_PARTITIONS {
+        return Err(Refusal::Invalid(format!("a cluster has 1 to {MAX_PARTITIONS} partitions")).into());
+    }
+    record.update(|record| {
+        record.members.sort_by_key(|member| member.address.key());
+        record.members.dedup_by_key(|member| member.address.key());
+    });
+    let bytes: usize = record.members.iter().map(|member| member.address.key().len()).sum();
+    if record.members.len() > MAX_LIST_MEMBERS || bytes > MAX_LIST_BYTES {
+        let text = format!(
+            "a list may have at most {MAX_LIST_MEMBERS} members, whose addresses take at most {MAX_LIST_BYTES} bytes"
+        );
+        return Err(Refusal::Invalid(text).into());
+    }
+    check_domain(txn, &record.address)?;
+    let address = record.address.key();
+    if let Some(id) = read::<MailboxId>(txn, &address_key(&address))? {
+        let owner = mailbox_entry(txn, id)?.record.into_inner().address;
+        return Err(Refusal::Conflict(format!("{address} belongs to mailbox {owner}")).into());
+    }
+    let place = list_address_key(&address);
+    let old = match read::<ListId>(txn, &place)? {
+        Some(id) => Some(list_record(txn, id)?),
+        None => {
+            add(txn, use_key_of(&address), 1)?;
+            revive_list(txn, &address, at)?
+        }
+    };
+    if let Some(old) = &old {
+        record.update(|record| {
+            (record.id, record.partition, record.secret) = (old.id, old.partition, old.secret)
+        });
+    } else {
+        let id = ListId(next_mailbox(txn)?.0);
+        // Few, and their posts are short-lived: they need not be counted to be spread.
+        let home = (id.0 % u64::from(partitions)) + 1;
+        let partition = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
+        record.update(|record| (record.id, record.partition) = (id, partition));
+    }
+    let had = old.iter().flat_map(|old| &old.members).map(|member| &member.address);
+    references::update(
+        txn,
+        &Referrer::List(record.id),
+        had,
+        record.members.iter().map(|member| &member.address),
+    )?;
+    write(txn, place, &record.id);
+    let applied = Applied::Mailbox { id: MailboxId(record.id.0), partition: record.partition };
+    entries::put(txn, keys::list(keys::LIST, record.id), &record);
+    if let Some(archive) = archive {
+        put_archive(txn, record.id, archive);
+    }
+    tell(txn, DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
+    Ok(applied)
+}
+
+fn put_archive(txn: &mut Txn<'_>, list: ListId, archive: bool) {
+    let key = keys::list(keys::LIST_ARCHIVE, list);
+    if archive {
+        txn.put(key, Vec::new());
+    } else {
+        txn.remove(key);
+    }
+    tell(txn, DirectoryChange::Archive(list, archive));
+}
+
+/// Without `purge_at` nothing of it is kept.
+pub(crate) fn delete_list(
+    txn: &mut Txn<'_>,
+    address: &Address,
+    purge_at: Option<Timestamp>,
+) -> Result<Applied, Stop> {
+    let key = address.key();
+    let place = list_address_key(&key);
+    let missing = || Refusal::NotFound(format!("mailing list {address}"));
+    let id = read::<ListId>(txn, &place)?.ok_or_else(missing)?;
+    match purge_at {
+        Some(purge_at) => {
+            let retired = StoredRetiredList { record: list_record(txn, id)?, purge_at };
+            entries::put(txn, keys::deleted_list(&key, id), &retired);
+            tell(txn, retired_change(retired));
+        }
+        None => put_archive(txn, id, false),
+    }
+    txn.remove(place);
+    entries::remove(txn, keys::list(keys::LIST, id));
+    add(txn, use_key_of(&key), -1)?;
+    tell(txn, DirectoryChange::List(id, None));
+    Ok(Applied::Done)
+}
+
+pub(crate) fn retired_change(StoredRetiredList { record, purge_at }: StoredRetiredList) -> DirectoryChange {
+    DirectoryChange::DeletedList(
+        record.id,
+        Some(DeletedList { record: Arc::new(record.into_inner()), purge_at }),
+    )
+}
+
+/// Done as well when the list is back, or was deleted again since: whoever forgets it may have been slow.
+pub(crate) fn forget_list(
+    txn: &mut Txn<'_>,
+    address: &Address,
+    id: ListId,
+    at: Timestamp,
+) -> Result<Applied, Stop> {
+    let key = keys::deleted_list(&address.key(), id);
+    let deleted = entries::get::<StoredRetiredList>(txn, &key)?;
+    if deleted.is_some_and(|retired| retired.purge_at <= at) {
+        entries::remove(txn, key);
+        put_archive(txn, id, false);
+        tell(txn, DirectoryChange::DeletedList(id, None));
+    }
+    Ok(Applied::Done)
+}
+
+/// The list that was deleted at an address and gets it back. Those whose time is over stay until they are forgotten: what they had taken
+/// still goes to their members.
+fn revive_list(
+    txn: &mut Txn<'_>,
+    address: &str,
+    at: Timestamp,
+) -> Result<Option<Lossless<ListRecord>>, Stop> {
+    let found = entries::all::<StoredRetiredList>(txn, &keys::text(keys::DELETED_LIST, address))?
+        .into_values()
+        // Longer addresses may begin with this one.
+        .rfind(|retired| at < retired.purge_at && retired.record.address.key() == address)
+        .map(|retired| retired.record);
+    if let Some(record) = &found {
+        entries::remove(txn, keys::deleted_list(address, record.id));
+        tell(txn, DirectoryChange::DeletedList(record.id, None));
+    }
+    Ok(found)
+}
+
+/// Whatever is proposed after it finds it: a cluster that holds something and has no founding is one from before.
+pub(crate) fn found(txn: &mut Txn<'_>, founding: Founding) -> Result<Applied, Stop> {
+    if txn.get(&[keys::FOUNDING])?.is_none() {
+        let is_new = txn.get(&[keys::COUNTERS])?.is_none()
+            && entries::all::<Lossless<DomainRecord>>(txn, &[keys::DOMAIN])?.is_empty();
+        let founding = if is_new { founding } else { Founding(0) };
+        write(txn, vec![keys::FOUNDING], &founding);
+        tell(txn, DirectoryChange::Founding(founding));
+    }
+    Ok(Applied::Done)
+}
+
+/// Until when accounts may come that the cluster had before it was lost; none: all are there.
+pub(crate) fn expect(txn: &mut Txn<'_>, until: Option<Timestamp>) -> Result<Applied, Stop> {
+    let key = vec![keys::EXPECTED];
+    match until {
+        Some(until) => write(txn, key, &until),
+        None => txn.remove(key),
+    }
+    tell(txn, DirectoryChange::Expected(until));
+    Ok(Applied::Done)
+}
+
+/// All there is, as changes from nothing.
+pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, StoreError> {
+    let mut all = Vec::new();
+    for record in entries::all::<Lossless<DomainRecord>>(view, &[keys::DOMAIN])?.into_values() {
+        all.push(DirectoryChange::Domain(record.domain.clone(), Some(Box::new(record))));
+    }
+    for (key, stored) in entries::all(view, &[keys::DKIM_KEYS])? {
+        all.push(keys_change(domain_in(&key)?, stored));
+    }
+    view.scan(&[keys::STS_MODE], &[keys::STS_MODE], &mut |key, value| {
+        all.push(DirectoryChange::Sts(domain_in(key)?, Some(records::decode(value)?)));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    for record in entries::all::<Lossless<ListRecord>>(view, &[keys::LIST])?.into_values() {
+        all.push(DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
+    }
+    all.extend(entries::all(view, &[keys::DELETED_LIST])?.into_values().map(retired_change));
+    view.scan(&[keys::LIST_ARCHIVE], &[keys::LIST_ARCHIVE], &mut |key, _| {
+        let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of an archive is too short"))?;
+        all.push(DirectoryChange::Archive(ListId(u64::from_be_bytes(*id)), true));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    for (key, forwarding) in entries::all::<Lossless<Forwarding>>(view, &[keys::FORWARDING])? {
+        let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of a forwarding is too short"))?;
+        let mailbox = MailboxId(u64::from_be_bytes(*id));
+        all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
+    }
+    credentials::everything(view, &mut all)?;
+    crate::directory::epochs::everything(view, &mut all)?;
+    references::everything(view, &mut all)?;
+    security::everything(view, &mut all)?;
+    crate::directory::mail_settings::everything(view, &mut all)?;
+    sharing::everything(view, &mut all)?;
+    crate::moves::directory::everything(view, &mut all)?;
+    crate::directory::renames::everything(view, &mut all)?;
+    if let Some(value) = view.get(&[keys::FOUNDING])? {
+        all.push(DirectoryChange::Founding(records::decode(&value)?));
+    }
+    all.extend(crate::lineage::generations::fork(view)?.map(DirectoryChange::Fork));
+    all.push(DirectoryChange::Demotion(crate::lineage::demotion::get(view)?));
+    if let Some(value) = view.get(&[keys::EXPECTED])? {
+        all.push(DirectoryChange::Expected(Some(records::decode(&value)?)));
+    }
+    for entry in entries::all::<StoredMailbox>(view, &[keys::MAILBOX])?.into_values() {
+        all.push(DirectoryChange::Mailbox(entry.record.id, Some(entry)));
+    }
+    Ok(all)
+}
+
+/// An address must lie in a domain that is served, under the domain's own name.
+pub(crate) fn check_domain(txn: &Txn<'_>, address: &Address) -> Result<(), Stop> {
+    let domain = address.domain();
+    match read::<Domain>(txn, &name_key(domain))? {
+        Some(owner) if owner == *domain => Ok(()),
+        Some(owner) => {
+            let instead = address.at(&owner);
+            let text = format!("{domain} is an alias of domain {owner}: use {instead} instead of {address}");
+            Err(Refusal::Invalid(text).into())
+        }
+        None => {
+            let text = format!("domain {domain}, which {address} needs (make the domain first),");
+            Err(Refusal::NotFound(text).into())
+        }
+    }
+}
+
+/// Moves the ownership of addresses from the mailbox as it was to the mailbox as it will be.
+pub(crate) fn claim_addresses(
+    txn: &mut Txn<'_>,
+    new: &MailboxRecord,
+    old: Option<&MailboxRecord>,
+) -> Result<(), Stop> {
+    let wanted = address_keys(new);
+    let had = old.map(address_keys).unwrap_or_default();
+    for key in sorted(wanted.difference(&had).cloned().collect()) {
+        if let Some(owner) = read::<MailboxId>(txn, &address_key(&key))? {
+            let owner = mailbox_entry(txn, owner)?.record.into_inner().address;
+            return Err(Refusal::Conflict(format!("{key} belongs to mailbox {owner}")).into());
+        }
+        if txn.get(&list_address_key(&key))?.is_some() {
+            return Err(Refusal::Conflict(format!("{key} is a mailing list")).into());
+        }
+        write(txn, address_key(&key), &new.id);
+        add(txn, use_key_of(&key), 1)?;
+    }
+    for key in sorted(had.difference(&wanted).cloned().collect()) {
+        release_address(txn, &key)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn release_address(txn: &mut Txn<'_>, key: &str) -> Result<(), Stop> {
+    txn.remove(address_key(key));
+    add(txn, use_key_of(key), -1)
+}
+
+pub(crate) fn next_mailbox(txn: &mut Txn<'_>) -> Result<MailboxId, Stop> {
+    let key = vec![keys::COUNTERS];
+    let mut counters = read::<Counters>(txn, &key)?.unwrap_or_default();
+    counters.last_mailbox += 1;
+    write(txn, key, &counters);
+    Ok(MailboxId(counters.last_mailbox))
+}
+
+/// The fewest mailboxes, and among equals the lowest number.
+pub(crate) fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Stop> {
+    let mut best = (u64::MAX, 0);
+    for partition in 1..=partitions {
+        best = best.min((count(txn, &keys::partition(partition))?, partition));
+    }
+    Ok(PartitionId(best.1))
+}
+
+pub(crate) fn put_entry(txn: &mut Txn<'_>, entry: StoredMailbox) {
+    let id = entry.record.id;
+    entries::put(txn, keys::mailbox(keys::MAILBOX, id), &entry);
+    tell(txn, DirectoryChange::Mailbox(id, Some(entry)));
+}
+
+pub(crate) fn tell(txn: &mut Txn<'_>, change: DirectoryChange) {
+    txn.effects.directory.push(change);
+    txn.effects.changes.push(Change::Directory);
+}
+
+pub(crate) fn mailbox_entry(txn: &Txn<'_>, id: MailboxId) -> Result<StoredMailbox, Stop> {
+    let entry = entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?;
+    Ok(entry.ok_or(StoreError::Damaged("an address points to no mailbox"))?)
+}
+
+fn list_record(txn: &Txn<'_>, id: ListId) -> Result<Lossless<ListRecord>, Stop> {
+    let record = entries::get(txn, &keys::list(keys::LIST, id))?;
+    Ok(record.ok_or(StoreError::Damaged("an address points to no list"))?)
+}
+
+fn domain_names(record: &DomainRecord) -> BTreeSet<Domain> {
+    std::iter::once(&record.domain).chain(&record.aliases).cloned().collect()
+}
+
+pub(crate) fn name_key(name: &Domain) -> Vec<u8> {
+    keys::text(keys::DOMAIN_NAME, name.as_str())
+}
+
+pub(crate) fn address_key(key: &str) -> Vec<u8> {
+    keys::text(keys::ADDRESS, key)
+}
+
+pub(crate) fn list_address_key(key: &str) -> Vec<u8> {
+    keys::text(keys::LIST_ADDRESS, key)
+}
+
+fn use_key(domain: &Domain) -> Vec<u8> {
+    keys::text(keys::DOMAIN_USE, domain.as_str())
+}
+
+/// Of the domain of an [`Address::key`].
+pub(crate) fn use_key_of(address: &str) -> Vec<u8> {
+    keys::text(keys::DOMAIN_USE, address.rsplit_once('@').map_or("", |(_, domain)| domain))
+}
+
+/// In an order that is the same on all replicas.
+pub(crate) fn sorted(keys: HashSet<String>) -> BTreeSet<String> {
+    keys.into_iter().collect()
+}
+
+fn count(txn: &Txn<'_>, key: &[u8]) -> Result<u64, Stop> {
+    Ok(read::<u64>(txn, key)?.unwrap_or(0))
+}
+
+pub(crate) fn add(txn: &mut Txn<'_>, key: Vec<u8>, step: i64) -> Result<(), Stop> {
+    let sum = count(txn, &key)?.checked_add_signed(step);
+    let sum = sum.expect("what is counted down was counted up before");
+    if sum == 0 {
+        txn.remove(key);
+    } else {
+        write(txn, key, &sum);
+    }
+    Ok(())
+}
+
+pub(crate) fn read<T: DeserializeOwned>(txn: &Txn<'_>, key: &[u8]) -> Result<Option<T>, Stop> {
+    Ok(txn.get(key)?.map(|value| records::decode(&value)).transpose()?)
+}
+
+pub(crate) fn write<T: Serialize>(txn: &mut Txn<'_>, key: Vec<u8>, value: &T) {
+    txn.put(key, records::encode(value));
+}
