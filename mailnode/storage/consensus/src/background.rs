@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::bootstrap::bootstrap;
 use crate::components::Components;
-use crate::handshake::Handshake;
 use crate::node_core::Core;
-use crate::{leadership, liveness, quiescence, replica_tasks, slow_disk};
+use crate::replica::bootstrap::bootstrap;
+use crate::transport::handshake::Handshake;
+use crate::{
+    health::{leadership, liveness, slow_disk},
+    replica::{quiescence, replica_tasks},
+};
 
 /// How often the other nodes are asked for a newer topology.
 const TOPOLOGY_INTERVAL: Duration = Duration::from_secs(3);

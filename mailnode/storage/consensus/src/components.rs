@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use crate::checkpoint::Checkpointer;
-use crate::coordinator::Coordinator;
-use crate::growth::Growth;
-use crate::handshake::Handshake;
-use crate::level_upgrade::LevelUpgrade;
+use crate::cluster::coordinator::Coordinator;
+use crate::cluster::growth::Growth;
+use crate::cluster::level_upgrade::LevelUpgrade;
 use crate::node_core::Core;
-use crate::propose::Proposer;
-use crate::replicas::Replicas;
+use crate::replica::replicas::Replicas;
+use crate::requests::propose::Proposer;
+use crate::storage::checkpoint::Checkpointer;
+use crate::transport::handshake::Handshake;
 
 /// Concurrent body reads for peers. Each body can be as large as a command, and they must not delay other reads.
 const BODIES_AT_ONCE: usize = 4;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tonic::transport::{Channel, Endpoint, Server};
 
-use crate::level::{LEVELS, Levels};
+use crate::cluster::level::{LEVELS, Levels};
+use crate::cluster::topology::{Peer, Topology};
 use crate::machine::NodeId;
-use crate::peer_stream::PeerConnection;
-use crate::topology::{Peer, Topology};
+use crate::transport::peer_stream::PeerConnection;
 
 /// How many entries a replica may lag and still count as caught up; under load it always lags a little.
 pub(crate) const CAUGHT_UP_LAG: u64 = 512;

@@ -15,7 +15,8 @@
 //!
 //! # Structure
 //!
-//! Imports run one way, from the later layers of this list to the earlier ones.
+//! The folders group the modules by concern: `storage`, `transport`, `replica`, `snapshots`, `requests`, `cluster`,
+//! `health` and `api`. Across them, imports run one way, from the later layers of this list to the earlier ones.
 //!
 //! 1. Storage, transport and plain state: `log`, `adapter`, `peer_stream`, `lane`, `link`, `network`, `group` and what
 //!    they use.
@@ -25,97 +26,47 @@
 //! 4. `components` assembles them, and `background` spawns their tasks.
 //! 5. The interfaces: `service` for peers; `node`, `bodies`, `committed`, `partitions` and `retire` for the server.
 
-mod adapter;
-mod append_pacing;
-mod availability;
+mod api;
 mod background;
-mod batches;
-mod bodies;
-mod bootstrap;
-mod checkpoint;
-mod commit_deferral;
-mod committed;
+mod cluster;
 mod components;
 mod config;
-mod coordinator;
-mod disk_health;
-mod failover;
-mod fatal;
-mod group;
-mod growth;
-mod growth_plan;
-mod handshake;
-mod lane;
-mod layout;
-mod leadership;
-mod level;
-mod level_upgrade;
-mod link;
-mod liveness;
-mod log;
+mod health;
 mod machine;
-mod membership;
 mod metrics;
-mod network;
-mod node;
 mod node_core;
-mod open;
-mod partitions;
-mod peer_status;
-mod peer_stream;
-mod placement;
-mod propose;
-mod query_pool;
-mod quiescence;
-mod quiescence_state;
-mod rate_limit;
-mod read_point;
-mod read_quorum;
-mod record;
-mod rejoin;
-mod replica_tasks;
-mod replicas;
-mod retire;
+mod replica;
+mod requests;
 mod runtime;
-mod seed;
-mod service;
-mod slow_disk;
-mod snapshot_in;
-mod snapshot_out;
-mod snapshot_senders;
-mod snapshot_slot;
-mod start_error;
-mod status;
-mod survey;
-mod topology;
+mod snapshots;
+mod storage;
+mod transport;
 mod types;
-mod unreadable;
-mod wire;
 
-pub use adapter::applied_index;
-pub use availability::Writes;
-pub use committed::{CommittedError, CommittedLog};
-pub use config::{Config, ConnectError, Connector, LaneTransport, LogRetention, endpoint, server};
-pub use coordinator::{GroupProgress, Progress};
-pub use growth::{GrowError, MAX_GROWN_PARTITIONS, PartitionCount};
-pub use level::{
+pub use api::committed::{CommittedError, CommittedLog};
+pub use api::node::Consensus;
+pub use api::service::PeerService;
+pub use api::start_error::StartError;
+pub use api::status::GroupStatus;
+pub use cluster::coordinator::{GroupProgress, Progress};
+pub use cluster::growth::{GrowError, MAX_GROWN_PARTITIONS, PartitionCount};
+pub use cluster::level::{
     FIRST_LEVEL, FORWARDING_LEVEL, GROWTH_LEVEL, LEVELS, LevelError, Levels, RESTORING_LEVEL, RETIRING_LEVEL,
 };
+pub use cluster::placement::{Current, DIRECTORY_VOTERS, Placement, founding, placement};
+pub use cluster::topology::{MAX_NODES, Peer, Topology, TopologyError};
+pub use config::{Config, ConnectError, Connector, LaneTransport, LogRetention, endpoint, server};
+pub use health::availability::Writes;
 pub use machine::{Committed, GroupId, MachineError, NodeId, SnapshotReader, SnapshotWriter, StateMachine};
 pub use metrics::{GroupMetrics, LATENCY_BUCKETS_US, LaneCounts, Metrics, PeerTraffic};
-pub use node::Consensus;
-pub use open::{OpenError, RecoveredLog, open_log, open_log_on};
-pub use peer_stream::{PEER_STREAM_PROTOCOL, PeerConnection};
-pub use placement::{Current, DIRECTORY_VOTERS, Placement, founding, placement};
-pub use propose::{MAX_COMMAND_BYTES, ProposeError};
-pub use read_point::ReadPoint;
-pub use record::{COMMAND_OFFSET, command_index};
+pub use replica::adapter::applied_index;
+pub use requests::propose::{MAX_COMMAND_BYTES, ProposeError};
+pub use requests::read_point::ReadPoint;
 pub use runtime::offload;
 #[cfg(feature = "simulation")]
 pub use runtime::seed_random_numbers;
-pub use seed::Seed;
-pub use service::PeerService;
-pub use start_error::StartError;
-pub use status::GroupStatus;
-pub use topology::{MAX_NODES, Peer, Topology, TopologyError};
-pub use wire::MAX_MESSAGE_BYTES;
+pub use storage::open::{OpenError, RecoveredLog, open_log, open_log_on};
+pub use storage::record::{COMMAND_OFFSET, command_index};
+pub use storage::seed::Seed;
+pub use transport::peer_stream::{PEER_STREAM_PROTOCOL, PeerConnection};
+pub use transport::wire::MAX_MESSAGE_BYTES;

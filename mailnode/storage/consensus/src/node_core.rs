@@ -14,18 +14,18 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::availability::Availability;
+use crate::cluster::layout::Layout;
+use crate::cluster::placement::{Placement, founding};
+use crate::cluster::topology::{Peer, Topology, TopologyError};
 use crate::config::{CAUGHT_UP_LAG, Config, Connector};
-use crate::disk_health::DiskHealth;
-use crate::fatal::Fatal;
-use crate::group::Group;
-use crate::layout::Layout;
-use crate::link::Links;
+use crate::health::availability::Availability;
+use crate::health::disk_health::DiskHealth;
+use crate::health::fatal::Fatal;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Counters;
-use crate::placement::{Placement, founding};
-use crate::snapshot_senders::SnapshotSenders;
-use crate::topology::{Peer, Topology, TopologyError};
+use crate::replica::group::Group;
+use crate::snapshots::snapshot_senders::SnapshotSenders;
+use crate::transport::link::Links;
 
 /// The shared state of a node.
 pub(crate) struct Core {

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 
-use crate::layout::GrowthMark;
+use crate::cluster::layout::GrowthMark;
 
 /// What a log entry carries besides memberships.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

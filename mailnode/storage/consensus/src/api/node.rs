@@ -1,0 +1,424 @@
+//! The interface that the server uses: it starts and stops a node, and delegates each call to the responsible
+//! component.
+//!
+//! Large futures are boxed. The body of an `async fn` is compiled again in each crate that awaits it, and most of the
+//! Raft engine with it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use openraft::SnapshotPolicy;
+use quorumail_journal::Journal;
+use quorumail_journal::mutation::{self, Mutation};
+use quorumail_opaque::Opaque;
+use quorumail_proto::peer::peer_server::PeerServer;
+use tokio::sync::watch;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+
+use crate::api::service::{self, PeerService};
+use crate::api::start_error::StartError;
+use crate::api::status::{self, GroupStatus};
+use crate::cluster::coordinator::Progress;
+use crate::cluster::level::Levels;
+use crate::cluster::placement::Placement;
+use crate::cluster::topology::{Topology, TopologyError};
+use crate::components::Components;
+use crate::config::{Config, Connector};
+use crate::health::availability::Writes;
+use crate::machine::{GroupId, NodeId, StateMachine};
+use crate::metrics::{Metrics, PeerTraffic};
+use crate::node_core::Core;
+use crate::replica::group::Group;
+use crate::requests::propose::ProposeError;
+use crate::requests::read_point::ReadPoint;
+use crate::runtime::{offload, random_number};
+use crate::storage::open::RecoveredLog;
+use crate::transport::lane::check_node;
+use crate::transport::peer_stream::PeerConnection;
+use crate::transport::wire::MAX_MESSAGE_BYTES;
+use crate::{background, health::leadership};
+
+/// Log entries in one append request, at most.
+const MAX_APPEND_ENTRIES: u64 = 1024;
+
+/// Consensus of this node. Clones share it.
+#[derive(Clone)]
+pub struct Consensus(pub(crate) Opaque<Arc<Components>>);
+
+impl Consensus {
+    /// Starts all groups that this node holds, on the runtime of the caller, which must have several threads.
+    ///
+    /// The peer service ([`Consensus::peer_service`]) must be served soon after, or nothing is ever elected.
+    ///
+    /// # Errors
+    /// When a group's log and state machine do not fit together.
+    pub fn start(
+        config: Config,
+        journal: Journal,
+        recovered: RecoveredLog,
+        machine: Arc<dyn StateMachine>,
+        connector: Arc<dyn Connector>,
+    ) -> BoxFuture<'static, Result<Consensus, StartError>> {
+        Box::pin(async move {
+            config.levels.check(config.level)?;
+            let topology = &config.topology;
+            topology.check().map_err(|error| StartError::Config(error.to_string()))?;
+            if topology.node(config.node).is_none() {
+                return Err(StartError::Config(format!("node {} is not in the topology", config.node)));
+            }
+            if topology.founders.is_empty() {
+                return Err(StartError::Config("the topology lists no founding nodes".into()));
+            }
+            let engine = Arc::new(engine_config(&config)?);
+            let node = Arc::new(Components::new(Core::new(config, journal, machine, connector), engine));
+            let incarnation = random_number();
+            node.replicas.start_groups(recovered).await?;
+            node.growth.publish().map_err(StartError::Config)?;
+            background::spawn(&node, incarnation);
+            Ok(Consensus(Opaque::new(node)))
+        })
+    }
+
+    /// The service that other nodes call, for port 9444, with the message limits set. Refuses calls that are for another node.
+    pub fn peer_service(
+        &self,
+    ) -> InterceptedService<PeerServer<PeerService>, impl Interceptor + Clone + use<>> {
+        let (this, service) = (self.0.core.config.node, PeerServer::new(PeerService(Arc::clone(&self.0))));
+        let service =
+            service.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES);
+        InterceptedService::new(service, move |call| check_node(this, call))
+    }
+
+    /// Serves a peer stream in a new task, until the peer closes it or this node stops. The caller must have
+    /// authenticated the peer as a node of this cluster. A stream that is meant for another node is refused.
+    pub fn accept_stream(&self, connection: Box<dyn PeerConnection>) {
+        tokio::spawn(service::serve_stream(Arc::clone(&self.0), connection));
+    }
+
+    /// Proposes a command to a group, wherever its leader is, and returns the state machine's answer once a majority
+    /// has the command on disk and the leader has applied it. Repeats the same bytes until `within` has passed.
+    ///
+    /// # Errors
+    /// With [`ProposeError::TimedOut`] the outcome is unknown; with the others see there.
+    pub fn propose(
+        &self,
+        group: GroupId,
+        command: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
+        Box::pin(self.0.proposer.propose(group, command, within))
+    }
+
+    /// Answers a query from a state that contains everything acknowledged before the call.
+    ///
+    /// # Errors
+    /// When it could not be answered within the time given.
+    pub fn query(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
+        Box::pin(self.0.proposer.query(group, query, within))
+    }
+
+    /// Like [`Consensus::query`], but without a quorum round if the replica of `known` answers. The answer then contains
+    /// everything acknowledged before the call that returned `known`. Needs format level 3.
+    ///
+    /// # Errors
+    /// When it could not be answered within the time given.
+    pub fn query_from(
+        &self,
+        group: GroupId,
+        query: Bytes,
+        known: Option<ReadPoint>,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(Bytes, Option<ReadPoint>), ProposeError>> {
+        Box::pin(self.0.proposer.query_from(group, query, known, within))
+    }
+
+    /// Runs blocking work that reads this node's replica, once that is current. No quorum round is needed if `known`
+    /// names this replica.
+    ///
+    /// # Errors
+    /// [`ProposeError::NoReplica`] if there is no replica here or it is still being filled; otherwise as
+    /// [`Consensus::catch_up`].
+    pub async fn read_local<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        known: Option<ReadPoint>,
+        within: Duration,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, ReadPoint), ProposeError> {
+        self.0.proposer.read_local(group, known, within, work).await
+    }
+
+    /// Whether this node has a replica of the group, voting or not.
+    pub fn holds(&self, group: GroupId) -> bool {
+        self.0.core.group(group).is_some()
+    }
+
+    /// Returns once this node's own replica of the group has everything that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// When there is no replica here, or it could not be brought up to date within the time given.
+    pub async fn catch_up(&self, group: GroupId, within: Duration) -> Result<(), ProposeError> {
+        self.0.proposer.catch_up(group, within).await
+    }
+
+    /// Whether this node leads the group and has heard from a majority within the lease. Not a licence to read: use
+    /// [`Consensus::query`] for that.
+    pub fn leads(&self, group: GroupId) -> bool {
+        self.0.core.group(group).is_some_and(|group| group.leads(self.0.core.config.lease()))
+    }
+
+    /// The groups that this node leads.
+    pub fn led_groups(&self) -> Vec<GroupId> {
+        let lease = self.0.core.config.lease();
+        let groups = self.0.core.active_groups();
+        groups.into_iter().filter(|group| group.leads(lease)).map(|group| group.id).collect()
+    }
+
+    /// Who leads the group, as far as this node knows.
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.0.proposer.leader_of(group)
+    }
+
+    /// The groups that this node leads, sorted. Changes whenever it wins or loses leadership of one.
+    pub fn watch_leads(&self) -> watch::Receiver<Vec<GroupId>> {
+        self.0.core.leads.subscribe()
+    }
+
+    /// Where every group is to be, by the last plan that this node has made; that of the founding before it made one.
+    pub fn placements(&self) -> BTreeMap<GroupId, Placement> {
+        self.0.coordinator.placements()
+    }
+
+    /// Takes up another topology, if it is newer than the one in use; answers whether it is. It is told to all nodes, and
+    /// the memberships of the groups are changed to it, step by step, while all goes on.
+    ///
+    /// # Errors
+    /// A topology that cannot be, or another one of the same generation.
+    pub fn reconfigure(&self, topology: Topology) -> Result<bool, TopologyError> {
+        self.0.core.adopt(topology)
+    }
+
+    /// The format level of the cluster, as far as this node knows: what it proposes may be of this level, and of no higher
+    /// one.
+    pub fn level(&self) -> u32 {
+        self.0.levels.level()
+    }
+
+    /// The format levels that this program knows.
+    pub fn levels(&self) -> Levels {
+        self.0.core.config.levels
+    }
+
+    /// The topology in use, and every later one. Whoever starts the node should keep it and give it to the next start.
+    pub fn watch_topology(&self) -> watch::Receiver<Arc<Topology>> {
+        self.0.core.topology.subscribe()
+    }
+
+    /// How far the cluster is on its way to the topology. Only known to the node that plans it, which leads the directory.
+    pub fn progress(&self) -> Option<Progress> {
+        self.0.coordinator.progress()
+    }
+
+    /// All groups held here, except new partitions that are not in use yet.
+    pub fn status(&self) -> Vec<GroupStatus> {
+        self.0.core.active_groups().iter().map(|group| status::status_of(&self.0.core, group)).collect()
+    }
+
+    /// Whether this node holds the directory, and every group held here has a leader, may vote and is applied up to what is
+    /// committed; else why not. Replicas that are being made while the node runs do not count yet.
+    ///
+    /// # Errors
+    /// The first group that is not ready, in words.
+    pub fn ready(&self) -> Result<(), String> {
+        status::ready_with(&self.0.core, |silent, _| silent == 0)
+    }
+
+    /// The same for a node that was ready before: it goes on serving the other groups when one has no leader, as no node can serve that one.
+    ///
+    /// # Errors
+    /// As [`Consensus::ready`]; of leaders, only when none is heard here.
+    pub fn still_ready(&self) -> Result<(), String> {
+        status::ready_with(&self.0.core, |silent, all| silent < all)
+    }
+
+    /// Hands all leads over to other replicas and takes none until the node is restarted. Returns how many are left
+    /// when `within` has passed (those of groups with no other replica that could lead).
+    pub fn hand_over(&self, within: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            self.0.core.availability.leave();
+            leadership::hand_over(&self.0.core, &self.0.handshake, within).await
+        })
+    }
+
+    /// As [`Consensus::hand_over`], for a process that is about to exit: it also returns when no other node accepts
+    /// leadership, as when the whole cluster stops.
+    pub fn hand_over_before_exit(&self, within: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                left = self.hand_over(within) => left,
+                () = leadership::no_successor(&self.0.handshake) => leadership::led_count(&self.0.core),
+            }
+        })
+    }
+
+    /// As [`Consensus::hand_over`], but leads are taken again when `within` and `aside` have passed and the node is still
+    /// there: whoever asked may have changed their mind, or be gone. Asked again meanwhile, the time begins anew.
+    pub fn step_aside(&self, within: Duration, aside: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            if let Some(turn) = self.0.core.availability.begin_aside() {
+                let node = Arc::clone(&self.0);
+                // Not left to the caller, who may go away before the time is over.
+                self.0.core.run(async move {
+                    tokio::time::sleep(within + aside).await;
+                    end_aside(&node.core, turn);
+                });
+            }
+            leadership::hand_over(&self.0.core, &self.0.handshake, within).await
+        })
+    }
+
+    /// What this node's log may still grow by. While it takes no commands it hands its leads over to nodes with room; it
+    /// may still be elected, because reads need a leader and go on when no node has room. While it takes nothing it
+    /// follows no leader's commands and takes no snapshots. Given back, it catches up by itself.
+    pub fn set_writes(&self, writes: Writes) {
+        let before = self.0.core.availability.set_writes(writes);
+        if before == Writes::All && writes != Writes::All {
+            let node = Arc::clone(&self.0);
+            self.0.core.tasks.spawn(async move {
+                let stop = node.core.stop.clone();
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => {}
+                    () = leadership::hand_over_while_read_only(&node.core, &node.handshake) => {}
+                }
+            });
+        }
+    }
+
+    /// Resolves with the reason when a group has to stop: its state machine or log failed. The process must exit then.
+    pub async fn fatal(&self) -> String {
+        self.0.core.fatal.reported().await
+    }
+
+    /// Stops all groups, in order, and makes the state machine durable.
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.0.core.stop.cancel();
+            self.0.core.tasks.close();
+            self.0.core.tasks.wait().await;
+            let groups = self.0.core.groups();
+            let stop = |group: &Arc<Group>| {
+                let raft = group.raft.clone();
+                async move {
+                    if let Err(error) = raft.shutdown().await {
+                        tracing::warn!(%error, "a group did not shut down cleanly");
+                    }
+                }
+            };
+            futures::future::join_all(groups.iter().map(stop)).await;
+            let (written, on_disk) = tokio::sync::oneshot::channel();
+            self.0.core.journal.append(Vec::new(), move || {
+                // The receiver waits below, unless the caller has given up waiting for us.
+                let _ = written.send(());
+            });
+            // The journal calls back or ends the process.
+            let _ = on_disk.await;
+            let machine = self.0.core.machine.clone();
+            match offload(move || machine.checkpoint()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::error!(%error, "failed to checkpoint at shutdown"),
+                Err(error) => tracing::error!(%error, "checkpoint at shutdown did not finish"),
+            }
+        })
+    }
+
+    /// Ends all groups without any goodbye, for a simulated crash: the caller has cut the node off from its disk and
+    /// from the network, so nothing that still happens in here can be seen.
+    #[cfg(feature = "simulation")]
+    pub fn abandon(&self) {
+        self.0.core.stop.cancel();
+        for group in self.0.core.groups() {
+            let raft = group.raft.clone();
+            tokio::spawn(async move { raft.shutdown().await });
+        }
+    }
+
+    /// Whether every replica held here knows all that it had helped to commit.
+    #[cfg(feature = "simulation")]
+    pub fn may_vote_everywhere(&self) -> bool {
+        self.unproven().is_empty()
+    }
+
+    /// The groups whose replica here does not yet know all that it had helped to commit.
+    #[cfg(feature = "simulation")]
+    pub fn unproven(&self) -> Vec<GroupId> {
+        self.0.core.groups().iter().filter(|group| !group.log.is_proven()).map(|group| group.id).collect()
+    }
+
+    /// Counters of the traffic to peers.
+    pub fn peer_traffic(&self) -> PeerTraffic {
+        self.0.core.counters.peer_traffic()
+    }
+
+    /// Counters and the state of the groups.
+    pub fn metrics(&self) -> Metrics {
+        let mut metrics = self.0.core.counters.snapshot();
+        metrics.unreadable_replicas = self.0.core.links.unreadable.count();
+        metrics.pending_proposal_bytes = self.0.proposer.pending_bytes() as u64;
+        metrics.append_in_flight_bytes = self.0.core.links.in_flight() as u64;
+        metrics.disk_is_slow = self.0.core.disk.is_slow();
+        metrics.disk_sync_seconds = self.0.core.disk.sync_us() as f64 / 1e6;
+        for group in &self.0.core.active_groups() {
+            metrics.log_disk_reads += group.log.disk_reads();
+            metrics.groups.insert(group.id, status::metrics_of(&self.0.core, group));
+        }
+        metrics
+    }
+}
+
+/// Accepts leadership again, unless the node has had another reason to decline it in the meantime.
+fn end_aside(core: &Core, turn: u64) {
+    if !core.availability.end_aside(turn) {
+        return;
+    }
+    tracing::info!("the node was not stopped after stepping aside; it accepts leadership again");
+    for group in core.groups().iter().filter(|group| group.log.is_proven()) {
+        core.let_elect(group);
+    }
+}
+
+fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
+    let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let engine = openraft::Config {
+        cluster_name: config.cluster.clone(),
+        // To the engine this is also how long an answer may take. So it gets that, and `replica_tasks` keeps the
+        // interval.
+        heartbeat_interval: milliseconds(config.heartbeat_timeout()),
+        enable_heartbeat: false,
+        election_timeout_min: milliseconds(config.election_timeout.start),
+        election_timeout_max: milliseconds(config.election_timeout.end),
+        enable_pre_vote: Some(true),
+        // A leader sends entries before its own disk has them, and keeps no word of what was committed last. Back after
+        // a crash in its old term it would give the log indices of lost entries to others, which followers cannot tell
+        // from the first ones, and would answer reads from a state that lies behind. It must be elected anew.
+        enable_leader_restore: Some(mutation::is(Mutation::LeadAgainAfterCrash)),
+        // A replica whose disk was lost comes back empty under its old number: its log goes back.
+        allow_log_reversion: Some(true),
+        max_payload_entries: MAX_APPEND_ENTRIES,
+        // Checkpoints and retention are ours; the engine neither builds snapshots nor purges by itself.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        ..openraft::Config::default()
+    };
+    engine.validate().map_err(|error| StartError::Config(error.to_string()))
+}

@@ -1,0 +1,132 @@
+//! Reports on the replicas of this node: their status, their metrics and the readiness of the node.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+
+use crate::config::CAUGHT_UP_LAG;
+use crate::machine::{GroupId, NodeId};
+use crate::metrics::GroupMetrics;
+use crate::node_core::Core;
+use crate::replica::group::Group;
+
+/// A leader that has been silent this long is reported as absent. With a majority present, a successor is elected far
+/// sooner.
+const LEADER_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A group as this node sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupStatus {
+    /// Which one.
+    pub group: GroupId,
+    /// Who votes, by the group's own membership; by the founding placement as long as that is not known.
+    pub voters: Vec<NodeId>,
+    /// Who only follows.
+    pub learners: Vec<NodeId>,
+    /// Who leads in this term, as far as it is known here: a leader that has heard from a majority, or was heard, in the last
+    /// five seconds.
+    pub leader: Option<NodeId>,
+    /// Raft term.
+    pub term: u64,
+    /// Index of the last entry in this node's log; none when it is empty.
+    pub last_log_index: Option<u64>,
+    /// Index of the last entry applied here.
+    pub applied_index: Option<u64>,
+    /// The replicas that answer and have (nearly) all of the log. Only known to the leader.
+    pub in_sync: Option<Vec<NodeId>>,
+}
+
+/// `is_enough` is asked about the number of groups without a leader, and of all.
+pub(crate) fn ready_with(core: &Core, is_enough: impl Fn(usize, usize) -> bool) -> Result<(), String> {
+    if core.group(GroupId(0)).is_none() {
+        return Err("this node has not joined the cluster yet".into());
+    }
+    let mut groups = core.active_groups();
+    groups.retain(|group| !group.is_joining());
+    // Before the engine's metrics are borrowed: see `status_of`.
+    let mut silent = groups.iter().filter(|group| heard_leader(core, group).is_none()).peekable();
+    if let Some(first) = silent.peek().map(|group| group.id.0)
+        && !is_enough(silent.count(), groups.len())
+    {
+        return Err(format!("group {first} has no leader"));
+    }
+    groups.iter().try_for_each(|group| {
+        let metrics = group.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = metrics.cluster_committed.map_or(0, |id| id.index);
+        let applied = metrics.last_applied.map_or(0, |id| id.index);
+        if applied + CAUGHT_UP_LAG < committed {
+            return Err(format!("group {} has applied {applied} of {committed}", group.id.0));
+        }
+        // Who goes on to restart the next node relies on this one's vote.
+        if !group.log.is_proven() {
+            return Err(format!("the replica of group {} may not vote yet", group.id.0));
+        }
+        Ok(())
+    })
+}
+
+/// The leader of a group, unless it has fallen silent: an engine goes on to name the last one until there is another, and
+/// without a majority there is never one.
+fn heard_leader(core: &Core, group: &Group) -> Option<NodeId> {
+    let leader = group.leader.borrow().node?;
+    let is_there = if leader == core.config.node {
+        group.leads(LEADER_SILENCE_TIMEOUT)
+    } else {
+        // A quiet group is kept by the pulses of its leader's process.
+        group.heard_within(LEADER_SILENCE_TIMEOUT)
+            || core.links.get(leader).is_some_and(|link| link.pulse.is_fresh(LEADER_SILENCE_TIMEOUT))
+    };
+    is_there.then_some(leader)
+}
+
+pub(crate) fn status_of(core: &Core, group: &Group) -> GroupStatus {
+    // Asked before the engine's metrics are borrowed below: a second borrow while the engine waits to write them
+    // would wait for the engine, and the engine for the first one, for ever.
+    let in_sync = group.leads(core.config.lease()).then(|| core.in_sync(group));
+    let heard = heard_leader(core, group);
+    let metrics = group.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let membership = metrics.membership_config.membership();
+    let mut voters: Vec<NodeId> = membership.voter_ids().collect();
+    let mut learners: Vec<NodeId> = membership.learner_ids().collect();
+    voters.sort_unstable();
+    if voters.is_empty()
+        && core.topology().is_original()
+        && let Some(founding) = core.founding.get(&group.id)
+    {
+        (voters, learners) = (founding.voters.clone(), founding.learners.clone());
+    }
+    let last_log_index = metrics.last_log_index;
+    // The engine reported this a moment ago, possibly for an older term.
+    let leader = *group.leader.borrow();
+    GroupStatus {
+        group: group.id,
+        voters,
+        learners,
+        leader: leader.node.filter(|_| leader.node == heard && leader.term == metrics.current_term),
+        term: metrics.current_term,
+        last_log_index,
+        applied_index: metrics.last_applied.map(|id| id.index),
+        in_sync,
+    }
+}
+
+pub(crate) fn metrics_of(core: &Core, group: &Group) -> GroupMetrics {
+    let metrics = group.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let last = metrics.last_log_index.unwrap_or(0);
+    let lag = metrics.replication.as_ref().and_then(|matched| {
+        let others = matched.iter().filter(|(node, _)| **node != core.config.node);
+        others.map(|(_, matched)| last.saturating_sub(matched.map_or(0, |id| id.index))).max()
+    });
+    GroupMetrics {
+        leader: group.leader.borrow().node,
+        term: metrics.current_term,
+        last_log_index: last,
+        applied_index: metrics.last_applied.map_or(0, |id| id.index),
+        follower_lag: lag,
+        quiet: group.quiet.is_quiet(),
+        may_vote: group.log.is_proven(),
+    }
+}

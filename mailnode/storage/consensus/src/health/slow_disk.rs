@@ -1,0 +1,291 @@
+//! A node with a slow disk gives up leadership, and accepts it again once the disk has been healthy for a while.
+//!
+//! A majority of other nodes can commit without this node's disk, but a slow leader delays all clients of its groups,
+//! because it applies only what its own disk has. A disk is slow if its syncs take long both in absolute terms and
+//! compared with those of the peers, which report theirs in the pulses. If all disks are equally slow, moving
+//! leadership would not help. Leadership moves only to an in-sync voter whose disk is known to be faster.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorumail_journal::Stats;
+use tokio::time::Instant;
+
+use crate::health::disk_health::DiskReport;
+use crate::health::leadership;
+use crate::machine::{GroupId, NodeId};
+use crate::node_core::Core;
+use crate::replica::group::Group;
+use crate::transport::handshake::Handshake;
+
+/// How often the journal is asked how long its syncs take. A sample is the mean of the syncs in this time.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// Samples whose median is the disk's figure: one slow moment decides nothing.
+const SAMPLES: usize = 12;
+/// Fewer samples say nothing.
+const ENOUGH_SAMPLES: usize = 6;
+/// A faster disk is not slow, whatever the others do. Disks of data centres sync in 0.1 to 15 ms.
+const SLOW_SYNC: Duration = Duration::from_millis(50);
+/// So many times slower than the peers' is slow, ...
+const SLOW_FACTOR: u32 = 4;
+/// ... once it has been so for so many samples in a row: where all disks become slow at the same time, as on shared storage,
+/// the medians of the peers show it a little later than the first one, and their pulses later still.
+const SLOW_SAMPLES: usize = 3;
+/// A slow disk is healthy again below `SLOW_SYNC` or `SLOW_FACTOR` divided by this, ...
+const RECOVERY_FACTOR: u32 = 2;
+/// ... for so many samples in a row.
+const RECOVERY_SAMPLES: usize = 20;
+/// After an attempt to give a group's lead away, the next one waits for so long.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
+
+/// The last samples, and what they say.
+struct SlowDiskDetector {
+    before: Stats,
+    /// When nothing waited for a sync last, or one ended.
+    progress: Instant,
+    samples: VecDeque<Duration>,
+    slow: bool,
+    /// Samples in a row that spoke against `slow`.
+    against: usize,
+}
+
+impl SlowDiskDetector {
+    fn new(before: Stats) -> SlowDiskDetector {
+        SlowDiskDetector {
+            before,
+            progress: Instant::now(),
+            samples: VecDeque::new(),
+            slow: false,
+            against: 0,
+        }
+    }
+
+    /// Takes up what the journal has done since the last time; answers whether that says anything. Nothing to sync is no
+    /// sample; a sync that does not end takes as long as it has been waited for.
+    fn sample(&mut self, now: Stats, at: Instant) -> bool {
+        let syncs = u32::try_from(now.syncs.saturating_sub(self.before.syncs)).unwrap_or(u32::MAX);
+        let time = now.sync_time.saturating_sub(self.before.sync_time);
+        let waits = now.pending_bytes > 0 && self.before.pending_bytes > 0;
+        self.before = now;
+        let took = match syncs {
+            0 if waits => at - self.progress,
+            0 => {
+                self.progress = at;
+                return false;
+            }
+            syncs => {
+                self.progress = at;
+                time / syncs
+            }
+        };
+        if self.samples.len() == SAMPLES {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(took);
+        true
+    }
+
+    fn median(&self) -> Option<Duration> {
+        let samples = self.samples.iter().copied();
+        (self.samples.len() >= ENOUGH_SAMPLES).then(|| median(samples.collect())).flatten()
+    }
+
+    /// Whether the disk is slow beside disks with these figures; to be asked once a sample.
+    fn judge(&mut self, peers: Vec<Duration>) -> bool {
+        let Some(own) = self.median() else { return self.slow };
+        let peers = median(peers);
+        let (is_against, enough) = if self.slow {
+            let as_the_others = peers.is_some_and(|peers| own * RECOVERY_FACTOR <= peers * SLOW_FACTOR);
+            (own * RECOVERY_FACTOR <= SLOW_SYNC || as_the_others, RECOVERY_SAMPLES)
+        } else {
+            (own > SLOW_SYNC && peers.is_some_and(|peers| own > peers * SLOW_FACTOR), SLOW_SAMPLES)
+        };
+        self.against = if is_against { self.against + 1 } else { 0 };
+        if self.against == enough {
+            self.slow = !self.slow;
+            self.against = 0;
+        }
+        self.slow
+    }
+}
+
+/// The lower one of two in the middle: where half of the disks are slow the others are the measure.
+fn median(mut of: Vec<Duration>) -> Option<Duration> {
+    of.sort_unstable();
+    of.get(of.len().checked_sub(1)? / 2).copied()
+}
+
+/// Watches the disk; ends with the node.
+pub(crate) async fn watch(core: Arc<Core>, handshake: Arc<Handshake>) {
+    let mut judge = SlowDiskDetector::new(core.journal.stats());
+    let mut tried = BTreeMap::new();
+    loop {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        if judge.sample(core.journal.stats(), Instant::now()) {
+            let us = judge.median().map_or(0, |sync| u64::try_from(sync.as_micros()).unwrap_or(u64::MAX));
+            core.disk.set_sync_us(us);
+            let peers: Vec<Duration> = peer_disks(&core).into_values().map(|disk| disk.sync).collect();
+            let slow = judge.judge(peers);
+            if core.disk.set_slow(slow) != slow {
+                match slow {
+                    true => tracing::warn!(
+                        sync_ms = us / 1000,
+                        "the disk is much slower than those of the other nodes; transferring leadership"
+                    ),
+                    false => tracing::info!(
+                        sync_us = us,
+                        "the disk is healthy again; this node accepts leadership"
+                    ),
+                }
+                core.links.hurry();
+            }
+        }
+        if core.disk.is_slow() && core.config.balance {
+            transfer_to_faster_disks(&core, &handshake, &mut tried).await;
+        }
+    }
+}
+
+/// Gives leads to voters with a better disk, each group's at most once a pause.
+async fn transfer_to_faster_disks(
+    core: &Core,
+    handshake: &Handshake,
+    tried: &mut BTreeMap<GroupId, Instant>,
+) {
+    tried.retain(|_, at| at.elapsed() < TRANSFER_PAUSE);
+    let mut moves = Vec::new();
+    for group in core.groups() {
+        if tried.contains_key(&group.id) || !group.leads(core.config.lease()) {
+            continue;
+        }
+        let Some(target) = better_disk(core, &group) else { continue };
+        tried.insert(group.id, Instant::now());
+        moves.push(async move {
+            if handshake.hello(target).await.is_some_and(|reply| !reply.leaving) {
+                tracing::info!(
+                    group = group.id.0,
+                    to = target,
+                    "transferring leadership to a node with a faster disk"
+                );
+                leadership::transfer(core, &group, target).await;
+            }
+        });
+    }
+    join_all(moves).await;
+}
+
+/// The disk reports of the live peers.
+fn peer_disks(core: &Core) -> BTreeMap<NodeId, DiskReport> {
+    let lease = core.config.lease();
+    let links = core.links.all().into_iter();
+    links.filter_map(|link| Some((link.peer.id, link.pulse.disk(lease)?))).collect()
+}
+
+/// The voter in step with the best disk, if that is far better than this node's; the preferred leader where it is one
+/// of those.
+fn better_disk(core: &Core, group: &Group) -> Option<NodeId> {
+    let own = Duration::from_micros(core.disk.sync_us());
+    let disks = peer_disks(core);
+    let preferred = *group.preferred.lock();
+    let in_step = core.in_sync(group).into_iter().filter(|node| group.is_voter(*node));
+    let better = in_step.filter_map(|node| {
+        let disk = disks.get(&node).filter(|disk| !disk.slow && disk.sync * RECOVERY_FACTOR <= own)?;
+        Some((Some(node) != preferred, disk.sync, node))
+    });
+    better.min().map(|(_, _, node)| node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(milliseconds: u64) -> Duration {
+        Duration::from_millis(milliseconds)
+    }
+
+    /// A journal that does 10 syncs a sample, each as long as given.
+    fn judged(judge: &mut SlowDiskDetector, each: Duration, samples: usize, peers: &[Duration]) -> bool {
+        let mut slow = judge.slow;
+        for _ in 0..samples {
+            let now = Stats {
+                syncs: judge.before.syncs + 10,
+                sync_time: judge.before.sync_time + each * 10,
+                ..judge.before
+            };
+            assert!(judge.sample(now, Instant::now()));
+            slow = judge.judge(peers.to_vec());
+        }
+        slow
+    }
+
+    #[test]
+    fn a_disk_far_slower_than_its_peers_is_slow_until_it_has_been_well_for_a_while() {
+        let mut judge = SlowDiskDetector::new(Stats::default());
+        let peers = [ms(4), ms(5)];
+        assert!(!judged(&mut judge, ms(5), SAMPLES, &peers));
+        assert!(!judged(&mut judge, ms(300), SAMPLES / 2 - 1, &peers), "some slow moments decide nothing");
+        assert!(!judged(&mut judge, ms(300), SLOW_SAMPLES, &peers), "the peers' figures may be on their way");
+        assert!(judged(&mut judge, ms(300), 1, &peers));
+        assert!(judged(&mut judge, ms(40), 10 * RECOVERY_SAMPLES, &peers), "better, but not well");
+        assert!(judged(&mut judge, ms(5), RECOVERY_SAMPLES, &peers), "well, but not for long");
+        assert!(!judged(&mut judge, ms(5), SAMPLES, &peers));
+    }
+
+    #[test]
+    fn a_disk_that_goes_to_and_fro_stays_slow() {
+        let mut judge = SlowDiskDetector::new(Stats::default());
+        assert!(judged(&mut judge, ms(300), SAMPLES, &[ms(4)]));
+        for _ in 0..10 {
+            assert!(judged(&mut judge, ms(5), RECOVERY_SAMPLES, &[ms(4)]));
+            assert!(judged(&mut judge, ms(300), SAMPLES, &[ms(4)]));
+        }
+    }
+
+    #[test]
+    fn disks_that_are_slow_alike_keep_their_leads() {
+        let mut fast = SlowDiskDetector::new(Stats::default());
+        assert!(!judged(&mut fast, ms(40), SAMPLES, &[ms(1), ms(1)]), "fast enough for anybody");
+        let mut judge = SlowDiskDetector::new(Stats::default());
+        assert!(!judged(&mut judge, ms(400), SAMPLES, &[ms(300), ms(350)]));
+        assert!(!judged(&mut judge, ms(400), SAMPLES, &[]), "nobody is known to be better");
+        assert!(judged(&mut judge, ms(400), SLOW_SAMPLES, &[ms(5), ms(400)]), "the fast half is the measure");
+        assert!(
+            !judged(&mut judge, ms(400), RECOVERY_SAMPLES, &[ms(300), ms(350)]),
+            "now all are slow alike"
+        );
+    }
+
+    #[test]
+    fn of_disks_that_become_slow_at_the_same_time_the_first_to_notice_keeps_its_leads() {
+        let mut judge = SlowDiskDetector::new(Stats::default());
+        assert!(!judged(&mut judge, ms(5), SAMPLES, &[ms(5), ms(5)]));
+        let noticed = SAMPLES / 2 + 1;
+        assert!(!judged(&mut judge, ms(300), noticed, &[ms(5), ms(5)]));
+        assert!(judge.median() > Some(SLOW_SYNC), "it has noticed");
+        assert!(
+            !judged(&mut judge, ms(300), SLOW_SAMPLES - 2, &[ms(5), ms(300)]),
+            "one of the others has as well"
+        );
+        assert!(!judged(&mut judge, ms(300), 10 * SAMPLES, &[ms(300), ms(300)]));
+    }
+
+    #[test]
+    fn a_sync_that_does_not_end_is_slow() {
+        let mut judge = SlowDiskDetector::new(Stats { pending_bytes: 1, ..Stats::default() });
+        let begun = Instant::now();
+        for _ in 0..ENOUGH_SAMPLES + SLOW_SAMPLES {
+            assert!(judge.sample(Stats { pending_bytes: 1, ..Stats::default() }, begun + ms(300)));
+            judge.judge(vec![ms(5)]);
+        }
+        assert!(judge.slow);
+    }
+
+    #[test]
+    fn without_anything_to_sync_nothing_is_concluded() {
+        let mut judge = SlowDiskDetector::new(Stats::default());
+        assert!(!judge.sample(Stats::default(), Instant::now()));
+        assert_eq!(judge.median(), None);
+    }
+}

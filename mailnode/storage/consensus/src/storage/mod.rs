@@ -1,0 +1,8 @@
+//! The Raft logs in the node's journal: their records, recovery at start, checkpoints and purging, and the first
+//! records of a cluster that starts from loaded state.
+
+pub(crate) mod checkpoint;
+pub(crate) mod log;
+pub(crate) mod open;
+pub(crate) mod record;
+pub(crate) mod seed;

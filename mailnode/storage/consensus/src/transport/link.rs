@@ -1,0 +1,186 @@
+//! The connections to the peers, shared by all groups. Each peer has three lanes and one channel for unary calls.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::{Mutex, RwLock};
+use quorumail_proto::peer::forward_request::Kind;
+use quorumail_proto::peer::{ForwardReply, ForwardRequest, LaneFrame, lane_frame, lane_reply};
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
+
+use crate::cluster::topology::Peer;
+use crate::config::Connector;
+use crate::health::peer_status::PeerPulse;
+use crate::health::unreadable::Unreadable;
+use crate::machine::{NodeId, StateMachine};
+use crate::metrics::Counters;
+use crate::snapshots::snapshot_senders::SnapshotSenders;
+use crate::transport::append_pacing::AppendPacer;
+use crate::transport::lane::{Calls, Lane, client, status_text};
+
+/// Forwarded commands share the log's stream, and so its writes, while both lanes together have at most this many bytes
+/// in flight. Beyond that, they and the appends could delay each other.
+const SHARED_STREAM_BYTES: usize = 2 << 20;
+
+/// Everything needed to talk to one peer.
+pub(crate) struct Link {
+    pub(crate) peer: Peer,
+    connector: Arc<dyn Connector>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) log: Lane,
+    pub(crate) pacer: Arc<AppendPacer>,
+    pub(crate) heartbeats: Lane,
+    commands: Lane,
+    channel: Mutex<Option<Channel>>,
+    /// Whether the peer's process lives.
+    pub(crate) pulse: PeerPulse,
+    /// Whether pulses to it have been started.
+    pulsing: AtomicBool,
+    /// Cancelled when the peer is no part of the cluster any more, and when the node stops.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Link {
+    fn new(
+        peer: Peer,
+        connector: Arc<dyn Connector>,
+        counters: Arc<Counters>,
+        stop: CancellationToken,
+    ) -> Link {
+        Link {
+            log: Lane::new(peer.clone(), connector.clone(), counters.clone()),
+            heartbeats: Lane::new(peer.clone(), connector.clone(), counters.clone()),
+            commands: Lane::new(peer.clone(), connector.clone(), counters.clone()),
+            pacer: Arc::default(),
+            channel: Mutex::new(None),
+            pulse: PeerPulse::default(),
+            pulsing: AtomicBool::new(false),
+            stop,
+            peer,
+            connector,
+            counters,
+        }
+    }
+
+    /// A client over the channel for calls; connects on use.
+    pub(crate) fn client(&self) -> Result<Calls, String> {
+        let mut channel = self.channel.lock();
+        if channel.is_none() {
+            *channel = Some(self.connector.channel(&self.peer).map_err(|error| error.to_string())?);
+        }
+        Ok(client(self.peer.id, channel.clone().expect("was just set")))
+    }
+
+    /// Has the peer propose a command or answer a query.
+    pub(crate) async fn forward(&self, request: ForwardRequest) -> Result<ForwardReply, String> {
+        let _room = self.commands.room(request.payload.len()).await;
+        // Queries keep to their own lane, because their replies can be large.
+        let shares = request.kind() == Kind::Propose
+            && self.log.in_flight() + self.commands.in_flight() <= SHARED_STREAM_BYTES;
+        let request = lane_frame::Request::Forward(request);
+        let sent = if shares { self.log.try_send(request) } else { Err(request) };
+        let broke = || "the stream was interrupted".to_owned();
+        let mut session = match sent {
+            Ok(session) => session,
+            Err(request) => {
+                let session = self.commands.session(false).await?;
+                let frame = LaneFrame { session: session.id, request: Some(request) };
+                session.frames().send(frame).await.map_err(|_| broke())?;
+                session
+            }
+        };
+        match session.replies.recv().await.ok_or_else(broke)?? {
+            lane_reply::Answer::Forward(reply) => Ok(reply),
+            _ => Err("unexpected response type".to_owned()),
+        }
+    }
+
+    /// Returns true exactly once; that caller starts the pulses.
+    pub(crate) fn begin_pulse(&self) -> bool {
+        !self.pulsing.swap(true, Ordering::AcqRel)
+    }
+
+    /// A client over a channel of its own; connects on use.
+    pub(crate) fn fresh_client(&self) -> Result<Calls, String> {
+        let channel = self.connector.channel(&self.peer).map_err(|error| error.to_string())?;
+        Ok(client(self.peer.id, channel))
+    }
+
+    /// Notes a failed call. After a failure of the transport the next call asks for a new channel, and so takes up
+    /// renewed certificates and a changed address.
+    pub(crate) fn failed(&self, status: &tonic::Status) -> String {
+        if matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Unknown) {
+            self.counters.peer_failed();
+            self.channel.lock().take();
+        }
+        status_text(status)
+    }
+}
+
+/// The links to all peers.
+pub(crate) struct Links {
+    links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
+    stop: CancellationToken,
+    connector: Arc<dyn Connector>,
+    pub(crate) machine: Arc<dyn StateMachine>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) sending: SnapshotSenders,
+    pub(crate) unreadable: Arc<Unreadable>,
+}
+
+impl Links {
+    pub(crate) fn new(
+        node: NodeId,
+        peers: &[Peer],
+        connector: Arc<dyn Connector>,
+        machine: Arc<dyn StateMachine>,
+        counters: Arc<Counters>,
+        sending: SnapshotSenders,
+        stop: CancellationToken,
+    ) -> Links {
+        let unreadable = Arc::new(Unreadable::new(counters.clone()));
+        let links =
+            Links { links: RwLock::default(), connector, machine, counters, sending, unreadable, stop };
+        links.set(node, peers);
+        links
+    }
+
+    /// Makes links to the nodes that there are now; those whose address has stayed are kept as they are.
+    pub(crate) fn set(&self, node: NodeId, peers: &[Peer]) {
+        let mut links = self.links.write();
+        links.retain(|id, link| {
+            let stays = peers.iter().any(|peer| peer.id == *id && peer.address == link.peer.address);
+            if !stays {
+                link.stop.cancel();
+            }
+            stays
+        });
+        for peer in peers.iter().filter(|peer| peer.id != node) {
+            let new = || {
+                let stop = self.stop.child_token();
+                Arc::new(Link::new(peer.clone(), self.connector.clone(), self.counters.clone(), stop))
+            };
+            links.entry(peer.id).or_insert_with(new);
+        }
+    }
+
+    pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Link>> {
+        self.links.read().get(&node).cloned()
+    }
+
+    /// Bytes of commands sent to all peers and not yet answered.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.links.read().values().map(|link| link.log.in_flight()).sum()
+    }
+
+    /// Lets the next pulses to all peers go now.
+    pub(crate) fn hurry(&self) {
+        self.links.read().values().for_each(|link| link.pulse.hurry.notify_one());
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Link>> {
+        self.links.read().values().cloned().collect()
+    }
+}
