@@ -1,7 +1,7 @@
 //! Checksums of the blocks of large records, so that a range can be verified without reading its whole record.
 //!
-//! A record has one CRC-32C on disk. Verifying it yields the running value at every block boundary at no extra cost, and
-//! the most recent of these lists stay in memory.
+//! A record has one CRC-32C on disk. Verifying it yields the running value at every block boundary at no extra cost,
+//! and the most recent of these lists stay in memory.
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -1,4 +1,4 @@
-//! Which segments there are, where the floor lies, and which files wait to be used again.
+//! The list of segments, the floor, and the pool of files that can be reused.
 
 use std::{
     collections::BTreeMap,
@@ -16,18 +16,17 @@ use crate::{
     segment::{self, Salts, UNFINISHED},
 };
 
-/// Files of retired segments that are kept to be written over. Overwriting changes no metadata of the file system, so
-/// syncing it is cheaper; more than what is written within some minutes need not be kept from others.
+/// The most files of retired segments that are kept for reuse. Overwriting changes no file system metadata, so its
+/// syncs are cheaper. The pool need not reserve more space than a few minutes of writes take.
 pub(crate) const POOL_SEGMENTS: usize = 8;
-/// Name of the file that tells the floor.
+/// Name of the file that stores the floor.
 pub(crate) const FLOOR_FILE: &str = "floor";
 
-/// What is known of a segment.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Known {
+pub(crate) struct SegmentMeta {
     /// Length of the file.
     pub(crate) bytes: u64,
-    /// Once it was counted.
+    /// `None` until the records have been counted.
     pub(crate) records: Option<u64>,
     pub(crate) sealed: bool,
 }
@@ -35,15 +34,15 @@ pub(crate) struct Known {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     /// Entries are added, replaced and removed only by [`State::insert`] and [`State::remove`], which keep the totals.
-    pub(crate) segments: BTreeMap<u64, Known>,
+    pub(crate) segments: BTreeMap<u64, SegmentMeta>,
     /// Length of all segments of the log.
     pub(crate) log_bytes: u64,
     /// Length of all kept segments.
     pub(crate) kept_bytes: u64,
-    /// Names of files that wait to be used again.
+    /// Names of the files that can be reused.
     pub(crate) pool: Vec<String>,
     pub(crate) floor: u64,
-    /// Never given out twice in the life of a process, so that a stale position finds nothing rather than another body.
+    /// Never repeats within a process, so that a stale position finds nothing rather than another body.
     next_kept: u64,
     salts: Option<Salts>,
     pub(crate) reused: u64,
@@ -52,7 +51,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    fn insert(&mut self, number: u64, known: Known) {
+    fn insert(&mut self, number: u64, known: SegmentMeta) {
         self.remove(number);
         *self.total(number) += known.bytes;
         self.segments.insert(number, known);
@@ -77,10 +76,10 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct Catalog {
     pub(crate) disk: Arc<dyn Disk>,
-    /// Length that a new file gets.
+    /// The initial length of a new file.
     pub(crate) segment_bytes: u64,
     pub(crate) state: Mutex<State>,
-    /// Serialises what changes the floor.
+    /// Serialises changes of the floor.
     floor: Mutex<()>,
     failed: Mutex<Option<Failure>>,
 }
@@ -91,10 +90,10 @@ impl Catalog {
         segment_bytes: u64,
         salts: Salts,
         floor: u64,
-        segments: BTreeMap<u64, Known>,
+        segments: BTreeMap<u64, SegmentMeta>,
         pool: Vec<String>,
     ) -> Catalog {
-        // A retired file must not get the name of one that waits already.
+        // A retired file must not get the name of one that is already in the pool.
         let waiting = pool.iter().filter_map(|file| segment::number_of_free(file));
         let newest = segments.keys().copied().chain(waiting).max().unwrap_or(0);
         let next_kept = segment::FIRST_KEPT.max(newest + 1);
@@ -111,8 +110,8 @@ impl Catalog {
         }
     }
 
-    /// Makes a segment, from a file that waits to be used again if there is one. When this returns, its header and its
-    /// name are on disk; a crash before leaves no segment of that name, so a header that does not fit is always damage.
+    /// Creates a segment, from a pooled file if there is one. On return its header and its name are durable. An earlier
+    /// crash leaves no segment of that name, so an invalid header always means corruption.
     pub(crate) fn create(
         &self,
         number: u64,
@@ -124,12 +123,12 @@ impl Catalog {
         };
         let header = SegmentHeader { class: segment::class(number), number, previous_len, salt };
         let reused = free.is_some();
-        let (file, made_as) = match free {
+        let (file, initial_name) = match free {
             Some(name) => (self.disk.open(&name)?, name),
             None => {
                 let name = format!("{}{UNFINISHED}", segment::name(number));
                 let file = match self.disk.create(&name, self.segment_bytes) {
-                    // Votes and the last mails may still find room that a whole segment does not.
+                    // The disk may still have space for votes and the last messages, though not for a whole segment.
                     Err(error) if error.kind() == io::ErrorKind::StorageFull => self.disk.create(&name, 0)?,
                     other => other?,
                 };
@@ -138,9 +137,9 @@ impl Catalog {
         };
         file.write_at(&mut [IoSlice::new(&header.encode())], 0)?;
         file.sync_data()?;
-        self.disk.rename(&made_as, &segment::name(number))?;
+        self.disk.rename(&initial_name, &segment::name(number))?;
         self.disk.sync_dir()?;
-        let known = Known { bytes: file.len()?, records: None, sealed: false };
+        let known = SegmentMeta { bytes: file.len()?, records: None, sealed: false };
         let mut state = self.state.lock();
         state.insert(number, known);
         if reused {
@@ -151,19 +150,17 @@ impl Catalog {
         Ok((file, header))
     }
 
-    /// Whether there is such a segment.
     pub(crate) fn has(&self, number: u64) -> bool {
         self.state.lock().segments.contains_key(&number)
     }
 
     /// Notes that a segment is complete.
     pub(crate) fn sealed(&self, number: u64, bytes: u64, records: u64) {
-        let known = Known { bytes, records: Some(records), sealed: true };
+        let known = SegmentMeta { bytes, records: Some(records), sealed: true };
         self.state.lock().insert(number, known);
     }
 
-    /// Takes a segment out: from now on it is not there, and its file waits to be used again or is gone. The caller has
-    /// checked that it may go.
+    /// Removes a segment, and pools or deletes its file. The caller has checked that it is no longer needed.
     pub(crate) fn retire(&self, number: u64) -> io::Result<()> {
         let (pooled, bytes) = {
             let mut state = self.state.lock();
@@ -180,7 +177,7 @@ impl Catalog {
         } else {
             self.disk.remove(&name)?;
         }
-        // Only then may its content be written over: a name that came back would lead to it.
+        // The file may be overwritten only after this sync: otherwise a crash could bring back its old name.
         self.disk.sync_dir()?;
         let mut state = self.state.lock();
         state.recycled += 1;
@@ -191,7 +188,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Moves the floor up, durably. One that is not above the present one changes nothing.
+    /// Raises the floor durably. A value at or below the current floor changes nothing.
     pub(crate) fn set_floor(&self, number: u64) -> io::Result<()> {
         let _one = self.floor.lock();
         {
@@ -212,14 +209,14 @@ impl Catalog {
         Ok(())
     }
 
-    /// The number that the next kept segment gets.
+    /// Allocates the number of the next kept segment.
     pub(crate) fn next_kept(&self) -> u64 {
         let mut state = self.state.lock();
         state.next_kept += 1;
         state.next_kept - 1
     }
 
-    /// The oldest segment of the log that belongs to its last `bytes`, the newest at least.
+    /// The oldest segment within the last `bytes` of the log, or the newest segment if even that one is longer.
     pub(crate) fn last_of_log(&self, bytes: u64) -> u64 {
         let state = self.state.lock();
         let mut oldest = None;
@@ -234,7 +231,7 @@ impl Catalog {
         oldest.unwrap_or(state.floor)
     }
 
-    /// Remembers that the disk failed, here and, if it still can, on the disk: nothing is written any more.
+    /// Records a disk failure in memory and, if still possible, on the disk. All later writes fail.
     pub(crate) fn fail(&self, failure: &Failure) {
         let mut failed = self.failed.lock();
         if failed.is_none() {

@@ -1,68 +1,68 @@
-//! What the journal needs of a disk: one directory of files.
+//! The journal's interface to a disk: one directory of files.
 //!
-//! [`FsDisk`](crate::FsDisk) is the real one. Whatever else implements it must keep what POSIX promises and no more:
-//! written bytes are safe once `sync_data` of their file has returned, names (made, renamed, removed) once `sync_dir`
-//! has, and before that any part of them may be lost.
+//! [`FsDisk`](crate::FsDisk) is the real implementation. Any other must give the guarantees of POSIX and no more:
+//! written bytes are durable once `sync_data` of their file has returned, and created, renamed or removed names once
+//! `sync_dir` has. Before that, any part of them may be lost.
 
 use std::{any::Any, fmt, io, io::IoSlice, path::PathBuf, time::Duration};
 
-/// Holds a directory against other processes until it is dropped.
+/// Locks a directory against other processes until it is dropped.
 pub type DirLock = Box<dyn Any + Send + Sync>;
 
 /// One directory of files. Names are plain file names.
 pub trait Disk: fmt::Debug + Send + Sync {
-    /// Takes the directory for this process; none when another one, or another part of this one, has it.
+    /// Locks the directory. Returns `None` if another process, or another part of this one, holds the lock.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn lock(&self) -> io::Result<Option<DirLock>>;
 
     /// The names of all files.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Makes a file, or empties the one of that name, and gives it `len` bytes of zeros, for which space is reserved.
+    /// Creates or truncates a file, and preallocates `len` bytes of zeros.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room for `len` bytes; what the system answers otherwise.
+    /// `StorageFull` when there is no room for `len` bytes; otherwise any I/O error.
     fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>>;
 
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// `NotFound` when there is none; what the system answers otherwise.
+    /// `NotFound` when there is none; otherwise any I/O error.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
     /// Hints that the start of a file will be read soon. It does not wait for the data and reports no error.
     fn prefetch(&self, _name: &str) {}
 
-    /// Gives a file another name, in place of what has that name already.
+    /// Renames a file, replacing any file that has the new name.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes names durable: all that was made, renamed and removed before.
+    /// Makes all earlier creations, renames and removals durable.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn sync_dir(&self) -> io::Result<()>;
 
     /// Bytes that may still be written.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn free_bytes(&self) -> io::Result<u64>;
 
-    /// Time since some fixed moment, for measuring how long something takes.
+    /// Monotonic time since an arbitrary moment, for measuring durations.
     fn now(&self) -> Duration;
 
     /// The full path of a name, for messages.
@@ -74,13 +74,13 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Length in bytes.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether it has no bytes at all.
+    /// Whether its length is zero.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -88,32 +88,31 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Fills `into` with the bytes from `offset` on.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file ends before; what the system answers otherwise.
+    /// `UnexpectedEof` when the file is too short; otherwise any I/O error.
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Writes all slices, one behind the other, from `offset` on; the file grows where it is too short. The slices are
-    /// used up.
+    /// Writes all slices consecutively from `offset`, and extends the file if necessary. The slices are consumed.
     ///
     /// # Errors
-    /// What the system answers; some of the bytes may have been written then.
+    /// Any I/O error. Some of the bytes may have been written by then.
     fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()>;
 
-    /// Cuts the file, or makes it longer with zeros for which space is reserved.
+    /// Truncates the file, or extends it with preallocated zeros.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room; what the system answers otherwise.
+    /// `StorageFull` when there is no room; otherwise any I/O error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Returns when all bytes written before, and the length, are on disk. After an error nothing is known about any of
-    /// them, and trying again proves nothing.
+    /// Returns when all earlier writes and the length are durable. After an error their state is unknown, and a
+    /// successful retry proves nothing.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Has later reads of what is synced come from the device, not from memory.
+    /// Drops synced data from the page cache, so that later reads come from the device.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     fn forget_cached(&self) -> io::Result<()>;
 }

@@ -1,11 +1,11 @@
-//! What can go wrong when a journal is opened or read. Writing has no errors: it succeeds or ends the process.
+//! Errors of opening, reading and recycling. Appending has no errors: it succeeds or ends the process.
 
 use std::{io, path::PathBuf};
 
 /// Why a journal could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process, or another `Journal` of this one, has the directory.
+    /// Another process, or another `Journal` of this one, has locked the directory.
     #[error(
         "journal {} is in use by another process; stop that process first, or give this node its own directory",
         dir.display()
@@ -14,7 +14,7 @@ pub enum OpenError {
         /// The journal's directory.
         dir: PathBuf,
     },
-    /// Bytes that had been safe on disk are not what was written. Nothing was changed on disk.
+    /// Data that had been synced is corrupt. Nothing was changed on disk.
     #[error(
         "journal segment {segment} is damaged at offset {offset}: {reason}; if the other replicas are healthy, \
          remove the node's whole data directory so that it is rebuilt from them"
@@ -24,10 +24,10 @@ pub enum OpenError {
         segment: String,
         /// Offset of the first damaged record, zero for the segment's own header.
         offset: u64,
-        /// What does not fit.
+        /// The check that failed.
         reason: &'static str,
     },
-    /// A segment between two others is not there.
+    /// There is a gap in the sequence of segments.
     #[error(
         "journal segment {segment} is missing in {}; put the file back or, if the other replicas are healthy, \
          remove the node's whole data directory so that it is rebuilt from them",
@@ -39,7 +39,7 @@ pub enum OpenError {
         /// The journal's directory.
         dir: PathBuf,
     },
-    /// The segment was written by a version that this one does not know.
+    /// The segment has an unknown format version.
     #[error(
         "journal file {segment} has format version {found}, this program reads {expected}; run the version of the \
          program that wrote it"
@@ -52,7 +52,7 @@ pub enum OpenError {
         /// The version that this program reads and writes.
         expected: u32,
     },
-    /// A file has the name of a journal's file and is none.
+    /// A file is named like a journal file, but has other content.
     #[error(
         "{file} is not a Quorumail journal file; check that the data directory belongs to this node (nothing in it \
          was changed)"
@@ -70,7 +70,7 @@ pub enum OpenError {
     Failed {
         /// The journal's directory.
         dir: PathBuf,
-        /// What failed then.
+        /// The failure that the marker file recorded.
         reason: String,
     },
     /// The disk failed when the journal was last used, and verification found damage. Nothing was changed on disk.
@@ -82,17 +82,17 @@ pub enum OpenError {
     Unproven {
         /// The journal's directory.
         dir: PathBuf,
-        /// What was found.
+        /// A description of the damage.
         damages: String,
     },
-    /// The operating system refused something.
+    /// An I/O operation failed.
     #[error("failed to {action} {}", path.display())]
     Io {
-        /// What was being attempted.
+        /// The operation that failed.
         action: &'static str,
-        /// On which file or directory.
+        /// The file or directory of that operation.
         path: PathBuf,
-        /// The system's answer.
+        /// The error from the operating system.
         source: io::Error,
     },
 }
@@ -100,15 +100,15 @@ pub enum OpenError {
 /// Why a record could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// Nothing that begins at this position and has this length was ever written here.
+    /// No record of this length was written at this position.
     #[error("journal segment {segment} has no record of that length at offset {offset}")]
     NotFound {
         /// File name of the segment.
         segment: String,
-        /// Offset that was asked for.
+        /// The requested offset.
         offset: u64,
     },
-    /// The record is there but is not what was written.
+    /// The record exists but is corrupt.
     #[error("journal segment {segment} is damaged at offset {offset}")]
     Damaged {
         /// File name of the segment.
@@ -119,19 +119,19 @@ pub enum ReadError {
     /// The range reaches beyond the end of the payload.
     #[error("range {offset}+{len} is outside a payload of {payload} bytes")]
     OutOfRange {
-        /// Begin of the range.
+        /// Start of the range.
         offset: u32,
         /// Length of the range.
         len: u32,
         /// Length of the payload.
         payload: u32,
     },
-    /// The operating system refused something.
+    /// An I/O operation failed.
     #[error("failed to read journal segment {segment}")]
     Io {
         /// File name of the segment.
         segment: String,
-        /// The system's answer.
+        /// The error from the operating system.
         source: io::Error,
     },
 }
@@ -145,12 +145,12 @@ pub enum RecycleError {
     /// It is still written to, or the logs still need it.
     #[error("journal segment {0} is still needed")]
     Needed(String),
-    /// The operating system refused something.
+    /// An I/O operation failed.
     #[error("failed to recycle journal segment {segment}")]
     Io {
         /// File name of the segment.
         segment: String,
-        /// The system's answer.
+        /// The error from the operating system.
         source: io::Error,
     },
 }

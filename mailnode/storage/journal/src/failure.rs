@@ -1,8 +1,8 @@
-//! A disk that failed: what is told, what is remembered, and how it is proven again.
+//! Disk failures: how they are reported and recorded, and how the disk is verified afterwards.
 //!
-//! After an error of a write or a sync nobody knows what is on the disk, not even the kernel: pages that could not be
-//! written may have been marked clean. So the journal leaves a marker, `FAILED`, before the process ends, and is not
-//! opened again while it is there, except to read back all that is on it first.
+//! After a failed write or sync the contents of the disk are unknown, even to the kernel: pages that could not be
+//! written may have been marked clean. So the journal writes a marker file, `FAILED`, before the process ends. While
+//! the marker exists, the journal opens only after all of it has been read back.
 
 use std::{
     io::{self, IoSlice},
@@ -16,29 +16,27 @@ use crate::{
     segment,
 };
 
-/// Name of the marker.
 pub(crate) const MARKER: &str = "FAILED";
-/// Name of the file that is written and read back to prove the disk.
+/// Name of the file that is written and read back to test the disk.
 const PROBE: &str = "probe.tmp";
 /// Its length in bytes.
 const PROBE_BYTES: usize = 1 << 20;
-/// How many damages are told one by one.
-const MAX_TOLD: usize = 8;
-/// Segments between two lines of the log while all are read.
-const TELL_EVERY: usize = 16;
+/// The most damaged segments that an error lists individually.
+const MAX_REPORTED_DAMAGES: usize = 8;
+/// Segments between two progress lines in the log during verification.
+const PROGRESS_INTERVAL: usize = 16;
 
-/// The disk failed under the journal. Nothing more is written and nobody who waits is told anything: the node must
-/// stop.
+/// The journal's disk failed. Nothing more is written and no pending append completes: the node must stop.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("failed to {action} {}: {reason}", path.display())]
 pub struct Failure {
-    /// What was being attempted.
+    /// The operation that failed.
     pub action: &'static str,
-    /// On which file.
+    /// The file of that operation.
     pub path: PathBuf,
-    /// The system's answer.
+    /// The error from the operating system.
     pub reason: String,
-    /// Whether there was only no room left. What had been synced is intact then, and no marker is written.
+    /// Whether the disk was only full. Synced data is then intact, and no marker is written.
     pub full: bool,
 }
 
@@ -49,7 +47,7 @@ impl Failure {
     }
 }
 
-/// Leaves the marker, if the disk still takes it. Open segments are read from the device also without one.
+/// Writes the marker, if the disk still accepts writes. Unsealed segments are read from the device even without one.
 pub(crate) fn write_marker(disk: &dyn Disk, reason: &str) {
     let write = || {
         let file = disk.create(MARKER, 0)?;
@@ -62,7 +60,7 @@ pub(crate) fn write_marker(disk: &dyn Disk, reason: &str) {
     }
 }
 
-/// Refuses a journal whose disk failed, or proves it, as the options say.
+/// Rejects or verifies a journal whose disk failed, depending on the options.
 pub(crate) fn check(disk: &dyn Disk, options: &Options) -> Result<(), OpenError> {
     let at = |action| io_error(action, disk.path(MARKER));
     let Some(reason) = read_marker(disk).map_err(at("read"))? else { return Ok(()) };
@@ -70,7 +68,7 @@ pub(crate) fn check(disk: &dyn Disk, options: &Options) -> Result<(), OpenError>
         return Err(OpenError::Failed { dir: disk.path(""), reason });
     }
     tracing::warn!(reason, "the disk failed when the journal was last used; verifying the whole journal");
-    prove(disk)?;
+    verify_disk(disk)?;
     disk.remove(MARKER).map_err(at("remove"))?;
     disk.sync_dir().map_err(at("sync directory of"))?;
     tracing::info!("the journal was verified without errors and the disk accepts writes again");
@@ -89,17 +87,17 @@ fn read_marker(disk: &dyn Disk) -> io::Result<Option<String>> {
 }
 
 /// Reads every segment from the device, and writes and reads a probe.
-fn prove(disk: &dyn Disk) -> Result<(), OpenError> {
+fn verify_disk(disk: &dyn Disk) -> Result<(), OpenError> {
     let files = disk.list().map_err(io_error("list journal directory", disk.path("")))?;
     let mut numbers: Vec<u64> = files.iter().filter_map(|file| segment::number_of(file)).collect();
     numbers.sort_unstable();
     let newest = numbers.iter().copied().rfind(|number| *number < segment::FIRST_KEPT);
     let mut damages = Vec::new();
     for (at, number) in numbers.iter().enumerate() {
-        if at % TELL_EVERY == 0 {
+        if at % PROGRESS_INTERVAL == 0 {
             tracing::info!(segment = at, of = numbers.len(), "reading the journal back");
         }
-        // The newest segment of the log, and kept ones, may have an end that nobody had been promised.
+        // The newest log segment and kept segments may have a tail that was never acknowledged.
         let may_be_open = Some(*number) == newest || *number >= segment::FIRST_KEPT;
         match recovery::verify(disk, *number, may_be_open) {
             Ok(()) => {}
@@ -115,8 +113,8 @@ fn prove(disk: &dyn Disk) -> Result<(), OpenError> {
     if damages.is_empty() {
         return Ok(());
     }
-    let more = damages.len().saturating_sub(MAX_TOLD);
-    damages.truncate(MAX_TOLD);
+    let more = damages.len().saturating_sub(MAX_REPORTED_DAMAGES);
+    damages.truncate(MAX_REPORTED_DAMAGES);
     if more > 0 {
         damages.push(format!("and {more} more"));
     }

@@ -1,4 +1,4 @@
-//! What the bytes of a segment mean. All integers are little-endian.
+//! The on-disk format of a segment. All integers are little-endian.
 //!
 //! A segment begins with a header of 48 bytes:
 //!
@@ -13,8 +13,8 @@
 //! | 40..44 | zero |
 //! | 44..48 | CRC-32C of the bytes before |
 //!
-//! and goes on with records, without gaps: a header of 32 bytes and the payload. The file has its full length from the
-//! start, so behind the last record lie zeros, or what another segment left there that the file was before.
+//! Records follow without gaps, each a header of 32 bytes and the payload. The file is preallocated, so the last record
+//! is followed by zeros or, in a reused file, by data of an earlier segment.
 //!
 //! | bytes | what |
 //! |---|---|
@@ -26,16 +26,19 @@
 //! | 24..28 | CRC-32C of the payload |
 //! | 28..32 | CRC-32C of the segment's salt and number, this record's offset and the bytes before |
 //!
-//! The second checksum covers the first, so a valid header vouches for its payload; and a record is valid only where
-//! it was written: bytes that a sender puts into a mail cannot pass for a record, because the salt is not known
-//! outside. `synced` is what tells a damaged middle from a torn tail. A power loss may keep later pages of the
-//! last batch and lose earlier ones, so a valid record behind an invalid one proves nothing by itself; a header whose
-//! `synced` lies behind the invalid record proves that this one had been on disk. A mark is an empty record which the
-//! writer leaves, without a sync of its own, when it becomes idle, so that the last batch is vouched for as well. A seal
-//! is an empty record too: it ends a segment and is synced with all before it, before a successor is made. What lies
-//! behind it means nothing.
+//! The second checksum covers the first, so a valid header also protects its payload. A record is valid only at the
+//! position where it was written: bytes that a sender puts into a message cannot pass for a record, because the salt is
+//! secret.
 //!
-//! The file `floor` tells below which segment of the log nothing is needed to rebuild the logs:
+//! `synced` distinguishes corruption in the middle from a torn tail. A power loss may keep later pages of the last
+//! batch and lose earlier ones, so a valid record after an invalid one proves nothing by itself. A header whose
+//! `synced` is past the invalid record proves that this record had been durable.
+//!
+//! A mark is an empty record that the writer appends, without a sync, when it becomes idle, so that this proof also
+//! exists for the last batch. A seal is an empty record that ends a segment. It is synced with everything before it
+//! before the next segment is created, and any bytes after it are ignored.
+//!
+//! The file `floor` names the oldest log segment that is needed to rebuild the logs:
 //!
 //! | bytes | what |
 //! |---|---|
@@ -53,16 +56,15 @@ pub(crate) const SEGMENT_HEADER: usize = 48;
 pub(crate) const RECORD_HEADER: usize = 32;
 /// The format that is read and written.
 pub(crate) const VERSION: u32 = 2;
-/// How every record begins.
+/// The first bytes of every record.
 pub(crate) const RECORD_MAGIC: [u8; 4] = *b"QMR1";
 
-/// Length of the file that tells the floor.
+/// Length of the file `floor`.
 pub(crate) const FLOOR_BYTES: usize = 28;
 
 const SEGMENT_MAGIC: [u8; 8] = *b"QMJOURNL";
 const FLOOR_MAGIC: [u8; 8] = *b"QMFLOOR1";
 
-/// The header of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub(crate) class: Class,
@@ -121,18 +123,16 @@ impl SegmentHeader {
     }
 }
 
-/// What a record is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// A caller's record.
     Record,
-    /// The writer's own note that all before it is on disk.
+    /// Written by the journal to record that everything before it is durable.
     Mark,
     /// The last of its segment.
     Seal,
 }
 
-/// The header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordHeader {
     pub(crate) kind: Kind,
@@ -167,7 +167,7 @@ impl RecordHeader {
         out
     }
 
-    /// The header, if these bytes are one that was written at this place.
+    /// Returns `None` unless the bytes are a valid header for this segment and offset.
     pub(crate) fn decode(
         bytes: &[u8; RECORD_HEADER],
         segment: &SegmentHeader,
@@ -193,13 +193,13 @@ impl RecordHeader {
 }
 
 impl Position {
-    /// Offset of what follows the record.
+    /// The offset just past the record.
     pub(crate) fn end(&self) -> u64 {
         self.offset + RECORD_HEADER as u64 + u64::from(self.len)
     }
 }
 
-/// What the file `floor` holds.
+/// The contents of the file `floor`.
 pub(crate) fn encode_floor(segment: u64) -> [u8; FLOOR_BYTES] {
     let mut out = [0; FLOOR_BYTES];
     out[0..8].copy_from_slice(&FLOOR_MAGIC);
@@ -210,7 +210,6 @@ pub(crate) fn encode_floor(segment: u64) -> [u8; FLOOR_BYTES] {
     out
 }
 
-/// Reads what [`encode_floor`] wrote.
 pub(crate) fn decode_floor(bytes: &[u8]) -> Result<u64, BadSegmentHeader> {
     if bytes.len() != FLOOR_BYTES || bytes[0..8] != FLOOR_MAGIC {
         return Err(BadSegmentHeader::Foreign);

@@ -13,7 +13,7 @@ use crate::disk::{DirLock, Disk, DiskFile};
 /// Mail is private to the user that the server runs as.
 const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
-/// Name of the file whose lock says that a process has the directory.
+/// Name of the file that a process locks while it uses the directory.
 const LOCK_FILE: &str = "lock";
 /// Slices in one vectored write; Linux takes at most 1024 (`IOV_MAX`).
 const MAX_SLICES: usize = 1024;
@@ -26,10 +26,10 @@ pub struct FsDisk {
 }
 
 impl FsDisk {
-    /// The directory, which is made when it is not there.
+    /// Opens the directory, and creates it if it does not exist.
     ///
     /// # Errors
-    /// What the system answers.
+    /// Any I/O error.
     pub fn open(dir: impl Into<PathBuf>) -> io::Result<FsDisk> {
         let dir = dir.into();
         if !dir.exists() {
@@ -145,7 +145,7 @@ fn reserve(file: &File, offset: u64, len: u64) -> io::Result<()> {
         let (Ok(from), Ok(bytes)) = (from, bytes) else { return Err(io::ErrorKind::FileTooLarge.into()) };
         match nix::fcntl::posix_fallocate(file, from, bytes) {
             Ok(()) => return Ok(()),
-            // This file system cannot: the space is taken as it is written.
+            // The file system cannot preallocate, so space is allocated on write.
             Err(Errno::EOPNOTSUPP | Errno::ENOSYS | Errno::EINVAL) => {}
             Err(error) => return Err(error.into()),
         }
@@ -214,7 +214,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = FsDisk::open(dir.path()).unwrap();
         let lock = disk.lock().unwrap().unwrap().downcast::<HeldLock>().unwrap();
-        // What fork does to every open file.
+        // A fork duplicates every open file like this.
         let _inherited = lock.0.try_clone().unwrap();
         assert!(disk.lock().unwrap().is_none());
 

@@ -1,8 +1,8 @@
-//! The side index of a sealed segment: where each record lies, whose it is and how it begins, so that a journal can be
-//! opened and a segment's content judged without reading it.
+//! The side index of a sealed segment: the position, stream and first bytes of each record. It lets the journal open,
+//! and callers inspect a segment, without reading the segment.
 //!
-//! It is a file beside the segment, `<segment>.idx`, and holds nothing that the segment does not: it is written without
-//! sync, believed only when its checksums fit, and made anew otherwise. All integers are little-endian.
+//! It is a file beside the segment, `<segment>.idx`, and holds only data that the segment also has. It is written
+//! without a sync, trusted only if its checksums match, and rebuilt otherwise. All integers are little-endian.
 //!
 //! | bytes | what |
 //! |---|---|
@@ -42,7 +42,7 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
-    /// Takes up a record; its payload may be given in pieces.
+    /// Adds a record; its payload may be given in pieces.
     pub(crate) fn push<'a>(
         &mut self,
         position: Position,
@@ -68,12 +68,12 @@ impl Entries {
         self.records += 1;
     }
 
-    /// How much there is, for [`Entries::cut`].
+    /// The current size, for [`Entries::cut`].
     pub(crate) fn mark(&self) -> (usize, u64) {
         (self.bytes.len(), self.records)
     }
 
-    /// Forgets what was taken up since `mark`.
+    /// Removes the entries that were added since `mark`.
     pub(crate) fn cut(&mut self, (bytes, records): (usize, u64)) {
         self.bytes.truncate(bytes);
         self.records = records;
@@ -112,7 +112,7 @@ fn header_fits(bytes: &[u8], segment: &SegmentHeader) -> bool {
         && u64_at(bytes, 24) == segment.salt
 }
 
-/// Writes the index of a segment. It can always be made anew, so a failure is only told.
+/// Writes the index of a segment. It can always be rebuilt, so a failure is only logged.
 pub(crate) fn write(disk: &dyn Disk, segment: &SegmentHeader, end: u64, entries: &Entries) {
     let name = segment::index_name(segment.number);
     let header = encode_header(segment, end, entries);
@@ -121,12 +121,12 @@ pub(crate) fn write(disk: &dyn Disk, segment: &SegmentHeader, end: u64, entries:
         .and_then(|file| file.write_at(&mut [IoSlice::new(&header), IoSlice::new(&entries.bytes)], 0));
     if let Err(error) = written {
         tracing::warn!(%error, name, "a side index could not be written; it will be rebuilt when needed");
-        // What is left of it would not be believed anyway.
+        // A partial file would fail its checksums anyway.
         let _ = disk.remove(&name);
     }
 }
 
-/// The number of records, from the header alone; none when there is no index that fits.
+/// The number of records, from the header alone; `None` if there is no valid index for this segment.
 pub(crate) fn count(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Option<u64>> {
     let file = match disk.open(&segment::index_name(segment.number)) {
         Ok(file) => file,
@@ -141,7 +141,7 @@ pub(crate) fn count(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Opti
     }
 }
 
-/// Reads an index; none when there is none that fits the segment.
+/// Returns `None` if there is no valid index for this segment.
 pub(crate) fn read(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Option<Index>> {
     let file = match disk.open(&segment::index_name(segment.number)) {
         Ok(file) => file,
@@ -156,13 +156,13 @@ pub(crate) fn read(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Optio
     }
     let (end, records) = (u64_at(&bytes, 32), u64_at(&bytes, 40));
     let index = Index { bytes: Bytes::from(bytes).slice(HEADER..), number: segment.number, end, records };
-    // The checksum fits what a writer wrote; that it is well formed is checked all the same before it is relied on.
+    // The checksum proves only that a writer wrote these bytes, so their structure is checked too.
     let whole = index.iter().map(|record| record.head.len() + ENTRY).sum::<usize>() == index.bytes.len();
     Ok((whole && index.iter().count() as u64 == records).then_some(index))
 }
 
 impl Index {
-    /// From entries at hand.
+    /// Builds the index from entries in memory.
     pub(crate) fn of(number: u64, end: u64, entries: Entries) -> Index {
         Index { number, end, records: entries.records, bytes: entries.bytes.into() }
     }

@@ -1,4 +1,4 @@
-//! What callers hold: a cheap handle on the queue, the reader and the writing thread.
+//! The public handle, cheap to clone, on the queue, the reader and the writer thread.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -28,24 +28,24 @@ use crate::{
     verify::{self, ScanReport},
 };
 
-/// Where a journal lies and how much it may take.
+/// The location and limits of a journal.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Directory of the segments; made when it is not there. Without meaning where the disk is given.
+    /// Directory of the segments; created if missing. Ignored when the caller supplies the disk.
     pub dir: PathBuf,
     /// Bytes after which the next record begins a new segment. A longer record has a segment for itself.
     pub segment_bytes: u64,
-    /// Longest payload of a record in bytes. Appending a longer one is a broken promise of the caller and panics.
+    /// Longest payload of a record in bytes. Appending a longer one is a bug of the caller and panics.
     pub max_record_bytes: u32,
     /// Bytes that may be queued and not yet on disk. An append beyond it blocks until there is room, except that one
-    /// append is always taken when nothing else is queued. Callers that must not block look at
-    /// [`Journal::pending_bytes`] before.
+    /// append is always accepted when nothing else is queued. Callers that must not block check
+    /// [`Journal::pending_bytes`] first.
     pub max_pending_bytes: u64,
-    /// Where the segments' salts are drawn from: the system's randomness when none, else all from this seed, so that a
-    /// simulation can be repeated. Every life of a journal needs another seed.
+    /// The seed of the segments' salts, so that a simulation is repeatable; `None` uses the system's randomness. Each
+    /// opening of a journal needs a different seed.
     pub salt_seed: Option<u64>,
-    /// Whether a journal whose disk failed is read back and opened when no damage is found; it is refused otherwise.
-    /// Reading all of it back takes its time, which is told in the log.
+    /// Whether a journal whose disk failed is read back, and opened if no damage is found. If false, it is rejected.
+    /// Reading it back can take long; progress is logged.
     pub verify_after_failure: bool,
 }
 
@@ -63,7 +63,7 @@ impl Options {
     }
 }
 
-/// What a journal has done since it was opened, and what it takes now.
+/// A journal's counters since it was opened, and its current size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Records written since the journal was opened.
@@ -72,7 +72,7 @@ pub struct Stats {
     pub appended_bytes: u64,
     /// Calls of `fdatasync`.
     pub syncs: u64,
-    /// Time spent in them, in all.
+    /// Total time spent in them.
     pub sync_time: Duration,
     /// How long the last one took.
     pub last_sync: Duration,
@@ -80,23 +80,23 @@ pub struct Stats {
     pub pending_bytes: u64,
     /// Segments, of the log and kept ones.
     pub segments: u64,
-    /// Bytes of all segment files, those that wait to be used again included.
+    /// Bytes of all segment files, including those in the pool for reuse.
     pub disk_bytes: u64,
     /// Bytes of the files of kept segments.
     pub kept_bytes: u64,
     /// The segment of the log below which nothing is read when the journal is opened.
     pub floor: u64,
-    /// Files that wait to be used again.
+    /// Files in the pool for reuse.
     pub free_segments: u64,
-    /// Segments made from new files since the journal was opened.
+    /// Segments created from new files since the journal was opened.
     pub made_segments: u64,
-    /// Segments made from files that were segments before.
+    /// Segments created from the files of retired segments.
     pub reused_segments: u64,
-    /// Segments taken out because nothing in them was needed any more.
+    /// Segments removed because nothing in them was needed any more.
     pub recycled_segments: u64,
 }
 
-/// The node's log. Clones share it; when the last one is dropped, what is queued is written and the thread ends.
+/// The node's log. Clones share it; when the last one is dropped, the queued records are written and the thread ends.
 #[derive(Clone)]
 pub struct Journal {
     shared: Arc<Shared>,
@@ -126,11 +126,11 @@ impl Thread {
 
 impl Journal {
     /// Opens or creates a journal and calls `visit` for every record of the log from the floor on, in the order of
-    /// writing, with the first [`HEAD_BYTES`](crate::HEAD_BYTES) bytes of its payload. A torn tail is cut; everything
-    /// that was visited is on disk when this returns. Blocking I/O.
+    /// writing, with the first [`HEAD_BYTES`](crate::HEAD_BYTES) bytes of its payload. A torn tail is truncated;
+    /// everything that was visited is on disk when this returns. Blocking I/O.
     ///
     /// # Errors
-    /// When the directory is in use, when something that had been safe is damaged, or when the system refuses I/O.
+    /// When the directory is in use, when synced data is corrupt, or when I/O fails.
     pub fn open(
         options: Options,
         visit: impl FnMut(Position, StreamId, &[u8]),
@@ -150,7 +150,7 @@ impl Journal {
         let thread = thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || {
-                // The lock is let go when the last byte has been written, not before.
+                // The lock is released only after the last byte has been written.
                 let _lock = lock;
                 match catch_unwind(AssertUnwindSafe(|| pump.run_until_closed())) {
                     Ok(Ok(())) => {}
@@ -164,8 +164,8 @@ impl Journal {
         Ok(Journal { shared: Arc::new(shared) })
     }
 
-    /// Like [`Journal::open`], on any disk and without a thread: what is appended is written when the pump is driven.
-    /// An append never blocks then. The directory is taken until the pump is dropped.
+    /// Like [`Journal::open`], on any disk and without a thread: appended records are written when the caller drives
+    /// the pump, and an append never blocks. The directory stays locked until the pump is dropped.
     ///
     /// # Errors
     /// As [`Journal::open`].
@@ -210,9 +210,9 @@ impl Journal {
         Ok((shared, lock, pump))
     }
 
-    /// Queues records, one behind the other and in order, and returns their positions at once; they can be read at
-    /// once. `done` is called by the writing thread when all of them, and all appended before, are on disk. It should
-    /// be short, for everyone else waits; a panic in it ends the process.
+    /// Queues records consecutively and returns their positions without waiting; they are readable immediately. The
+    /// writer thread calls `done` when they and all earlier records are durable. `done` should be short, because it
+    /// delays all other appends. A panic in it ends the process.
     ///
     /// Blocks while more than `max_pending_bytes` are queued (not when called from within a `done`).
     ///
@@ -222,7 +222,7 @@ impl Journal {
         self.push(records, Some(Box::new(done)))
     }
 
-    /// Like [`Journal::append`] for records that nobody waits for: they are written and synced, in order, with the
+    /// Like [`Journal::append`] for records whose sync is not awaited: they are written and synced, in order, with the
     /// next batch, or after a second when none comes.
     ///
     /// # Panics
@@ -231,7 +231,8 @@ impl Journal {
         self.push(records, None)
     }
 
-    /// The payload of a record, its checksum verified. What is not yet on disk comes from memory. Blocking I/O.
+    /// The payload of a record, its checksum verified. A record that is not yet on disk comes from memory. Blocking
+    /// I/O.
     ///
     /// # Errors
     /// When there is no such record, when it is damaged, or when it cannot be read.
@@ -269,9 +270,9 @@ impl Journal {
         Ok(self.read(position)?.slice(range))
     }
 
-    /// Writes records to kept segments, in order, and returns when they are on disk, with their positions. They are not
-    /// visited when the journal is opened; whoever keeps them remembers where they are. Several callers wait for each
-    /// other, never for the log's writer. Blocking I/O.
+    /// Writes records to kept segments, in order, and returns their positions once they are durable. They are not
+    /// visited when the journal is opened, so the caller must store the positions. Concurrent calls wait for each
+    /// other, but never for the log's writer. Blocking I/O.
     ///
     /// # Errors
     /// When the disk is full or fails.
@@ -283,24 +284,26 @@ impl Journal {
         if let Some(failure) = self.shared.catalog.failure() {
             return Err(KeepError::Io(std::io::Error::other(failure.to_string())));
         }
-        self.shared.keeper.keep(records).map_err(|error| self.not_kept(error))
+        self.shared.keeper.keep(records).map_err(|error| self.handle_keep_error(error))
     }
 
-    /// Has nothing more written to a segment, as if it were full: for one in which something was found damaged, so that it
-    /// can be left behind. One of kept records is sealed on return, one of the log with the next record. Blocking I/O.
+    /// Stops writing to a segment as if it were full, so that a damaged segment can be retired. A kept segment is
+    /// sealed on return, and a log segment with the next record. Blocking I/O.
     ///
     /// # Errors
     /// As [`Journal::keep`].
     pub fn end_segment(&self, segment: u64) -> Result<(), KeepError> {
         match segment::class(segment) {
             Class::Log => self.shared.queue.end_segment(segment),
-            Class::Kept => self.shared.keeper.end_segment(segment).map_err(|error| self.not_kept(error))?,
+            Class::Kept => {
+                self.shared.keeper.end_segment(segment).map_err(|error| self.handle_keep_error(error))?
+            }
         }
         Ok(())
     }
 
-    /// What a failure to write kept records means; the process ends unless the disk was only full.
-    fn not_kept(&self, error: std::io::Error) -> KeepError {
+    /// Classifies a failure to write kept records. Unless the disk was only full, the journal fails.
+    fn handle_keep_error(&self, error: std::io::Error) -> KeepError {
         let error = kept::keep_error(error);
         if let KeepError::Io(source) = &error {
             let path = self.shared.catalog.disk.path("");
@@ -313,11 +316,11 @@ impl Journal {
         error
     }
 
-    /// All segments, those of the log first, each class in the order of writing. Blocking I/O the first time, for the
-    /// segments below the floor have not been looked at before.
+    /// All segments, those of the log first, each class in the order of writing. Blocking I/O the first time, because
+    /// opening does not count the records of segments below the floor.
     ///
     /// # Errors
-    /// When the system refuses to read one.
+    /// When reading a segment fails with an I/O error.
     pub fn segments(&self) -> Result<Vec<SegmentInfo>, ReadError> {
         let known: Vec<_> = {
             let state = self.shared.catalog.state.lock();
@@ -331,7 +334,7 @@ impl Journal {
                 None => match self.count(number) {
                     Ok(records) => records,
                     Err(ReadError::NotFound { .. }) => continue,
-                    // It cannot tell itself, but it is there, and must not hide all the others.
+                    // Its records cannot be counted, but it exists, and must not fail the whole list.
                     Err(ReadError::Damaged { .. }) => {
                         self.note_records(number, 0);
                         0
@@ -379,11 +382,11 @@ impl Journal {
         Ok(verify::index_of(&*self.shared.catalog.disk, segment)?.iter().collect())
     }
 
-    /// Gives a segment's space back, or keeps its file to be written over. The caller vouches that nothing refers to any
-    /// record in it, not even after a crash. Blocking I/O.
+    /// Frees a segment's space, or pools its file for reuse. The caller guarantees that nothing refers to any record in
+    /// it, even after a crash. Blocking I/O.
     ///
     /// # Errors
-    /// When it is still written to, when it is of the log and not below the floor, or when the system refuses I/O.
+    /// When it is still written to, when it is a log segment that is not below the floor, or when I/O fails.
     pub fn recycle(&self, segment: u64) -> Result<(), RecycleError> {
         let name = || segment::name(segment);
         let state = self.shared.catalog.state.lock();
@@ -400,12 +403,12 @@ impl Journal {
         retired.map_err(|source| RecycleError::Io { segment: name(), source })
     }
 
-    /// Declares that no log needs a record below this segment: they are not visited any more when the journal is opened,
-    /// and only there may segments of the log be recycled. Durable on return; a floor that is not above the present one
-    /// changes nothing. Blocking I/O.
+    /// Declares that no log needs a record below this segment. Such records are no longer visited when the journal is
+    /// opened, and only log segments below the floor may be recycled. Durable on return; a value at or below the
+    /// current floor changes nothing. Blocking I/O.
     ///
     /// # Errors
-    /// When the system refuses I/O; the floor is where it was then.
+    /// When I/O fails; the floor is then unchanged.
     ///
     /// # Panics
     /// When the segment is newer than the newest one.
@@ -413,12 +416,13 @@ impl Journal {
         self.shared.catalog.set_floor(segment)
     }
 
-    /// The oldest segment of the log that belongs to its last `bytes`, by length of the files; the newest at least.
+    /// The oldest segment within the last `bytes` of the log, by file length, or the newest segment if even that one is
+    /// longer.
     pub fn last_of_log(&self, bytes: u64) -> u64 {
         self.shared.catalog.last_of_log(bytes)
     }
 
-    /// Whether a record is what was written. Blocking I/O.
+    /// Verifies the checksum of a record. Blocking I/O.
     ///
     /// # Errors
     /// As [`Journal::read`].
@@ -426,8 +430,8 @@ impl Journal {
         self.read(position).map(drop)
     }
 
-    /// Reads a sealed segment and compares every record with what the side index says should be there. `pace` is called
-    /// with the number of bytes after each read: it may sleep to bound the rate, and ends the scan with false. Blocking
+    /// Reads a sealed segment and compares every record with its entry in the side index. `pace` is called with the
+    /// number of bytes after each read: it may sleep to bound the rate, and returns false to end the scan. Blocking
     /// I/O.
     ///
     /// # Errors
@@ -441,8 +445,8 @@ impl Journal {
         if self.is_sealed(segment) { scanned } else { Err(not_found()) }
     }
 
-    /// Whether a record that is damaged would be what was written if its payload went on with these bytes from `offset` on,
-    /// to its end. None when that cannot be told. Blocking I/O.
+    /// Whether replacing a damaged record's payload from `offset` to its end with `bytes` would repair it. `None` if
+    /// that cannot be determined. Blocking I/O.
     pub fn would_mend(&self, position: Position, offset: u32, bytes: &[u8]) -> Option<bool> {
         let is_sealed = self.is_sealed(position.segment);
         verify::would_mend(&*self.shared.catalog.disk, is_sealed, position, offset, bytes)
@@ -465,14 +469,13 @@ impl Journal {
         Ok(records)
     }
 
-    /// Remembers how many records a segment has.
     fn note_records(&self, segment: u64, records: u64) {
         if let Some(known) = self.shared.catalog.state.lock().segments.get_mut(&segment) {
             known.records = Some(records);
         }
     }
 
-    /// What the journal has done and takes.
+    /// The journal's counters and current size.
     pub fn stats(&self) -> Stats {
         let counters = *self.shared.counters.lock();
         let state = self.shared.catalog.state.lock();
@@ -496,19 +499,19 @@ impl Journal {
         }
     }
 
-    /// Waits until all that was appended before is on disk.
+    /// Waits until all earlier appends are durable.
     ///
     /// # Panics
     /// When called from within a `done`, or for a journal whose pump is driven by hand: it would wait forever.
     pub fn flush(&self) {
         let thread = self.shared.thread.as_ref().expect("flush needs a journal with a thread of its own");
         assert!(!thread.is_current(), "flush from within a done would wait forever");
-        let (tell, told) = mpsc::sync_channel(1);
+        let (sender, receiver) = mpsc::sync_channel(1);
         self.append(Vec::new(), move || {
             // The receiver waits below; it cannot be gone.
-            let _ = tell.send(());
+            let _ = sender.send(());
         });
-        told.recv().expect("the writer calls every done before it ends");
+        receiver.recv().expect("the writer calls every done before it ends");
     }
 
     /// Bytes queued and not yet known to be on disk, headers included.
@@ -553,7 +556,7 @@ impl Drop for Shared {
     }
 }
 
-/// Says why and ends the process at once, without running anything that could promise more.
+/// Prints the reason and aborts the process, so that no code runs that could acknowledge more.
 fn die(reason: &str) -> ! {
     eprintln!("quorumail journal: {reason}; stopping immediately so that nothing unsafe is acknowledged");
     process::abort()

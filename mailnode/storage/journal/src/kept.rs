@@ -1,6 +1,6 @@
-//! Copies of records that are to outlive the segment they came in, in segments of their own.
+//! Kept segments: copies of records that must outlive their original segment.
 //!
-//! They are written and synced by whoever keeps them, never through the queue: the log's writer does not wait for them.
+//! The calling thread writes and syncs them, bypassing the queue, so the log's writer never waits for them.
 
 use std::{io, sync::Arc};
 
@@ -14,14 +14,14 @@ use crate::{
     tail::{Outgoing, Tail},
 };
 
-/// Why records could not be kept. None of them is there then, and what was kept before is as safe as it was.
+/// Why records could not be kept. None of them counts as kept, and records that were kept earlier are unaffected.
 #[derive(Debug, thiserror::Error)]
 pub enum KeepError {
     /// The disk is full. Try again when there is room.
     #[error("not enough disk space to keep records")]
     Full,
-    /// The disk failed. A journal with a thread of its own ends the process on it; for one that is driven by hand, the
-    /// pump fails with the next step, and the node must stop.
+    /// The disk failed. A journal with its own thread ends the process. With a pump that the caller drives, the next
+    /// step fails, and the node must stop.
     #[error("failed to write kept records: {0}")]
     Io(#[source] io::Error),
 }
@@ -47,7 +47,7 @@ impl Keeper {
             let mut tail = match current.take() {
                 Some(tail) if self.fits(tail.end, &rest[0]) || tail.end == SEGMENT_HEADER as u64 => tail,
                 Some(mut full) => {
-                    // If that fails, what is in it is safe all the same: it is sealed when the journal is opened.
+                    // If this fails, its records are still durable, and it is sealed when the journal is next opened.
                     full.seal(&self.catalog)?;
                     Tail::create(&self.catalog, self.catalog.next_kept(), 0)?
                 }
@@ -85,12 +85,12 @@ impl Keeper {
         }
     }
 
-    /// Whether a record has room at `end`, with the seal behind it.
+    /// Whether a record and the seal after it fit at `end`.
     fn fits(&self, end: u64, record: &Record) -> bool {
         end + len_of(record) + 2 * RECORD_HEADER as u64 <= self.segment_bytes
     }
 
-    /// Gives places to as many records as go into the segment, at least one.
+    /// Assigns positions to as many records as fit into the segment, at least one.
     fn place<'a>(&self, tail: &Tail, records: &'a [Record]) -> (Vec<Outgoing<'a>>, usize) {
         let mut end = tail.end;
         let mut outgoing: Vec<Outgoing<'a>> = Vec::new();
@@ -122,7 +122,6 @@ fn checksum(pieces: &[Bytes]) -> u32 {
     pieces.iter().fold(crc32c::crc32c(&[]), |crc, piece| crc32c::crc32c_append(crc, piece))
 }
 
-/// What a failure to keep means.
 pub(crate) fn keep_error(error: io::Error) -> KeepError {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => KeepError::Full,

@@ -1,19 +1,23 @@
-//! The node's one append-only log, and the store of what it brought.
+//! The node's single append-only log, which also stores the message bodies.
 //!
-//! All Raft groups of a node share it: one writer gathers what is waiting, writes it, calls `fdatasync` once and
-//! completes everyone who waited (group commit). It knows nothing of Raft or mail: a record is a stream number and
-//! bytes. Records are kept in segments; each has a checksum; recovery cuts a torn tail and refuses a damaged middle.
+//! All Raft groups of a node share it: one writer collects the pending records, writes them, calls `fdatasync` once and
+//! completes all their appends (group commit). It knows nothing of Raft or mail: a record is a stream number and bytes.
+//! Records are stored in segments and have checksums. Recovery truncates a torn tail and rejects corruption in the
+//! middle.
 //!
-//! Bodies stay where the log brought them. So a segment lives on when no log needs it any more: it lies below the floor
-//! then and is not read when the journal is opened. What is still wanted of it can be copied to kept segments
-//! ([`Journal::keep`]), and its file be used again ([`Journal::recycle`]).
+//! Bodies stay where they were appended, so a segment outlives the logs that needed it. It then lies below the floor
+//! and is not read when the journal is opened. Its live records can be copied to kept segments ([`Journal::keep`]), and
+//! its file reused ([`Journal::recycle`]).
 //!
-//! Rooms inside: `format` is what the bytes on disk mean, `disk` what is needed of a disk (`fs_disk` is the real one,
-//! `sim_disk` one that forgets), `catalog` knows all segments and makes new ones, `tail` is the end of one that is
-//! written, `index` tells its records without reading it, `segment` reads records, `recovery` opens what is there,
-//! `queue` holds what waits, `pump` writes it, `kept` writes copies, `verify` looks for damage, `failure` is what happens
-//! when the disk fails, `journal` is what callers hold. All I/O is blocking and on plain threads; asynchronous callers
-//! take `done` as their signal.
+//! # Modules
+//!
+//! - `journal` is the public handle; `queue` holds pending appends, and `pump` writes them.
+//! - `format` defines the bytes on disk, and `index` the side index that lists a segment's records.
+//! - `catalog` tracks and creates segments; `tail` writes to one, `segment` reads records, and `kept` writes copies.
+//! - `recovery` opens an existing journal, `verify` finds corruption, and `failure` handles a failed disk.
+//! - `disk` is the I/O interface; `fs_disk` implements it on a file system, and `sim_disk` for simulations.
+//!
+//! All I/O is blocking and runs on plain threads. Asynchronous callers use the `done` callback as their signal.
 //!
 //! A failed write or sync ends the process: after a failed `fsync` the kernel may have dropped the dirty pages and
 //! marked them clean, so that trying again would report success for data that is not on disk.

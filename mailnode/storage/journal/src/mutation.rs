@@ -1,16 +1,16 @@
-//! Deliberate faults, for the simulation to find: a check of the simulation, not of the journal.
+//! Deliberate faults that the simulation must detect. They test the simulation, not the journal.
 //!
-//! Without the feature `simulation` there is no switch, and [`is`] is a constant that the compiler takes out together with
-//! the fault. With it, nothing is done wrong until `switch` is called. The crates above have their places for faults, too;
-//! the switch is here because all of them can see it.
+//! Without the feature `simulation` there is no switch: [`is`] is a constant, and the compiler removes the faults. With
+//! it, no fault is active until `switch` is called. Higher crates inject faults too; the switch is here because all of
+//! them depend on this crate.
 
 #[cfg(feature = "simulation")]
 use std::cell::Cell;
 
-/// What may be done wrong.
+/// A fault that can be injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutation {
-    /// Those who wait are told before the sync.
+    /// Appends are acknowledged before the sync.
     AcknowledgeBeforeSync,
     /// The last entry of every log is forgotten when the node starts.
     ForgetLastEntryAtStart,
@@ -18,25 +18,25 @@ pub enum Mutation {
     VoteBeforeSync,
     /// A repeated command takes effect again.
     ForgetCommandIds,
-    /// A leader answers reads without asking whether it still leads.
+    /// A leader serves reads without confirming that it is still the leader.
     ReadWithoutMajority,
     /// A replica that has lost its disk votes at once.
     VoteOnEmptyDisk,
-    /// A replica that has lost its disk takes entries from any leader, deposed ones as well.
+    /// A replica that has lost its disk accepts entries from any leader, deposed ones as well.
     FollowOnEmptyDisk,
     /// A command is applied before this node's own disk has it.
     ApplyBeforeDurable,
-    /// A leader that crashed goes on in its old term.
+    /// A leader that crashed resumes leadership in its old term.
     LeadAgainAfterCrash,
-    /// That a part of the log was cut off is not written down.
+    /// A truncation of the log is not recorded.
     ForgetTruncation,
     /// The log is purged before the state machine is durable.
     PurgeBeforeCheckpoint,
-    /// A segment is given back before it is durable that its bodies lie elsewhere.
+    /// A segment is recycled before the new locations of its bodies are durable.
     RecycleBeforeCheckpoint,
-    /// The scrubber calls a rotten record good.
+    /// The scrubber reports a corrupt record as intact.
     CallRotGood,
-    /// A partition takes commands for a mailbox that has moved away.
+    /// A partition accepts commands for a mailbox that has moved away.
     AcceptAfterMove,
     /// The source of a move does not log the keys that change while they are copied.
     ForgetChangesDuringMove,
@@ -69,19 +69,19 @@ thread_local! {
     static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
 }
 
-/// From now on this thread does that wrong, and nothing else.
+/// Activates a fault on this thread in place of any other; `None` turns faults off.
 #[cfg(feature = "simulation")]
 pub fn switch(mutation: Option<Mutation>) {
     ACTIVE.set(mutation);
 }
 
-/// Whether this thread is to do that wrong.
+/// Whether the fault is active on this thread.
 #[cfg(feature = "simulation")]
 pub fn is(mutation: Mutation) -> bool {
     ACTIVE.get() == Some(mutation)
 }
 
-/// Never: a build without the feature does nothing wrong on purpose.
+/// Always false: a build without the feature injects no faults.
 #[cfg(not(feature = "simulation"))]
 pub const fn is(_: Mutation) -> bool {
     false

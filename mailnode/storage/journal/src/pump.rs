@@ -1,8 +1,8 @@
-//! What writes: one batch after the other, by a thread of its own or step by step.
+//! The writer: writes one batch after another, on its own thread or step by step.
 //!
-//! It takes all that is queued, writes it with as few calls as the system allows, syncs once and runs the callbacks.
+//! It takes all queued records, writes them with as few calls as the system allows, syncs once and runs the callbacks.
 //!
-//! While it syncs, the next batch gathers by itself. On a fast disk that shares little, and syncs then cost more CPU time
+//! The next batch accumulates during the sync. On a fast disk such batches are small, and syncs then cost more CPU time
 //! than anything else. So after a batch of several awaited records, the next one waits until it has as many, for a few
 //! milliseconds at most from the start of the previous one. Bursts raise that target and timeouts lower it. A lone
 //! append never waits, and neither does anything on a disk whose syncs take that long.
@@ -34,7 +34,6 @@ const MAX_TARGET: usize = 32;
 const BASE_DELAY: Duration = Duration::from_millis(1);
 const DELAY_PER_RECORD: Duration = Duration::from_micros(300);
 
-/// What the pump counts.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counters {
     pub(crate) appended_records: u64,
@@ -50,8 +49,8 @@ struct Written {
     done: Vec<Done>,
 }
 
-/// Writes what was appended to its journal. Made by [`Journal::open_on`](crate::Journal::open_on) for whoever drives
-/// it step by step; [`Journal::open`](crate::Journal::open) has a thread do it.
+/// Writes the records appended to its journal. [`Journal::open_on`](crate::Journal::open_on) returns it for the caller
+/// to drive step by step; [`Journal::open`](crate::Journal::open) drives it on a thread.
 pub struct Pump {
     catalog: Arc<Catalog>,
     queue: Arc<Queue>,
@@ -60,7 +59,7 @@ pub struct Pump {
     written: Option<Written>,
     /// The number of awaited records that the next batch waits for.
     target: usize,
-    /// Held as long as somebody may write.
+    /// The directory's lock, held for as long as the pump can write.
     lock: Option<DirLock>,
 }
 
@@ -75,21 +74,21 @@ impl Pump {
         self.lock = Some(lock);
     }
 
-    /// Writes at most one batch, syncs it and tells those who wait; false when nothing was queued.
+    /// Writes at most one batch, syncs it and runs its callbacks. Returns false if nothing was queued.
     ///
     /// # Errors
-    /// When the disk fails, and ever after.
+    /// When the disk fails, and on every later call.
     pub fn step(&mut self) -> Result<bool, Failure> {
         let wrote = self.write()?;
         self.sync()?;
         Ok(wrote)
     }
 
-    /// The first half of [`Pump::step`]: writes at most one batch and leaves it unsynced; false when nothing was queued.
-    /// A batch that was written before is synced first.
+    /// The first half of [`Pump::step`]: writes at most one batch and leaves it unsynced; false when nothing was
+    /// queued. A batch that was written before is synced first.
     ///
     /// # Errors
-    /// When the disk fails, and ever after.
+    /// When the disk fails, and on every later call.
     pub fn write(&mut self) -> Result<bool, Failure> {
         self.sync()?;
         let Some(Batch { records, done, awaited }) = self.queue.take() else {
@@ -113,10 +112,10 @@ impl Pump {
         Ok(true)
     }
 
-    /// The second half of [`Pump::step`]: syncs what was written and tells those who wait.
+    /// The second half of [`Pump::step`]: syncs the written batch and runs its callbacks.
     ///
     /// # Errors
-    /// When the disk fails, and ever after.
+    /// When the disk fails, and on every later call.
     pub fn sync(&mut self) -> Result<(), Failure> {
         if let Some(failure) = self.catalog.failure() {
             return Err(failure);
@@ -131,15 +130,15 @@ impl Pump {
         Ok(())
     }
 
-    /// Whether somebody waits for what is queued, and not only records of [`append_unsynced`] are.
+    /// Whether a queued append has a callback, unlike those of [`append_unsynced`].
     ///
     /// [`append_unsynced`]: crate::Journal::append_unsynced
     pub fn is_waited_for(&self) -> bool {
         self.queue.is_waited_for()
     }
 
-    /// How long after the start of the previous write the next one should wait for more records. Zero after a lone record,
-    /// and once enough are queued.
+    /// How long after the start of the previous write the next one should wait for more records. Zero after a lone
+    /// record, and once enough are queued.
     pub fn batch_delay(&self) -> Duration {
         if self.target <= 1 || self.queue.awaited() >= self.target {
             return Duration::ZERO;
@@ -147,7 +146,7 @@ impl Pump {
         BASE_DELAY + DELAY_PER_RECORD * self.target as u32
     }
 
-    /// Has `waker` called whenever something is queued, so that a step is worth it.
+    /// Registers `waker` to be called after each append, as the signal to run a step.
     pub fn wake_with(&self, waker: impl Fn() + Send + Sync + 'static) {
         self.queue.wake_with(Arc::new(waker));
     }
@@ -165,7 +164,8 @@ impl Pump {
         }
     }
 
-    /// Nothing that was promised may be taken back once a step has failed, and nothing may be promised any more.
+    /// Runs a step and records its failure. Earlier acknowledgements must remain valid after that, and no more may be
+    /// given.
     fn run(
         &mut self,
         action: &'static str,
@@ -204,14 +204,14 @@ impl Pump {
         Ok(())
     }
 
-    /// Closes this segment and goes on with the next one. The old one is on disk before the new one exists.
+    /// Seals this segment and starts the next. The old one is durable before the new one exists.
     fn next_segment(&mut self) -> io::Result<()> {
         let end = self.tail.seal(&self.catalog)?;
         self.tail = Tail::create(&self.catalog, self.tail.header.number + 1, end)?;
         Ok(())
     }
 
-    /// Notes that all is on disk, when there is nothing else to write. The note itself is not synced.
+    /// Writes a mark, which records that everything is durable, if nothing is queued. The mark is not synced.
     fn mark_when_idle(&mut self) -> io::Result<()> {
         if self.tail.marked {
             return Ok(());

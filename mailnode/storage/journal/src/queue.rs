@@ -1,7 +1,7 @@
-//! What waits to be written, and the memory it takes.
+//! The queue of pending appends, and the bound on its memory.
 //!
-//! Positions are given out here, under one lock, in the order in which records will lie on disk; so the caller knows
-//! them before anything is written, and the writer only has to follow.
+//! Positions are assigned here, under one lock, in the order that the records will have on disk. So the caller knows
+//! them before anything is written, and the writer only follows them.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,18 +21,17 @@ use crate::{
     segment,
 };
 
-/// How long records that nobody waits for may stay in memory when no batch comes along to take them.
+/// How long records without a callback may stay in memory if no other append triggers a batch.
 const UNSYNCED_DELAY: Duration = Duration::from_secs(1);
-/// Bytes after which a batch takes no further record, so that those at its head need not wait for too long a write.
+/// Bytes after which a batch takes no more records, so that its first records do not wait for a long write.
 const BATCH_BYTES: u64 = 16 << 20;
 
 /// Called by the writer once the entry and all before it are on disk.
 pub(crate) type Done = Box<dyn FnOnce() + Send>;
 
-/// Called when something has been queued, for whoever drives the pump.
+/// Called after each append, to wake the driver of the pump.
 pub(crate) type Waker = Arc<dyn Fn() + Send + Sync>;
 
-/// A record in the queue.
 pub(crate) struct Queued {
     pub(crate) position: Position,
     pub(crate) stream: StreamId,
@@ -52,7 +51,7 @@ enum Entry {
     Done(Done, usize),
 }
 
-/// What the writer takes at a time.
+/// The entries that the writer handles with one sync.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) records: Vec<Queued>,
@@ -80,10 +79,9 @@ struct State {
     waker: Option<Waker>,
 }
 
-/// The queue between those who append and the writer.
 pub(crate) struct Queue {
     state: Mutex<State>,
-    /// Nothing before this segment is pending. Who reads what is older needs no lock, which every append waits for.
+    /// No record before this segment is pending. Reads of older records therefore skip the lock that appends need.
     written_to: AtomicU64,
     work: Condvar,
     room: Condvar,
@@ -149,7 +147,7 @@ impl Queue {
             state.awaited += positions.len();
             state.target.is_none_or(|target| state.awaited >= target)
         } else {
-            // The writer sleeps without a time limit while the queue is empty: let it begin to count.
+            // The writer sleeps without a timeout while the queue is empty. Wake it to start the timeout.
             state.target.is_none() && state.entries.len() == positions.len()
         };
         if wakes {
@@ -191,7 +189,7 @@ impl Queue {
         !(state.entries.is_empty() && state.closing)
     }
 
-    /// What is queued, up to the bound of a batch; none when nothing is.
+    /// Takes queued entries up to the size limit of a batch; `None` if the queue is empty.
     pub(crate) fn take(&self) -> Option<Batch> {
         let mut state = self.state.lock();
         if state.entries.is_empty() {
@@ -220,17 +218,16 @@ impl Queue {
         Some(batch)
     }
 
-    /// Whether anybody waits for what is queued.
+    /// Whether a queued append has a callback.
     pub(crate) fn is_waited_for(&self) -> bool {
         self.state.lock().waiting > 0
     }
 
-    /// Has `waker` called whenever something is queued.
     pub(crate) fn wake_with(&self, waker: Waker) {
         self.state.lock().waker = Some(waker);
     }
 
-    /// Forgets what is now on disk.
+    /// Releases the memory of records that are now durable.
     pub(crate) fn written(&self, records: &[Queued]) {
         let mut state = self.state.lock();
         for queued in records {
@@ -244,7 +241,7 @@ impl Queue {
         self.room.notify_all();
     }
 
-    /// Has the next record begin a new segment, if it would go to this one.
+    /// Makes the next record start a new segment, if it would go to this one.
     pub(crate) fn end_segment(&self, segment: u64) {
         let mut state = self.state.lock();
         if state.segment == segment && state.offset > SEGMENT_HEADER as u64 {
@@ -253,8 +250,8 @@ impl Queue {
         }
     }
 
-    /// Reserves room for a mark at the end of a segment when nothing is queued and the next record goes there; returns its
-    /// offset.
+    /// Reserves room for a mark at the end of a segment when nothing is queued and the next record goes there; returns
+    /// its offset.
     pub(crate) fn place_mark(&self, segment: u64) -> Option<u64> {
         let mut state = self.state.lock();
         if !state.entries.is_empty() || state.segment != segment {
@@ -284,7 +281,7 @@ impl Queue {
         self.state.lock().pending_bytes
     }
 
-    /// Lets the writer end once it has written what is queued.
+    /// Lets the writer exit once the queue is empty.
     pub(crate) fn close(&self) {
         self.state.lock().closing = true;
         self.work.notify_one();
@@ -292,10 +289,10 @@ impl Queue {
 }
 
 impl State {
-    /// Where a record of this length goes. One that is longer than a segment has a segment for itself.
+    /// Assigns the position of a record. One that is longer than a segment gets a segment of its own.
     fn place(&mut self, len: u32, segment_bytes: u64) -> Position {
         let here = Position { segment: self.segment, offset: self.offset, len };
-        // A mark and the seal have their place behind the last record.
+        // Leave space for a mark and the seal after the last record.
         if here.end() + 2 * RECORD_HEADER as u64 > segment_bytes && self.offset > SEGMENT_HEADER as u64 {
             self.segment += 1;
             self.offset = SEGMENT_HEADER as u64;

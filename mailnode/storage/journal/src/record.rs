@@ -1,8 +1,8 @@
-//! What is written: records, and where they lie.
+//! Records, their positions, and descriptions of segments.
 
 use bytes::Bytes;
 
-/// Whose record it is. The journal only carries it; consensus uses one stream per Raft group.
+/// The owner of a record. The journal only stores it; consensus uses one stream per Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamId(pub u32);
 
@@ -21,53 +21,52 @@ pub struct Position {
 /// they are written one after the other and read back as one.
 #[derive(Debug, Clone)]
 pub struct Record {
-    /// Whose record it is.
+    /// The record's owner.
     pub stream: StreamId,
     /// The payload's pieces; at most `Options::max_record_bytes` in all.
     pub payload: Vec<Bytes>,
 }
 
-/// Bytes of a record's payload that the side index holds and that are told without reading the record.
+/// Leading bytes of a payload that the side index holds, so that they are available without reading the record.
 pub const HEAD_BYTES: usize = 64;
 
-/// What a segment is for.
+/// The kind of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Class {
-    /// What was appended, in order.
+    /// Appended records, in order.
     Log,
-    /// Copies that [`Journal::keep`](crate::Journal::keep) made.
+    /// Copies that [`Journal::keep`](crate::Journal::keep) wrote.
     Kept,
 }
 
 impl Class {
-    /// Of the segment with this number.
+    /// The class of the segment with this number.
     pub fn of(segment: u64) -> Class {
         crate::segment::class(segment)
     }
 }
 
-/// A segment, as [`Journal::segments`](crate::Journal::segments) tells it.
+/// A segment, as [`Journal::segments`](crate::Journal::segments) reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentInfo {
     /// Its number, as in [`Position::segment`].
     pub number: u64,
-    /// What it is for.
+    /// Whether it is a log segment or a kept segment.
     pub class: Class,
-    /// Length of its file in bytes: what recycling it gives back.
+    /// Length of its file in bytes, which recycling frees.
     pub bytes: u64,
-    /// Records in it; of a segment that is still written to, those so far; none of one that is damaged and has no side
-    /// index.
+    /// The number of records written to it so far; zero if it is damaged and has no side index.
     pub records: u64,
     /// Whether nothing more will be written to it.
     pub sealed: bool,
 }
 
-/// A record, as the side index of its segment tells it.
+/// A record's entry in the side index of its segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordInfo {
-    /// Where it lies.
+    /// The record's location on disk.
     pub position: Position,
-    /// Whose it is.
+    /// The record's owner.
     pub stream: StreamId,
     /// CRC-32C of the payload.
     pub crc: u32,

@@ -1,16 +1,15 @@
-//! What is done with the segments when a journal is opened.
+//! Recovery: checks and replays the segments when a journal is opened.
 //!
-//! Segments of the log from the floor on are visited, in order: sealed ones through their side index, the newest one by
-//! reading it. In that one the first invalid record is either where writing had come to when the node went down, and the
-//! journal goes on there; or it is damage to something that had been safe, then the journal is refused. Segments below
-//! the floor, and kept ones, only hold what others refer to: rot in them is left to whoever reads them, and to the scrubber.
-//! Nothing is changed on disk before all that is checked has been found well.
+//! Log segments from the floor on are visited in order: sealed ones through their side index, and the newest by reading
+//! it. Its first invalid record is either a torn tail, and the journal continues there, or corruption of synced data,
+//! and the journal is rejected. Segments below the floor and kept segments only hold data that callers refer to, so
+//! their corruption is left to readers and the scrubber. Nothing is changed on disk until all checks have passed.
 
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
 use crate::{
     HEAD_BYTES, OpenError, Options, Position, StreamId,
-    catalog::{Catalog, FLOOR_FILE, Known, POOL_SEGMENTS},
+    catalog::{Catalog, FLOOR_FILE, POOL_SEGMENTS, SegmentMeta},
     disk::{Disk, DiskFile},
     format::{
         BadSegmentHeader, Kind, RECORD_HEADER, RECORD_MAGIC, RecordHeader, SEGMENT_HEADER, SegmentHeader,
@@ -21,34 +20,33 @@ use crate::{
     tail::Tail,
 };
 
-/// Read buffer of the scan, and step of the search for headers behind an invalid record.
+/// Read buffer of the scan, and step of the search for headers after an invalid record.
 const SCAN_BUFFER: usize = 1 << 20;
 /// Files whose headers are requested from the disk together.
 const PREFETCHED_FILES: usize = 128;
 
-/// What was found: all segments, and where to write.
+/// The result of recovery: all segments, and the tail to append to.
 pub(crate) struct Recovered {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) tail: Tail,
 }
 
-/// Called for every record with the begin of its payload.
+/// Called for every record with the start of its payload.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Position, StreamId, &[u8]);
 
-/// A segment.
-struct Found {
-    /// None: it is rotten, and no start needs what is in the segment.
+struct SegmentFile {
+    /// `None` if the header is corrupt and startup does not need the segment.
     header: Option<SegmentHeader>,
     bytes: u64,
 }
 
-impl Found {
+impl SegmentFile {
     fn header(&self) -> &SegmentHeader {
         self.header.as_ref().expect("a segment that a start needs was refused without its header")
     }
 }
 
-/// Opens what is on the disk, and makes a first segment where there is nothing.
+/// Opens the existing segments, or creates the first one on an empty disk.
 pub(crate) fn recover(
     disk: Arc<dyn Disk>,
     options: &Options,
@@ -61,10 +59,10 @@ pub(crate) fn recover(
     let (log, kept): (Vec<u64>, Vec<u64>) = found.keys().partition(|number| **number < segment::FIRST_KEPT);
     let floor = floor.unwrap_or(1);
 
-    let mut known: BTreeMap<u64, Known> = BTreeMap::new();
-    for (&number, Found { header, bytes }) in &found {
+    let mut known: BTreeMap<u64, SegmentMeta> = BTreeMap::new();
+    for (&number, SegmentFile { header, bytes }) in &found {
         let records = if header.is_some() { None } else { Some(0) };
-        known.insert(number, Known { bytes: *bytes, records, sealed: true });
+        known.insert(number, SegmentMeta { bytes: *bytes, records, sealed: true });
     }
     let mut newest = None;
     for number in log.iter().copied().filter(|number| *number >= floor) {
@@ -74,7 +72,7 @@ pub(crate) fn recover(
                     visit_sealed(&*disk, found[&number].header(), next.header().previous_len, visit)?;
                 known.insert(
                     number,
-                    Known { bytes: found[&number].bytes, records: Some(records), sealed: true },
+                    SegmentMeta { bytes: found[&number].bytes, records: Some(records), sealed: true },
                 );
             }
             None => newest = Some(Scan::uncached(&*disk, number)?.run(visit)?),
@@ -85,9 +83,9 @@ pub(crate) fn recover(
         check_end(scanned)?;
     }
 
-    // All is well: from here on it is written.
+    // All checks have passed, so the disk may be changed from here on.
     let pool =
-        tidy(&*disk, &files, &found, options.segment_bytes).map_err(at("clean up journal directory"))?;
+        clean_up(&*disk, &files, &found, options.segment_bytes).map_err(at("clean up journal directory"))?;
     let salts = Salts(options.salt_seed);
     let catalog = Catalog::new(Arc::clone(&disk), options.segment_bytes, salts, floor, known, pool);
     for scanned in unsealed {
@@ -133,7 +131,11 @@ fn read_floor(disk: &dyn Disk) -> Result<Option<u64>, OpenError> {
 }
 
 /// Reads the headers of all segments and checks that the log has no gap from the floor on.
-fn find(disk: &dyn Disk, files: &[String], floor: Option<u64>) -> Result<BTreeMap<u64, Found>, OpenError> {
+fn find(
+    disk: &dyn Disk,
+    files: &[String],
+    floor: Option<u64>,
+) -> Result<BTreeMap<u64, SegmentFile>, OpenError> {
     let mut found = BTreeMap::new();
     let (was_set, floor) = (floor.is_some(), floor.unwrap_or(1));
     let mut numbers: Vec<u64> = files.iter().filter_map(|file| segment::number_of(file)).collect();
@@ -151,7 +153,7 @@ fn find(disk: &dyn Disk, files: &[String], floor: Option<u64>) -> Result<BTreeMa
         let name = segment::name(number);
         let len = disk.open(&name).and_then(|file| file.len());
         let bytes = len.map_err(io_error("inspect", disk.path(&name)))?;
-        found.insert(number, Found { header, bytes });
+        found.insert(number, SegmentFile { header, bytes });
     }
     if found.is_empty() && !was_set {
         return Ok(found);
@@ -201,7 +203,7 @@ fn refuse(file: String, bad: BadSegmentHeader) -> OpenError {
     }
 }
 
-/// Visits a segment that has a successor; answers how many records it has.
+/// Visits a segment that has a successor, and returns its number of records.
 fn visit_sealed(
     disk: &dyn Disk,
     header: &SegmentHeader,
@@ -218,12 +220,12 @@ fn visit_sealed(
         return Ok(index.records);
     }
     let scanned = Scan::open(disk, number)?.run(visit)?;
-    let index = rebuilt(disk, scanned, Some(end))?;
+    let index = rebuild_index(disk, scanned, Some(end))?;
     Ok(index.records)
 }
 
-/// Makes the side index of a sealed segment anew from what a scan of it found.
-fn rebuilt(disk: &dyn Disk, scanned: Scanned, end: Option<u64>) -> Result<Index, OpenError> {
+/// Rebuilds the side index of a sealed segment from a scan.
+fn rebuild_index(disk: &dyn Disk, scanned: Scanned, end: Option<u64>) -> Result<Index, OpenError> {
     let number = scanned.header.number;
     if !scanned.sealed {
         return Err(damaged(number, scanned.end, scanned.invalid.unwrap_or("it is not sealed")));
@@ -240,23 +242,23 @@ fn rebuilt(disk: &dyn Disk, scanned: Scanned, end: Option<u64>) -> Result<Index,
     Ok(Index::of(number, scanned.end, scanned.entries))
 }
 
-/// The side index of a sealed segment, made anew if need be.
+/// The side index of a sealed segment, rebuilt if necessary.
 pub(crate) fn index_of(disk: &dyn Disk, number: u64) -> Result<Index, OpenError> {
     let (_, header) = open(disk, number)?;
     let name = segment::index_name(number);
     match index::read(disk, &header).map_err(io_error("read", disk.path(&name)))? {
         Some(index) => Ok(index),
-        None => rebuilt(disk, Scan::open(disk, number)?.run(&mut |_, _, _| {})?, None),
+        None => rebuild_index(disk, Scan::open(disk, number)?.run(&mut |_, _, _| {})?, None),
     }
 }
 
-/// Looks at the kept segments; answers those that a crash left without a seal. Where something has rotted that had been safe,
-/// nothing is written any more, as in a sealed one.
+/// Returns the kept segments that a crash left without a seal. One whose synced data is corrupt is treated as sealed,
+/// and is never written again.
 fn find_unsealed(
     disk: &dyn Disk,
     kept: &[u64],
-    found: &BTreeMap<u64, Found>,
-    known: &mut BTreeMap<u64, Known>,
+    found: &BTreeMap<u64, SegmentFile>,
+    known: &mut BTreeMap<u64, SegmentMeta>,
 ) -> Result<Vec<Scanned>, OpenError> {
     let mut unsealed = Vec::new();
     for number in prefetched(disk, kept, segment::index_name) {
@@ -270,7 +272,7 @@ fn find_unsealed(
                 let scanned = Scan::uncached(disk, number)?.run(&mut |_, _, _| {})?;
                 let records = scanned.entries.records;
                 if scanned.sealed {
-                    rebuilt(disk, scanned, None)?;
+                    rebuild_index(disk, scanned, None)?;
                 } else if let Err(error) = check_end(&scanned) {
                     tracing::error!(%error, "skipping a segment that is not needed for startup");
                 } else {
@@ -298,43 +300,43 @@ pub(crate) fn verify(disk: &dyn Disk, number: u64, may_be_open: bool) -> Result<
     check_end(&scanned)
 }
 
-/// Refuses a segment whose end is not where writing had come to, but damage to what had been safe.
+/// Rejects a segment whose valid records end at corruption of synced data rather than at a torn tail.
 fn check_end(scanned: &Scanned) -> Result<(), OpenError> {
     match scanned.behind {
-        Behind::Safe => {
+        Remainder::Synced => {
             let reason = scanned.invalid.unwrap_or("a record is corrupt");
             Err(damaged(scanned.header.number, scanned.end, reason))
         }
-        Behind::Nothing | Behind::Unsynced => Ok(()),
+        Remainder::Nothing | Remainder::Unsynced => Ok(()),
     }
 }
 
-/// Leaves a segment so that it can be written on, with everything in it on disk.
+/// Prepares a segment for appending, and makes all of its contents durable.
 fn settle(disk: &dyn Disk, scanned: Scanned, segment_bytes: u64) -> Result<Tail, OpenError> {
     let Scanned { file, header, end, marked, behind, entries, .. } = scanned;
     let name = segment::name(header.number);
     let at = |action| io_error(action, disk.path(&name));
-    if matches!(behind, Behind::Unsynced) {
-        // Records behind a lost one could be met again when what is written next happens to end where one begins.
+    if matches!(behind, Remainder::Unsynced) {
+        // Records after a lost one could reappear if a later write happened to end where one of them begins.
         tracing::warn!(segment = name, offset = end, "truncating the torn tail of the journal");
         file.set_len(end).map_err(at("truncate the torn tail of"))?;
         match file.set_len(segment_bytes.max(end)) {
-            // The space is taken as it is written.
+            // Space is then allocated on write.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
             other => other.map_err(at("reserve space for"))?,
         }
     }
-    // Records that a killed process had written but not synced are told to the visitor as safe, so they must be.
+    // Records that a killed process wrote but did not sync were reported to the visitor as durable, so sync them.
     file.sync_data().map_err(at("sync segment"))?;
     disk.sync_dir().map_err(at("sync directory of"))?;
     Ok(Tail { file, header, end, synced: end, entries, marked })
 }
 
-/// Removes what crashes have left; answers the files that wait to be used again.
-fn tidy(
+/// Removes files left by crashes, and returns the pool of reusable files.
+fn clean_up(
     disk: &dyn Disk,
     files: &[String],
-    found: &BTreeMap<u64, Found>,
+    found: &BTreeMap<u64, SegmentFile>,
     segment_bytes: u64,
 ) -> io::Result<Vec<String>> {
     let mut pool = Vec::new();
@@ -352,38 +354,37 @@ fn tidy(
     Ok(pool)
 }
 
-/// What lies behind the last valid record of a segment without a seal.
+/// The data after the last valid record of an unsealed segment.
 #[derive(Debug, Clone, Copy)]
-enum Behind {
-    /// Nothing that was ever a record of this segment.
+enum Remainder {
+    /// No record of this segment.
     Nothing,
-    /// Records of this segment that had not been safe.
+    /// Records of this segment, none of which proves that the invalid record had been synced.
     Unsynced,
-    /// A record which says that what should be before it had been safe.
-    Safe,
+    /// A record whose header proves that the invalid record had been synced.
+    Synced,
 }
 
-/// What a scan found.
 pub(crate) struct Scanned {
     file: Box<dyn DiskFile>,
     header: SegmentHeader,
     /// End of the last valid record.
     end: u64,
     sealed: bool,
-    /// What is wrong with the bytes that follow.
+    /// Why the bytes after `end` are not a valid record.
     invalid: Option<&'static str>,
-    behind: Behind,
+    behind: Remainder,
     marked: bool,
     entries: Entries,
 }
 
-/// One segment being read from its begin.
+/// A sequential read of one segment.
 struct Scan {
     path: PathBuf,
     file: Box<dyn DiskFile>,
     header: SegmentHeader,
     len: u64,
-    /// What was read ahead, and from where on in the file.
+    /// The read-ahead buffer, and its offset in the file.
     buffer: Vec<u8>,
     buffered: u64,
 }
@@ -396,8 +397,8 @@ impl Scan {
         Ok(Scan { path, file, header, len, buffer: Vec::new(), buffered: 0 })
     }
 
-    /// Reads from the device. After a failed sync, Linux keeps the unwritten pages in its cache and marks them as clean,
-    /// so a later sync succeeds without them. That may have happened although there is no failure marker.
+    /// Reads from the device. After a failed sync, Linux keeps the unwritten pages in its cache and marks them as
+    /// clean, so a later sync succeeds without them. That may have happened although there is no failure marker.
     fn uncached(disk: &dyn Disk, number: u64) -> Result<Scan, OpenError> {
         let scan = Scan::open(disk, number)?;
         // Only clean pages can be dropped.
@@ -411,7 +412,7 @@ impl Scan {
         let path = self.path.clone();
         let at = || io_error("read segment", path.clone());
         let (mut end, mut marked, mut sealed) = (SEGMENT_HEADER as u64, true, false);
-        let (mut invalid, mut behind) = (None, Behind::Nothing);
+        let (mut invalid, mut behind) = (None, Remainder::Nothing);
         let mut entries = Entries::default();
         let mut payload = Vec::new();
         while end < self.len && !sealed {
@@ -438,8 +439,8 @@ impl Scan {
     }
 
     /// Looks for records of this segment from `end` on.
-    fn search(&self, end: u64) -> io::Result<Behind> {
-        let mut behind = Behind::Nothing;
+    fn search(&self, end: u64) -> io::Result<Remainder> {
+        let mut behind = Remainder::Nothing;
         let mut window = vec![0; SCAN_BUFFER + RECORD_HEADER];
         let mut start = end;
         while start + RECORD_HEADER as u64 <= self.len {
@@ -447,7 +448,7 @@ impl Scan {
             let window = &mut window[..size];
             self.file.read_at(window, start)?;
             let mut at = 0;
-            // Most of it is zeros as a rule.
+            // The rest of the file is usually zeros.
             while at + RECORD_HEADER <= size && at < SCAN_BUFFER {
                 if window[at..].first_chunk::<16>().is_some_and(|some| u128::from_ne_bytes(*some) == 0) {
                     at += 16;
@@ -458,9 +459,9 @@ impl Scan {
                     && let Some(header) = RecordHeader::decode(bytes, &self.header, start + at as u64)
                 {
                     if header.synced > end {
-                        return Ok(Behind::Safe);
+                        return Ok(Remainder::Synced);
                     }
-                    behind = Behind::Unsynced;
+                    behind = Remainder::Unsynced;
                 }
                 at += 1;
             }
@@ -469,7 +470,7 @@ impl Scan {
         Ok(behind)
     }
 
-    /// Fills `into` with what the file has at `offset`, which lies within it.
+    /// Fills `into` from `offset`. The range must lie within the file.
     fn read(&mut self, into: &mut [u8], offset: u64) -> io::Result<()> {
         if into.len() >= SCAN_BUFFER {
             return self.file.read_at(into, offset);
@@ -486,7 +487,7 @@ impl Scan {
         Ok(())
     }
 
-    /// The record at `offset`, or what is wrong with it.
+    /// The record at `offset`, or the reason why it is invalid.
     fn next(&mut self, offset: u64, payload: &mut Vec<u8>) -> io::Result<Result<RecordHeader, &'static str>> {
         let left = self.len - offset;
         let mut bytes = [0; RECORD_HEADER];
@@ -500,7 +501,7 @@ impl Scan {
         if left - (RECORD_HEADER as u64) < u64::from(header.len) {
             return Ok(Err("a record is truncated"));
         }
-        // The length is vouched for by the header's checksum and fits in the file.
+        // The length is protected by the header's checksum and fits in the file.
         payload.resize(header.len as usize, 0);
         self.read(payload, offset + RECORD_HEADER as u64)?;
         if crc32c::crc32c(payload) != header.payload_crc {

@@ -1,4 +1,4 @@
-//! Segment files: what they are called, and how records are read from them.
+//! Segment files: their names, and reading records from them.
 
 use std::{
     collections::VecDeque,
@@ -27,10 +27,9 @@ const LOG: &str = ".seg";
 const KEPT: &str = ".kept";
 const INDEX: &str = ".idx";
 const FREE: &str = ".free";
-/// Of files that are being made; a crash may leave them.
+/// The suffix of files that are being created; a crash may leave them behind.
 pub(crate) const UNFINISHED: &str = ".tmp";
 
-/// What a segment of that number is for.
 pub(crate) fn class(number: u64) -> Class {
     if number < FIRST_KEPT { Class::Log } else { Class::Kept }
 }
@@ -48,12 +47,12 @@ pub(crate) fn index_name(number: u64) -> String {
     format!("{}{INDEX}", name(number))
 }
 
-/// The name that a segment's file has while it waits to be used again.
+/// The name of a segment's file while it is in the pool for reuse.
 pub(crate) fn free_name(number: u64) -> String {
     format!("{}{FREE}", name(number))
 }
 
-/// Whether a file waits to be used again.
+/// Whether a file is in the pool for reuse.
 pub(crate) fn is_free(file: &str) -> bool {
     file.ends_with(FREE)
 }
@@ -69,7 +68,7 @@ pub(crate) fn number_of(file: &str) -> Option<u64> {
     (file == name(number)).then_some(number)
 }
 
-/// The number of the segment that a file was which waits to be used again.
+/// The number of the segment that a pooled file used to hold.
 pub(crate) fn number_of_free(file: &str) -> Option<u64> {
     number_of(file.strip_suffix(FREE)?)
 }
@@ -98,7 +97,6 @@ impl Salts {
     }
 }
 
-/// A segment that is open for reading.
 struct OpenSegment {
     file: Box<dyn DiskFile>,
     header: SegmentHeader,
@@ -107,7 +105,7 @@ struct OpenSegment {
 /// The sizes of the caches that serve reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadCaches {
-    /// Segment files that are kept open; the one used longest ago is closed first.
+    /// Segment files that are kept open; the least recently used is closed first.
     pub open_segments: usize,
     /// Payload bytes whose block checksums are cached for range reads. Each GiB takes at most 3 MiB of memory.
     pub checksummed_bytes: u64,
@@ -122,7 +120,7 @@ impl Default for ReadCaches {
 /// Reads records from segments, with a bounded number of open files.
 pub(crate) struct Reader {
     disk: Arc<dyn Disk>,
-    /// The one used longest ago first.
+    /// Least recently used first.
     open: Mutex<VecDeque<Arc<OpenSegment>>>,
     max_open: AtomicUsize,
     checksums: ChecksumCache,
@@ -184,13 +182,12 @@ impl Reader {
         checksums.verify(blocks.start, &bytes).then(|| Bytes::from(bytes).slice(wanted))
     }
 
-    /// The header of a segment.
     pub(crate) fn header(&self, number: u64) -> Result<SegmentHeader, ReadError> {
         let position = Position { segment: number, offset: 0, len: 0 };
         Ok(self.segment(position)?.header)
     }
 
-    /// Closes a segment whose file is about to become another one.
+    /// Closes a segment whose file is about to be reused.
     pub(crate) fn forget(&self, number: u64) {
         self.open.lock().retain(|segment| segment.header.number != number);
     }

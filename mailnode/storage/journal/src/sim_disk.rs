@@ -1,9 +1,8 @@
-//! A disk in memory for deterministic simulation: what was not synced is lost, kept or torn at a crash.
+//! An in-memory disk for deterministic simulation: a crash loses, keeps or tears unsynced data.
 //!
-//! All that happens follows from the seed and the calls. Written bytes are held back, sector by sector, until their
-//! file is synced; a crash keeps any subset of those sectors. Names that were changed and not synced are kept up to
-//! some point, as a file system with a journal does. Time is simulated too: every call takes some, which is added up
-//! for whoever drives the journal to wait for.
+//! Its behaviour depends only on the seed and the calls. Written sectors are buffered until their file is synced, and a
+//! crash keeps any subset of them. Of the unsynced directory changes it keeps a prefix, as a journaling file system
+//! does. Time is simulated too: each call adds to a latency that the driver of the journal waits for.
 //!
 //! A failed sync behaves as on Linux: sectors that it did not write stay readable from the cache, and no later sync
 //! writes them.
@@ -27,7 +26,7 @@ use crate::{
 /// Unit in which writes become durable.
 const SECTOR: usize = 512;
 
-/// How long the calls take; each takes between half and one and a half of what is given.
+/// The mean duration of calls. Each call takes between 0.5 and 1.5 times its mean.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Timing {
     /// One read.
@@ -53,7 +52,7 @@ pub struct Faults {
 #[derive(Debug, Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
-    /// Of which life of the node this handle is; those from before a crash answer errors only.
+    /// The boot of the node that this handle belongs to. Handles from before a crash return only errors.
     life: u64,
 }
 
@@ -65,8 +64,8 @@ struct State {
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
     names: BTreeMap<String, u64>,
-    safe_names: BTreeMap<String, u64>,
-    /// What was done to `safe_names` since the last sync of the directory, in order.
+    durable_names: BTreeMap<String, u64>,
+    /// The changes to `durable_names` that await the next sync of the directory, in order.
     renamed: Vec<NameChange>,
     capacity: u64,
     timing: Timing,
@@ -88,16 +87,16 @@ enum NameChange {
 
 #[derive(Debug, Default)]
 struct Inode {
-    /// What is on the platter.
-    safe: Vec<u8>,
-    /// What was written since, by sector.
+    /// The contents of the device.
+    durable: Vec<u8>,
+    /// Unsynced writes, by sector.
     dirty: BTreeMap<usize, [u8; SECTOR]>,
-    /// Sectors that a failed sync has marked as clean. They may differ from the platter.
+    /// Sectors that a failed sync has marked as clean. They may differ from the device.
     cached: BTreeMap<usize, [u8; SECTOR]>,
     len: usize,
-    /// Hull of what was written since the last sync.
+    /// The range that covers all writes since the last sync.
     written: Option<Range<usize>>,
-    /// Hull of what the last sync brought to the platter, and a crash since.
+    /// The range that covers the writes of the last sync, and any that a crash interrupted since.
     latest: Range<usize>,
 }
 
@@ -107,8 +106,8 @@ impl Inode {
             return *sector;
         }
         let mut sector = [0; SECTOR];
-        let from = (number * SECTOR).min(self.safe.len());
-        let known = &self.safe[from..self.safe.len().min(from + SECTOR)];
+        let from = (number * SECTOR).min(self.durable.len());
+        let known = &self.durable[from..self.durable.len().min(from + SECTOR)];
         sector[..known.len()].copy_from_slice(known);
         sector
     }
@@ -146,28 +145,28 @@ impl Inode {
 
     fn set_len(&mut self, len: usize) {
         if len < self.len {
-            // What lies behind reads as zeros when the file grows again.
+            // The truncated part reads as zeros when the file grows again.
             let zeros = vec![0; self.len - len];
             self.put(&zeros, len);
         }
         self.len = len;
     }
 
-    /// Takes over the sectors and the length that `keep` chooses.
+    /// Persists each dirty sector, and the length, if `keep` returns true for it.
     fn settle(&mut self, mut keep: impl FnMut() -> bool) {
         let dirty = std::mem::take(&mut self.dirty);
         let chosen: Vec<(usize, [u8; SECTOR])> = dirty.into_iter().filter(|_| keep()).collect();
         if keep() {
-            self.safe.resize(self.len, 0);
+            self.durable.resize(self.len, 0);
         }
         for (number, sector) in chosen {
             let from = number * SECTOR;
-            if from < self.safe.len() {
-                let to = self.safe.len().min(from + SECTOR);
-                self.safe[from..to].copy_from_slice(&sector[..to - from]);
+            if from < self.durable.len() {
+                let to = self.durable.len().min(from + SECTOR);
+                self.durable[from..to].copy_from_slice(&sector[..to - from]);
             }
         }
-        self.len = self.safe.len();
+        self.len = self.durable.len();
     }
 
     fn sync(&mut self) {
@@ -192,7 +191,7 @@ impl Inode {
     }
 }
 
-/// The range from the begin of the first to the end of the last.
+/// The smallest range that covers both.
 fn hull(one: Option<Range<usize>>, other: Range<usize>) -> Option<Range<usize>> {
     match one.filter(|one| !one.is_empty()) {
         Some(one) if other.is_empty() => Some(one),
@@ -252,9 +251,9 @@ impl State {
         Ok(())
     }
 
-    /// Forgets files that no name leads to.
+    /// Drops the inodes that have no name.
     fn forget_unnamed(&mut self) {
-        let State { inodes, names, safe_names, renamed, .. } = self;
+        let State { inodes, names, durable_names, renamed, .. } = self;
         let pending: Vec<u64> = renamed
             .iter()
             .filter_map(|change| match change {
@@ -263,7 +262,7 @@ impl State {
             })
             .collect();
         inodes.retain(|inode, _| {
-            names.values().chain(safe_names.values()).chain(&pending).any(|named| named == inode)
+            names.values().chain(durable_names.values()).chain(&pending).any(|named| named == inode)
         });
     }
 }
@@ -294,7 +293,7 @@ impl SimDisk {
             inodes: BTreeMap::new(),
             next_inode: 0,
             names: BTreeMap::new(),
-            safe_names: BTreeMap::new(),
+            durable_names: BTreeMap::new(),
             renamed: Vec::new(),
             capacity: u64::MAX,
             timing: Timing::default(),
@@ -307,8 +306,8 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)), life: 0 }
     }
 
-    /// The node goes down: what was not synced is kept or lost by chance, and handles and locks of before are void.
-    /// Answers the disk as the next life of the node sees it. Faults that were set stay set.
+    /// Crashes the node: unsynced data is randomly kept or lost, and existing handles and locks become invalid. Returns
+    /// the disk as the restarted node sees it. Configured faults stay in effect.
     #[must_use]
     pub fn crash(&self) -> SimDisk {
         let mut state = self.state.lock();
@@ -318,11 +317,11 @@ impl SimDisk {
         let changes = std::mem::take(&mut state.renamed);
         let kept = state.below(changes.len() as u64 + 1);
         for change in changes.into_iter().take(usize::try_from(kept).unwrap_or(usize::MAX)) {
-            apply(&mut state.safe_names, &change);
+            apply(&mut state.durable_names, &change);
         }
-        state.names = state.safe_names.clone();
+        state.names = state.durable_names.clone();
         state.forget_unnamed();
-        // All, none or any of the sectors: each happens often enough to be met.
+        // Keep all, none or a random subset of the sectors, so that each case occurs often.
         let mode = state.below(4);
         let mut inodes = std::mem::take(&mut state.inodes);
         for inode in inodes.values_mut() {
@@ -356,8 +355,7 @@ impl SimDisk {
         self.state.lock().capacity = bytes;
     }
 
-    /// Lets the power fail after so many more writes and syncs: every later one answers an error, until
-    /// [`SimDisk::crash`].
+    /// Cuts the power after this many more writes and syncs. Every later one returns an error until [`SimDisk::crash`].
     pub fn fail_power_after(&self, operations: u64) {
         self.state.lock().until_power_fails = Some(operations);
     }
@@ -367,42 +365,42 @@ impl SimDisk {
         self.state.lock().until_power_fails == Some(0)
     }
 
-    /// The simulated time that calls took since this was last asked.
+    /// The simulated time that calls have taken since the previous call of this method.
     pub fn take_latency(&self) -> Duration {
         std::mem::take(&mut self.state.lock().owed)
     }
 
-    /// Flips one bit, chosen by chance, among the synced bytes of all files. Answers where.
+    /// Flips a random bit among the synced bytes of all files. Returns the file and the offset.
     ///
-    /// What was synced last in a segment without a successor is spared: nothing on the disk vouches for it yet, so rot
-    /// there looks like a write that never ended, and is not promised to be noticed.
+    /// The last synced bytes of a segment without a successor are spared. No later record proves that they were synced,
+    /// so corruption there looks like a torn write and need not be detected.
     pub fn flip_bit(&self) -> Option<(String, u64)> {
         self.flip_bit_where(|_| true)
     }
 
-    /// Flips one bit, chosen by chance, among the synced bytes of the sealed segments that `wanted` names by their numbers
-    /// (see [`Class::of`](crate::Class::of)), and of their side indexes when `indexes` says so. Answers where; none when there is
-    /// nothing that could rot.
+    /// Flips a random bit among the synced bytes of the sealed segments whose numbers `wanted` accepts (see
+    /// [`Class::of`](crate::Class::of)), and of their side indexes if `indexes` is true. Returns the file and the
+    /// offset, or `None` if there are no such bytes.
     pub fn rot(&self, indexes: bool, wanted: impl Fn(u64) -> bool) -> Option<(String, u64)> {
-        let safe_names: BTreeMap<String, u64> = self.state.lock().safe_names.clone();
+        let durable_names: BTreeMap<String, u64> = self.state.lock().durable_names.clone();
         self.flip_bit_where(|name| {
             let of_index = if indexes { segment::number_of_index(name) } else { None };
-            segment::number_of(name)
-                .or(of_index)
-                .is_some_and(|number| safe_names.contains_key(&segment::name(number + 1)) && wanted(number))
+            segment::number_of(name).or(of_index).is_some_and(|number| {
+                durable_names.contains_key(&segment::name(number + 1)) && wanted(number)
+            })
         })
     }
 
     fn flip_bit_where(&self, wanted: impl Fn(&str) -> bool) -> Option<(String, u64)> {
         let mut state = self.state.lock();
-        let has_successor = |number| state.safe_names.contains_key(&segment::name(number + 1));
+        let has_successor = |number| state.durable_names.contains_key(&segment::name(number + 1));
         let file = |(name, inode): (&String, &u64)| {
-            let Inode { safe, latest, .. } = &state.inodes[inode];
+            let Inode { durable, latest, .. } = &state.inodes[inode];
             let last = segment::number_of(name).is_some_and(|number| !has_successor(number));
             let spared = if last { latest.clone() } else { 0..0 };
-            (name.clone(), *inode, safe.len().saturating_sub(spared.len()), spared)
+            (name.clone(), *inode, durable.len().saturating_sub(spared.len()), spared)
         };
-        let files: Vec<_> = state.safe_names.iter().filter(|(name, _)| wanted(name)).map(file).collect();
+        let files: Vec<_> = state.durable_names.iter().filter(|(name, _)| wanted(name)).map(file).collect();
         let all: usize = files.iter().map(|(_, _, len, _)| len).sum();
         let mut at = usize::try_from(state.below(all as u64)).unwrap_or(0);
         let bit = state.below(8);
@@ -410,7 +408,7 @@ impl SimDisk {
             if at < len {
                 let at = if at >= spared.start { at + spared.len() } else { at };
                 let inode = state.inodes.get_mut(&inode)?;
-                inode.safe[at] ^= 1 << bit;
+                inode.durable[at] ^= 1 << bit;
                 if let Some(dirty) = inode.dirty.get_mut(&(at / SECTOR)) {
                     dirty[at % SECTOR] ^= 1 << bit;
                 }
@@ -492,7 +490,7 @@ impl Disk for SimDisk {
             state.take(sync);
             state.fail_by_chance(errors, "sync of the directory")?;
             state.renamed.clear();
-            state.safe_names = state.names.clone();
+            state.durable_names = state.names.clone();
             state.forget_unnamed();
             Ok(())
         })
@@ -531,7 +529,7 @@ struct SimFile {
 impl SimFile {
     fn with<T>(&self, run: impl FnOnce(&mut State, &mut Inode) -> io::Result<T>) -> io::Result<T> {
         self.disk.with(|state| {
-            // A file that was removed is still there for who has it open, but nobody asks for it by then.
+            // A removed file would stay accessible through open handles, but the journal does not rely on that.
             let mut inode = state.inodes.remove(&self.inode).ok_or(io::ErrorKind::NotFound)?;
             let answer = run(state, &mut inode);
             state.inodes.insert(self.inode, inode);
@@ -565,10 +563,10 @@ impl DiskFile for SimFile {
             state.take(write);
             let mut at = usize::try_from(offset).map_err(io::Error::other)?;
             for slice in slices.iter() {
-                // Each piece may be the last that still gets there.
+                // The power can fail between any two slices.
                 state.power()?;
                 state.fail_by_chance(errors, "write")?;
-                // The inode is out of the map while it is at hand: its own length counts here.
+                // The inode is out of the map during this call, so `used` does not include its length.
                 let (from, to) = (inode.len as u64, (at + slice.len()) as u64);
                 if to > from && state.used().saturating_add(to) > state.capacity {
                     return Err(io::ErrorKind::StorageFull.into());

@@ -12,7 +12,7 @@ use crate::{
     index::{self, Entries},
 };
 
-/// A record on its way to the disk.
+/// A record that is about to be written.
 pub(crate) struct Outgoing<'a> {
     pub(crate) position: Position,
     pub(crate) stream: StreamId,
@@ -20,29 +20,28 @@ pub(crate) struct Outgoing<'a> {
     pub(crate) payload_crc: u32,
 }
 
-/// A segment that is written to.
+/// A segment that is open for appending.
 pub(crate) struct Tail {
     pub(crate) file: Box<dyn DiskFile>,
     pub(crate) header: SegmentHeader,
     /// Where the records end.
     pub(crate) end: u64,
-    /// Before which offset all is on disk.
+    /// Everything before this offset is durable.
     pub(crate) synced: u64,
-    /// What the side index will hold.
+    /// The entries of its future side index.
     pub(crate) entries: Entries,
-    /// Whether a mark stands at the end, or nothing does.
+    /// Whether the segment ends with a mark or is empty.
     pub(crate) marked: bool,
 }
 
 impl Tail {
-    /// Begins a segment.
     pub(crate) fn create(catalog: &Catalog, number: u64, previous_len: u64) -> io::Result<Tail> {
         let (file, header) = catalog.create(number, previous_len)?;
         let end = SEGMENT_HEADER as u64;
         Ok(Tail { file, header, end, synced: end, entries: Entries::default(), marked: true })
     }
 
-    /// Writes records, which follow each other without a gap. After an error the end is where it was.
+    /// Writes records, which follow each other without a gap. After an error `end` is unchanged.
     pub(crate) fn write<'a>(&mut self, records: impl Iterator<Item = Outgoing<'a>>) -> io::Result<()> {
         let mark = self.entries.mark();
         let mut end = self.end;
@@ -73,7 +72,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Writes an empty record of the journal's own.
+    /// Writes a mark or a seal.
     pub(crate) fn note(&mut self, kind: Kind) -> io::Result<()> {
         let note = RecordHeader::note(kind, self.synced).encode(&self.header, self.end);
         self.file.write_at(&mut [IoSlice::new(&note)], self.end)?;
@@ -82,7 +81,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Brings all that was written to disk; false when it was there already.
+    /// Syncs the file. Returns false if there was nothing to sync.
     pub(crate) fn sync(&mut self) -> io::Result<bool> {
         if self.synced == self.end {
             return Ok(false);
@@ -92,8 +91,7 @@ impl Tail {
         Ok(true)
     }
 
-    /// Ends the segment: the seal and all before it are on disk on return, and its side index is written. Answers where
-    /// it ends.
+    /// Seals and syncs the segment, and writes its side index. Returns the end offset.
     pub(crate) fn seal(&mut self, catalog: &Catalog) -> io::Result<u64> {
         self.note(Kind::Seal)?;
         self.sync()?;

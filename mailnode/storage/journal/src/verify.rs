@@ -1,4 +1,4 @@
-//! Looking for records that are not what was written.
+//! Detects corrupt records.
 
 use std::io;
 
@@ -11,20 +11,20 @@ use crate::{
     recovery, segment,
 };
 
-/// What a scan of a segment found.
+/// The result of scanning a segment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ScanReport {
     /// Records read.
     pub records: u64,
     /// Bytes read.
     pub bytes: u64,
-    /// Records that are not what was written, or cannot be read, as the side index has them.
+    /// The side index entries of the records that are corrupt or unreadable.
     pub damaged: Vec<RecordInfo>,
-    /// Where it is damaged when the side index was lost as well: what lies behind cannot be told.
+    /// The offset of damage in a segment that also has no usable side index. The records after it are unknown.
     pub lost_from: Option<u64>,
 }
 
-/// The side index of a sealed segment, made anew if need be.
+/// The side index of a sealed segment, rebuilt if necessary.
 pub(crate) fn index_of(disk: &dyn Disk, number: u64) -> Result<Index, ReadError> {
     recovery::index_of(disk, number).map_err(|error| match error {
         OpenError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
@@ -56,7 +56,7 @@ pub(crate) fn scan(
         io::ErrorKind::NotFound => segment::not_found(Position { segment: number, offset: 0, len: 0 }),
         _ => ReadError::Io { segment: name.clone(), source },
     })?;
-    // Otherwise what is in memory would be looked at, not what is on the disk.
+    // Otherwise the scan would check the page cache instead of the disk.
     file.forget_cached().map_err(|source| ReadError::Io { segment: name, source })?;
     let mut header = [0; SEGMENT_HEADER];
     let header = match file.read_at(&mut header, 0).map(|()| SegmentHeader::decode(&header)) {
@@ -68,7 +68,7 @@ pub(crate) fn scan(
     };
     let mut buffer = Vec::new();
     for record in index.iter() {
-        if !is_well(&*file, &header, &record, &mut buffer) && !mutation::is(Mutation::CallRotGood) {
+        if !is_intact(&*file, &header, &record, &mut buffer) && !mutation::is(Mutation::CallRotGood) {
             report.damaged.push(record);
         }
         report.records += 1;
@@ -80,8 +80,8 @@ pub(crate) fn scan(
     Ok(report)
 }
 
-/// Whether a damaged record would be what was written if its payload went on with `bytes` from `offset` on. None when that
-/// cannot be told: what stands before may be damaged as well, or the checksum is lost.
+/// Whether replacing a damaged record's payload from `offset` on with `bytes` would repair it. `None` if that cannot be
+/// determined: the bytes before `offset` may be damaged too, or the checksum is lost.
 pub(crate) fn would_mend(
     disk: &dyn Disk,
     is_sealed: bool,
@@ -114,7 +114,7 @@ pub(crate) fn would_mend(
     (fits || is_certain).then_some(fits)
 }
 
-/// The checksum in a record's header, if the header is well.
+/// The checksum in a record's header, if the header is intact.
 fn payload_crc(file: &dyn DiskFile, position: Position) -> Option<u32> {
     let (mut segment, mut record) = ([0; SEGMENT_HEADER], [0; RECORD_HEADER]);
     file.read_at(&mut segment, 0).ok()?;
@@ -124,7 +124,12 @@ fn payload_crc(file: &dyn DiskFile, position: Position) -> Option<u32> {
     (header.len == position.len).then_some(header.payload_crc)
 }
 
-fn is_well(file: &dyn DiskFile, segment: &SegmentHeader, record: &RecordInfo, buffer: &mut Vec<u8>) -> bool {
+fn is_intact(
+    file: &dyn DiskFile,
+    segment: &SegmentHeader,
+    record: &RecordInfo,
+    buffer: &mut Vec<u8>,
+) -> bool {
     buffer.resize(RECORD_HEADER + record.position.len as usize, 0);
     if file.read_at(buffer, record.position.offset).is_err() {
         return false;

@@ -1,4 +1,4 @@
-//! What a journal promises to those who append and read.
+//! The journal's guarantees for appends and reads.
 
 use std::{
     collections::BTreeSet,
@@ -240,7 +240,7 @@ fn a_done_may_append_and_may_hold_the_last_handle() {
     });
     drop(journal);
     told.recv().unwrap();
-    // The thread that ran it lets go of the lock a moment later.
+    // The thread that ran it releases the lock a moment later.
     let begin = Instant::now();
     while matches!(Journal::open(options.clone(), |_, _, _| {}), Err(OpenError::Locked { .. })) {
         assert!(begin.elapsed() < Duration::from_secs(10));
@@ -502,7 +502,7 @@ fn the_checksum_of_a_damaged_record_tells_its_bytes_from_others() {
     }
     for (position, i) in [(first, 1), (last, 11)] {
         let whole = body(i);
-        // What stands before the bytes is well, but that is known for certain only of what the side index holds.
+        // The bytes before the offset are intact, but that is certain only for those that the side index holds.
         assert_eq!(journal.would_mend(position, 200, &whole[200..]), Some(true));
         assert_eq!(journal.would_mend(position, 200, &[7; 700]), None);
         assert_eq!(journal.would_mend(position, 40, &whole[40..]), Some(true));

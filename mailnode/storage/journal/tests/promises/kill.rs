@@ -1,7 +1,7 @@
 //! A process that appends is killed with SIGKILL in the middle of it, again and again.
 //!
-//! The test runs itself as the child. What a kill can show is that nothing is acknowledged before it was written and
-//! that what is left can always be opened; what a loss of power does to unsynced pages is in `recovery.rs`.
+//! The test runs itself as the child. A kill shows that nothing is acknowledged before it is written, and that the
+//! journal can always be reopened. `recovery.rs` covers the loss of unsynced pages in a power failure.
 
 use std::{
     collections::BTreeMap,
@@ -42,7 +42,7 @@ fn recovered(dir: &str) -> (Journal, BTreeMap<u32, u64>) {
     (journal.unwrap(), highest)
 }
 
-/// Appends without end and says so on standard output whenever something is safe.
+/// Appends forever, and prints each acknowledgement to standard output.
 fn child(dir: &str) -> ! {
     let (journal, highest) = recovered(dir);
     let mut next = highest;

@@ -1,4 +1,5 @@
-//! What is found again after torn writes, flipped bits and lost files: what was safe, or a refusal that says where.
+//! Recovery after torn writes, flipped bits and lost files: it finds all synced records, or reports where the damage
+//! is.
 
 use std::fs;
 
@@ -65,7 +66,7 @@ fn segments(options: &Options) -> Vec<(u64, Vec<u8>)> {
 fn batches() -> impl Strategy<Value = Vec<Vec<Vec<u8>>>> {
     let payload = prop_oneof![
         prop::collection::vec(any::<u8>(), 0..200),
-        // What looks like records inside a payload must not be taken for some.
+        // Payload bytes that look like records must not be mistaken for records.
         Just(b"QMR1\0\0\0\0QMR1\x01\0\0\0".repeat(5)),
         Just(Vec::new()),
     ];
@@ -89,7 +90,7 @@ proptest! {
         let mut expected: Found =
             written.into_iter().filter(|(p, ..)| p.segment < last || end(p) <= cut).collect();
         prop_assert_eq!(&found, &expected);
-        // The journal goes on where it was cut, and what is written then is found as well.
+        // The journal continues at the truncation point, and later appends are recovered too.
         let after = journal.append(vec![Record { stream: StreamId(9), payload: vec![] }], || {})[0];
         drop(journal);
         expected.push((after, StreamId(9), Bytes::new()));
@@ -118,7 +119,7 @@ proptest! {
         let last_record = written.iter().filter(|(p, ..)| p.segment == *number).map(|(p, ..)| end(p)).max().unwrap();
 
         match open(&options) {
-            // The last mark and what is behind it hold nothing themselves.
+            // The last mark and the bytes after it hold no data.
             Ok((_, found)) => {
                 prop_assert!(index >= last_record);
                 prop_assert_eq!(found, written);
@@ -374,11 +375,11 @@ fn rot_in_what_no_start_needs_does_not_keep_the_journal_from_being_opened() {
     assert_eq!(found, needed);
     assert!(journal.read(kept[0]).is_err());
     assert_eq!(journal.read(kept[1]).unwrap(), vec![2; 100]);
-    // Whoever looks for it finds it, and nothing more is written there.
+    // A scan finds the damage, and nothing more is written to these segments.
     let lost = |segment| journal.scan(segment, &mut |_| true).unwrap().lost_from;
     assert_eq!([1, 2, 3, kept[0].segment].map(lost), [Some(0), Some(0), None, Some(48)]);
     assert!(journal.keep(&[record(3)]).unwrap()[0].segment > kept[0].segment);
-    // A later version's is another matter: what it means is not known here.
+    // A header of a later version is different: this version cannot interpret it.
     let path = segment_path(&options, 3);
     let mut bytes = fs::read(&path).unwrap();
     bytes[8] = 3;

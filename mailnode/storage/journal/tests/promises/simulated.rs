@@ -1,5 +1,5 @@
-//! The journal on a disk that forgets, tears and fails, driven step by step: nothing acknowledged is lost, and every
-//! run follows from its seed.
+//! The journal on a disk with lost writes, torn writes and I/O errors, driven step by step: nothing acknowledged is
+//! lost, and every run follows from its seed.
 
 use std::{
     collections::BTreeMap,
@@ -37,7 +37,7 @@ fn open(disk: &SimDisk, life: u64) -> (Journal, Pump, Vec<u64>) {
     (journal, pump, found)
 }
 
-/// Some lives of a node: appends, steps and a crash in each. Answers what was acknowledged at most, and a trace.
+/// Boots a node several times, with appends, steps and a crash in each run. Returns a trace of the runs.
 fn live(seed: u64, lives: u64, power: bool) -> Vec<(u64, u64)> {
     let mut disk = SimDisk::new(seed);
     let mut trace = Vec::new();
@@ -119,7 +119,7 @@ fn a_restart_after_a_failed_sync_takes_no_cached_record_for_durable() {
         pump.step().unwrap();
         journal.append(record(23), || {});
         pump.write().unwrap();
-        // The disk takes no marker either.
+        // Writing the marker fails too.
         disk.set_faults(Faults { write_errors: 1_000_000, ..Faults::default() });
         disk.fail_next_sync(error);
         pump.sync().unwrap_err();
@@ -149,7 +149,7 @@ fn a_sync_that_fails_on_a_full_disk_leaves_no_hole_among_kept_records() {
         kept.extend(journal.keep(&record(2)).unwrap());
         journal.end_segment(kept[0].segment).unwrap();
 
-        // The marker has every record read back.
+        // The marker forces every record to be read back.
         let disk = disk.crash();
         quorumail_journal::Disk::create(&disk, "FAILED", 0).unwrap();
         let verifying = Options { verify_after_failure: true, ..options(seed + 1) };
@@ -188,8 +188,8 @@ fn a_simulated_disk_has_one_user_at_a_time() {
     open(&seen["x"], 11);
 }
 
-/// Everything at once: the log, the floor, kept copies, recycled files, crashes. What is promised is read back in every
-/// life.
+/// Combines the log, the floor, kept copies, recycled files and crashes. All acknowledged data is read back after every
+/// restart.
 fn live_with_space_given_back(seed: u64, lives: u64) {
     let mut random = seed;
     let mut below = move |bound: u64| {
@@ -239,7 +239,7 @@ fn live_with_space_given_back(seed: u64, lives: u64) {
                 }
                 7 => {
                     let newest = journal.last_of_log(0);
-                    // A segment that has a successor has records: the last one is met in the next life.
+                    // A segment that has a successor has records, so the last one is visited after the restart.
                     let to = newest.saturating_sub(1 + below(2)).max(1);
                     journal.set_floor(to).map(|()| floor = floor.max(to)).map_err(|error| error.to_string())
                 }
@@ -292,7 +292,7 @@ fn a_failed_disk_leaves_its_marker_and_is_proven_before_it_is_used() {
     assert!(pump.step().is_err(), "what failed under kept records stops the log as well");
     disk.set_faults(Faults::default());
     drop((journal, pump));
-    // The marker could not be written: the disk took nothing any more. When it can, it is there.
+    // The marker could not be written, because the disk rejected all writes. If the disk accepts it, it exists.
     let disk = disk.crash();
     let (journal, mut pump, found) = open(&disk, 4);
     assert_eq!(found, [1]);
